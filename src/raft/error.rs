@@ -12,10 +12,10 @@ use crate::store::format::FormatError;
 use crate::store::journal::JournalError;
 use crate::store::quarantine::Quarantine;
 
+use super::admission::clock_skew::Skew;
 use super::membership::Refused;
 use super::network::PeerError;
 use super::stop_reason::StopReason;
-use super::upkeep::clock_skew::Skew;
 
 /// A failure of the replicated service.
 #[derive(Debug, thiserror::Error)]

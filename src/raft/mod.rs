@@ -5,14 +5,16 @@
 //! | module | what it does |
 //! |---|---|
 //! | [`consensus`] | commits commands, confirms reads, knows the members and this replica |
+//! | [`admission`] | says whether this node may take a command now |
 //! | [`storage`] | implements openraft's storage on the `store` module |
 //! | [`network`] | implements openraft's network on the peer service |
 //! | [`membership`] | changes the members and the leader |
 //! | [`recovery`] | starts a new cluster from one surviving node |
 //! | [`disk_loss`] | handles disks that come back with less data than they had |
-//! | [`upkeep`] | runs the background tasks |
+//! | [`upkeep`] | runs the background tasks; none of the modules above imports it |
 //! | [`node`] | starts and stops all of these |
 
+pub mod admission;
 pub mod consensus;
 pub mod disk_loss;
 mod error;
@@ -21,7 +23,6 @@ pub mod network;
 pub mod node;
 mod observe;
 pub mod recovery;
-pub mod reports;
 mod stop_reason;
 pub mod storage;
 pub mod types;

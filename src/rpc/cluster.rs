@@ -15,9 +15,9 @@ use crate::proto::{
     StatusResponse,
 };
 use crate::raft::RotationOrder;
+use crate::raft::admission::feature_level::{held_back, supported_by};
 use crate::raft::network::peers::describe;
 use crate::raft::types::Member;
-use crate::raft::upkeep::feature_level::{held_back, supported_by};
 
 use super::guard::Caller;
 use super::serving::ResponseStream;

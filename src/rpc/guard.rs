@@ -16,8 +16,8 @@ use crate::domain::records::Source;
 use crate::error::chain;
 use crate::metadata::REMOVED_KEY;
 use crate::raft::NodeError;
+use crate::raft::admission::removed;
 use crate::raft::network::peers::{CLUSTER_HEADER, STORAGE_HEADER};
-use crate::raft::upkeep::removed;
 use crate::store::quarantine::Cause;
 use crate::tls::{PeerCertificate, Tls};
 

@@ -23,7 +23,7 @@ pub struct SnapshotPolicy {
 pub const QUARANTINE_LOG_FACTOR: u64 = 8;
 
 /// Bytes that must stay free on the disk beside a snapshot: for the log meanwhile, and so that a snapshot
-/// never makes writes wait for disk space (`raft::upkeep::disk_space`).
+/// never makes writes wait for disk space (`raft::admission::disk_space`).
 const SPARE_BYTES: u64 = 128 * 1024 * 1024;
 
 impl Default for SnapshotPolicy {

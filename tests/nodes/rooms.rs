@@ -26,11 +26,15 @@ fn files(path: PathBuf) -> Vec<PathBuf> {
     }
 }
 
-/// The rooms that a source names, its comments and inline tests aside.
+/// The lines of a source without its comments and inline tests.
+fn code(source: &str) -> impl Iterator<Item = &str> {
+    let lines = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines();
+    lines.filter_map(|line| line.split("//").next())
+}
+
+/// The rooms that a source names.
 fn imports(source: &str) -> impl Iterator<Item = &str> {
-    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines();
-    let code = code.filter_map(|line| line.split("//").next());
-    let paths = code.flat_map(|line| line.split("crate::").skip(1));
+    let paths = code(source).flat_map(|line| line.split("crate::").skip(1));
     paths.filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next())
 }
 
@@ -57,5 +61,15 @@ fn rooms_import_only_rooms_below_them() {
                 );
             }
         }
+    }
+}
+
+#[test]
+fn consensus_does_not_depend_on_the_background_tasks() {
+    let raft = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/raft");
+    let above = ["upkeep", "mod.rs", "node.rs", "observe.rs"].map(|name| raft.join(name));
+    for path in files(raft).iter().filter(|path| !above.iter().any(|above| path.starts_with(above))) {
+        let text = fs::read_to_string(path).expect("a source");
+        assert!(!code(&text).any(|line| line.contains("upkeep")), "{} uses raft::upkeep", path.display());
     }
 }

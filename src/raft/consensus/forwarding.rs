@@ -22,11 +22,11 @@ use crate::metadata::TraceId;
 use crate::proto::peer::{
     Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
+use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
 use crate::raft::network::peers::{PeerClient, Peers};
 use crate::raft::types::Raft;
-use crate::raft::upkeep::clock_skew::is_credible;
 use crate::store::format;
 
 /// A command that another node forwarded, checked to be one that every replica can apply.

@@ -25,10 +25,10 @@ use crate::store::format;
 
 use super::Consensus;
 use super::group_commit::{Batching, GroupCommit, MemoryPermit};
+use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
 use crate::raft::storage::log_store::position;
 use crate::raft::types::{EncodedCommands, Raft};
-use crate::raft::upkeep::feature_level;
 
 pub use super::forwarding::Forwarded;
 

@@ -62,11 +62,11 @@ use crate::store::StoreError;
 use crate::store::format;
 use crate::store::promises::Shortfall;
 
+use super::member_list::listed_members;
 use crate::raft::consensus::leader::{Forwarded, PROPOSE_TIMEOUT};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
-use crate::raft::upkeep::rescue;
 
 /// Between two requests to be readmitted, and between two checks whether the log has caught up.
 const RETRY: Duration = Duration::from_millis(500);
@@ -233,7 +233,7 @@ impl Consensus {
         let mut members: Vec<_> = self.members().into_iter().map(|(id, (member, _))| (id, member)).collect();
         if members.is_empty() {
             // The configuration was in the log that was lost.
-            members = rescue::listed_members(self.directory());
+            members = listed_members(self.directory());
         }
         let requests = members.into_iter().filter(|(id, _)| *id != own).map(|(id, member)| {
             let mut client = self.peer_clients().control(id, &member);

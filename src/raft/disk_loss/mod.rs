@@ -7,9 +7,11 @@
 //! | [`terms`] | no term has two leaders, even if voters have forgotten their votes |
 //! | [`fork`] | a node with committed entries that the cluster lacks sets its state aside |
 //! | [`salvage`] | a node returns the keys in a state that was set aside to the cluster |
+//! | `member_list` | a node that has lost its log or its state still finds the other members |
 
 pub mod doubt;
 pub mod fork;
+pub(super) mod member_list;
 pub mod salvage;
 pub mod terms;
 

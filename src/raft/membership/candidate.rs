@@ -16,8 +16,8 @@ use super::super::error::NodeError;
 use super::super::types::Member;
 use super::Membership;
 use super::refused::Refused;
+use crate::raft::admission::feature_level::supported_by;
 use crate::raft::network::peers::describe;
-use crate::raft::upkeep::feature_level::supported_by;
 
 /// Longest a node may take to describe itself.
 pub(super) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);

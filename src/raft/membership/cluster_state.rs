@@ -12,8 +12,8 @@ use super::super::error::NodeError;
 use super::Membership;
 use super::candidate::NodeRegister;
 use super::plan::{ClusterState, MemberHealth, MemberIds};
+use crate::raft::admission::feature_level::supported_by;
 use crate::raft::network::peers::describe;
-use crate::raft::upkeep::feature_level::supported_by;
 
 /// Longest a member may take to answer.
 const REACH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -19,9 +19,9 @@ use super::ChangeContext;
 use super::Membership;
 use super::candidate::Candidate;
 use super::refused::Refused;
+use crate::raft::admission::feature_level;
 use crate::raft::consensus::{DataKeys, fatal};
 use crate::raft::types::EncodedCommands;
-use crate::raft::upkeep::feature_level;
 
 /// Longest a command of a change waits for a majority.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);

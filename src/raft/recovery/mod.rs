@@ -33,6 +33,7 @@ use crate::store::format::Payload;
 use crate::store::log::Vote;
 use crate::tls::ExpectedPeer;
 
+use super::admission::feature_level;
 use super::consensus::Consensus;
 use super::error::NodeError;
 use super::network::peers::{Peers, describe};
@@ -40,7 +41,6 @@ use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
 use super::unexpected;
-use super::upkeep::feature_level;
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::disk_space::RESERVE_BYTES;
+use crate::raft::admission::disk_space::RESERVE_BYTES;
 use crate::raft::consensus::Consensus;
 use crate::raft::every;
 use crate::raft::storage::Storage;

@@ -55,15 +55,15 @@ use crate::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
 use crate::store::digest::{Digest, DigestValue, MILESTONES_MAX};
 use crate::store::quarantine::{Cause, Quarantine, Stage};
 
-use super::clock_skew::{ClockReading, Skew, majority_skew};
 use super::digest_vote::{
     Agreement, DigestVerdict, DigestsByIndex, compare_digests, digests_by_index, voters_in_majority,
 };
 use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
-use super::rescue::MemberListFile;
+use crate::raft::admission::clock_skew::{ClockReading, Skew, majority_skew};
 use crate::raft::consensus::Consensus;
+use crate::raft::disk_loss::member_list::MemberListFile;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
 use crate::raft::storage::HeldLog;

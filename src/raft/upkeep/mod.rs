@@ -2,35 +2,29 @@
 //!
 //! | duty | what it does |
 //! |---|---|
-//! | [`clock_skew`] | compares the clocks of the voters; a node with a wrong clock stamps no commands |
 //! | [`degraded_reveals`] | decides reveals without a quorum, and records them later |
 //! | [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
-//! | [`disk_space`] | refuses routine writes before the disks are full |
 //! | [`disk_usage`] | measures the disk and memory that this node uses |
-//! | [`feature_level`] | allows new commands once every member supports them |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_trimming` | takes snapshots and purges the log by its size |
 //! | `progress` | finds voters that no longer catch up |
-//! | [`removed`] | finds out that this node was removed from the cluster |
+//! | [`reports`] | copies the replica for reports, without holding up writes |
 //! | `rescue` | starts a node without a usable state, by fetching that of another member |
 //! | [`reseal`] | rotates the data key, and seals the stored keys again under the newest one |
 
-pub mod clock_skew;
 pub mod degraded_reveals;
 pub mod digest_vote;
-pub mod disk_space;
 pub mod disk_usage;
 pub mod divergence;
-pub mod feature_level;
 pub mod fetch_snapshot;
 mod join_machines;
 pub mod key_check;
 mod log_trimming;
 mod progress;
-pub mod removed;
 mod repair;
+pub mod reports;
 pub(super) mod rescue;
 pub mod reseal;
 
@@ -41,12 +35,13 @@ use self::disk_usage::UsageMeter;
 use self::divergence::Divergence;
 use self::fetch_snapshot::SnapshotOffers;
 use self::key_check::KeyCheck;
+use self::reports::Reports;
 use self::reseal::Resealing;
+use super::admission::{feature_level, removed};
 use super::consensus::Consensus;
 use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
 use super::membership::Membership;
-use super::reports::Reports;
 use crate::store::directory::DataDir;
 use crate::store::journal::Journal;
 use crate::store::spool::{SpoolLimits, Spools};

@@ -8,19 +8,14 @@
 //! its new state until a majority agrees with it. If every replica fails at the same entry, no node has a
 //! state to send, and each stops with an error. Once a release is installed that can apply the entry, all
 //! continue and end the quarantine.
-//!
-//! The addresses of the members are in the state, which may be lost. So a healthy node also
-//! writes them to a file of their own.
 
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::domain::ids::{ClusterId, NodeId};
+use crate::domain::ids::NodeId;
 use crate::domain::state::StateError;
 use crate::metrics::RaftMetrics;
 use crate::store::StoreError;
@@ -31,69 +26,18 @@ use crate::tls::Tls;
 
 use super::fetch_snapshot::fetch;
 use crate::raft::StopReason;
-use crate::raft::consensus::Consensus;
 use crate::raft::disk_loss::fork;
+use crate::raft::disk_loss::member_list::MemberList;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
 use crate::raft::network::peers::Peers;
 use crate::raft::storage::{Storage, StorageOptions};
-use crate::raft::types::Member;
 
 /// How long a node asks the other members before it stops with an error. Its service manager then
 /// starts it again.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two rounds in which every member is asked.
 const FETCH_EVERY: Duration = Duration::from_secs(1);
-
-/// The members of the cluster, as this node last knew them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct MemberList {
-    cluster: ClusterId,
-    members: Vec<ListedMember>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct ListedMember {
-    id: NodeId,
-    member: Member,
-    voter: bool,
-}
-
-/// The file with the list of members.
-pub(in crate::raft) struct MemberListFile {
-    path: PathBuf,
-    written: Option<MemberList>,
-}
-
-impl MemberListFile {
-    pub fn new(directory: &DataDir) -> Self {
-        Self { path: directory.members(), written: None }
-    }
-
-    /// Writes the list if the members have changed. If that fails, the older list may still be good enough.
-    pub fn update(&mut self, consensus: &Consensus) {
-        // Reading the cluster record fills in the id that is needed below.
-        drop(consensus.cluster());
-        let Some(cluster) = consensus.cluster_id() else { return };
-        let members = consensus.members().into_iter();
-        let members: Vec<_> =
-            members.map(|(id, (member, voter))| ListedMember { id, member, voter }).collect();
-        let list = MemberList { cluster, members };
-        if list.members.is_empty() || self.written.as_ref() == Some(&list) {
-            return;
-        }
-        match DataDir::write_file(&self.path, &list) {
-            Ok(()) => self.written = Some(list),
-            Err(error) => tracing::warn!(%error, "the list of members could not be written"),
-        }
-    }
-}
-
-/// The members in the list in `directory`; none if there is no list or it cannot be read.
-pub(in crate::raft) fn listed_members(directory: &DataDir) -> Vec<(NodeId, Member)> {
-    let list = DataDir::read_file::<MemberList>(&directory.members()).ok().flatten();
-    list.into_iter().flat_map(|list| list.members).map(|listed| (listed.id, listed.member)).collect()
-}
 
 /// Opens the storage in `directory` and applies every entry that is known to be committed. Fetches the
 /// state of another member if this node's own is lost or an entry cannot be applied to it. `metrics`

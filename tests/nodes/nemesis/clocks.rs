@@ -7,7 +7,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom::domain::ids::Timestamp;
-use strongroom::raft::upkeep::clock_skew::CLOCK_BOUND;
+use strongroom::raft::admission::clock_skew::CLOCK_BOUND;
 
 use crate::common::*;
 use crate::nemesis::failing_disk::all_have;

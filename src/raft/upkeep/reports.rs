@@ -1,10 +1,10 @@
 //! Reads this node's replica for reports: all rows as of the same index, with or without a quorum.
 
-use super::consensus::Consensus;
-use super::error::NodeError;
-use super::on_own_thread;
 use crate::domain::ids::Timestamp;
 use crate::domain::records::LogPosition;
+use crate::raft::consensus::Consensus;
+use crate::raft::error::NodeError;
+use crate::raft::on_own_thread;
 use crate::store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use crate::store::spool::{Spool, Spools};
 

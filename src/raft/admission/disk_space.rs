@@ -7,7 +7,7 @@
 //! So once no majority has more than [`RESERVE_BYTES`] free, every node refuses the escrows, imports and
 //! reports that machines send all day, and says why. The rest of the disk is kept for what people do, above
 //! all reveals, and for the log's own records. When there is room again, the next comparison
-//! ([`divergence`](super::divergence)) finds it and writes resume.
+//! ([`divergence`](crate::raft::upkeep::divergence)) finds it and writes resume.
 //!
 //! A minority without room changes nothing: it costs no more than nodes that are down, while
 //! refusing writes would cost everybody.

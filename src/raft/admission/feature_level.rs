@@ -74,7 +74,7 @@ pub(in crate::raft) fn check(level: FeatureLevel, supported: FeatureLevel) -> Re
 
 /// Raises the level while this node leads: at once when it becomes the leader, and then whenever
 /// every member supports more.
-pub(super) async fn watch(consensus: Consensus) {
+pub(in crate::raft) async fn watch(consensus: Consensus) {
     let mut metrics = consensus.raft().server_metrics();
     let (mut holders, mut is_reported) = (Vec::new(), false);
     loop {

@@ -125,7 +125,7 @@ pub async fn ask_whether_removed(consensus: &Consensus) {
 }
 
 /// Asks again and again while no quorum is in contact.
-pub(super) async fn watch(consensus: Consensus) {
+pub(in crate::raft) async fn watch(consensus: Consensus) {
     while consensus.removal().reason().is_none() {
         sleep(CHECK_EVERY).await;
         if consensus.leader_in_contact().is_none() || has_departed(&consensus) {

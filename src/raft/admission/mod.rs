@@ -1,0 +1,14 @@
+//! The conditions under which a node takes a command. The write path checks them, and the background tasks
+//! keep them up to date.
+//!
+//! | condition | effect |
+//! |---|---|
+//! | [`clock_skew`] | a node with a wrong clock stamps no commands |
+//! | [`disk_space`] | routine writes are refused before the disks are full |
+//! | [`feature_level`] | a new command is allowed once every member supports it |
+//! | [`removed`] | a node that was removed from the cluster serves nobody |
+
+pub mod clock_skew;
+pub mod disk_space;
+pub mod feature_level;
+pub mod removed;

@@ -1,0 +1,61 @@
+//! A file with the addresses of the members. They are also in the log and the state, but a node that has lost
+//! those must still find the others.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use crate::domain::ids::{ClusterId, NodeId};
+use crate::raft::consensus::Consensus;
+use crate::raft::types::Member;
+use crate::store::directory::DataDir;
+
+/// The members of the cluster, as this node last knew them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::raft) struct MemberList {
+    pub cluster: ClusterId,
+    pub members: Vec<ListedMember>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::raft) struct ListedMember {
+    pub id: NodeId,
+    pub member: Member,
+    pub voter: bool,
+}
+
+/// The file with the list of members.
+pub(in crate::raft) struct MemberListFile {
+    path: PathBuf,
+    written: Option<MemberList>,
+}
+
+impl MemberListFile {
+    pub fn new(directory: &DataDir) -> Self {
+        Self { path: directory.members(), written: None }
+    }
+
+    /// Writes the list if the members have changed. If that fails, the older list may still be good enough.
+    pub fn update(&mut self, consensus: &Consensus) {
+        // Reading the cluster record fills in the id that is needed below.
+        drop(consensus.cluster());
+        let Some(cluster) = consensus.cluster_id() else { return };
+        let members = consensus.members().into_iter();
+        let members: Vec<_> =
+            members.map(|(id, (member, voter))| ListedMember { id, member, voter }).collect();
+        let list = MemberList { cluster, members };
+        if list.members.is_empty() || self.written.as_ref() == Some(&list) {
+            return;
+        }
+        match DataDir::write_file(&self.path, &list) {
+            Ok(()) => self.written = Some(list),
+            Err(error) => tracing::warn!(%error, "the list of members could not be written"),
+        }
+    }
+}
+
+/// The members in the list in `directory`; none if there is no list or it cannot be read.
+pub(in crate::raft) fn listed_members(directory: &DataDir) -> Vec<(NodeId, Member)> {
+    let list = DataDir::read_file::<MemberList>(&directory.members()).ok().flatten();
+    list.into_iter().flat_map(|list| list.members).map(|listed| (listed.id, listed.member)).collect()
+}
