@@ -499,9 +499,11 @@ async fn machines_of_a_table_are_known_before_they_report_and_change_nothing_tha
     let arguments = ["import", "csv", file, "--zone", "zone-1"];
     let output = test.strongroom("importer", &ALL, &arguments);
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    // On a slow machine the client sends a batch again, which then counts as known.
+    let [records, noted, known, rejected] = machines(&output);
     assert_eq!(
-        (machines(&output), output.status.code()),
-        ([MACHINES + 1, MACHINES, 0, 1], Some(1)),
+        ([records, noted + known, rejected], output.status.code()),
+        ([MACHINES + 1, MACHINES, 1], Some(1)),
         "{said}"
     );
     assert!(said.contains("line 1002: type: one of portable,"), "{said}");

@@ -41,7 +41,7 @@ pub struct Policy {
     pub kinds: Kinds,
     /// The reasons that are accepted.
     pub reasons: Reasons,
-    /// RevealLimits on the number of reveals.
+    /// Limits on the number of reveals.
     pub limits: RevealLimits,
     /// Named groups of machines, as patterns: `*` stands for any characters, `?` for one. Case does not
     /// matter.

@@ -22,7 +22,8 @@ impl TestReplica {
     pub fn new(level: FeatureLevel) -> Self {
         let mut replica = Self { state: Memory::new(), index: 0 };
         for action in [initialize(1), Action::RaiseFeatureLevel(level)] {
-            replica.apply(Role::Node, action);
+            let reply = replica.apply(Role::Node, action);
+            assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
         }
         replica
     }
