@@ -22,7 +22,7 @@
 //! | [`metrics`] | counters and histograms |
 //! | [`proto`] | the messages and services, generated from `proto/` |
 //! | [`domain`] | the pure domain: no async, no I/O, no clock, no randomness |
-//! | [`error`], [`metadata`], [`mutation`], [`mutex`], [`private_file`], [`secret`], [`telemetry`], [`text`] | leaves; [`mutation`] breaks rules in builds for tests |
+//! | [`error`], [`metadata`], [`mutation`], [`mutex`], [`private_file`], [`secret`], [`task`], [`telemetry`], [`text`] | leaves; [`mutation`] breaks rules in builds for tests |
 //!
 //! # How data travels
 //!
@@ -53,6 +53,7 @@ pub mod seal;
 pub mod secret;
 pub mod server;
 pub mod store;
+pub mod task;
 pub mod telemetry;
 pub mod text;
 pub mod tls;

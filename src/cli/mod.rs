@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use futures_util::future::LocalBoxFuture;
 
 use self::failure::{Exit, Failure};
 use self::output::{OutputFormat, Printer};
@@ -227,36 +228,36 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::failed(format!("starting threads: {error}")))?;
     let Cli { global, command } = cli;
-    runtime.block_on(async {
-        match command {
-            RootCommand::Approval(approval) => approval.run(&global, printer).await,
-            RootCommand::Audit(audit) => audit.run(&global, printer).await,
-            RootCommand::Bench(bench) => bench.run(&global, printer).await,
-            RootCommand::Cert(cert) => cert::run(cert, printer),
-            RootCommand::Compliance(compliance) => compliance.run(&global, printer).await,
-            RootCommand::Completions(completions) => completions.run(),
-            RootCommand::Custody(custody) => custody.run(&global, printer).await,
-            RootCommand::Demo(demo) => demo.run(printer).await,
-            RootCommand::Dev(dev) => dev.run(printer).await,
-            RootCommand::Escrow(escrow) => escrow.run(&global, printer).await,
-            RootCommand::Find(find) => find.run(&global, printer).await,
-            RootCommand::Health(health) => health.run(printer),
-            RootCommand::Import(import) => import.run(&global, printer).await,
-            RootCommand::Init(init) => init.run(printer).await,
-            RootCommand::Keyring(keyring) => keyring.run(&global, printer).await,
-            RootCommand::Man => manual::print(),
-            RootCommand::Member(member) => member.run(&global, printer).await,
-            RootCommand::Policy(policy) => policy.run(&global, printer).await,
-            RootCommand::Receipt(receipt) => receipt.run(&global, printer),
-            RootCommand::Recover(recover) => recover.run(&global, printer).await,
-            RootCommand::RecoverCluster(recover) => recover.run(printer).await,
-            RootCommand::Report(report) => report.run(&global, printer).await,
-            RootCommand::Rotation(rotation) => rotation.run(&global, printer).await,
-            RootCommand::Salvage(salvage) => salvage.run(&global, printer).await,
-            RootCommand::Server(server) => server.run(printer).await,
-            RootCommand::Status => status::run(&global, printer).await,
-        }
-    })
+    // Boxed to shorten the build: see `crate::task`.
+    let wait = |work: LocalBoxFuture<'_, Result<(), Failure>>| runtime.block_on(work);
+    match command {
+        RootCommand::Approval(approval) => wait(Box::pin(approval.run(&global, printer))),
+        RootCommand::Audit(audit) => wait(Box::pin(audit.run(&global, printer))),
+        RootCommand::Bench(bench) => wait(Box::pin(bench.run(&global, printer))),
+        RootCommand::Cert(cert) => cert::run(cert, printer),
+        RootCommand::Compliance(compliance) => wait(Box::pin(compliance.run(&global, printer))),
+        RootCommand::Completions(completions) => completions.run(),
+        RootCommand::Custody(custody) => wait(Box::pin(custody.run(&global, printer))),
+        RootCommand::Demo(demo) => wait(Box::pin(demo.run(printer))),
+        RootCommand::Dev(dev) => wait(Box::pin(dev.run(printer))),
+        RootCommand::Escrow(escrow) => wait(Box::pin(escrow.run(&global, printer))),
+        RootCommand::Find(find) => wait(Box::pin(find.run(&global, printer))),
+        RootCommand::Health(health) => health.run(printer),
+        RootCommand::Import(import) => wait(Box::pin(import.run(&global, printer))),
+        RootCommand::Init(init) => wait(Box::pin(init.run(printer))),
+        RootCommand::Keyring(keyring) => wait(Box::pin(keyring.run(&global, printer))),
+        RootCommand::Man => manual::print(),
+        RootCommand::Member(member) => wait(Box::pin(member.run(&global, printer))),
+        RootCommand::Policy(policy) => wait(Box::pin(policy.run(&global, printer))),
+        RootCommand::Receipt(receipt) => receipt.run(&global, printer),
+        RootCommand::Recover(recover) => wait(Box::pin(recover.run(&global, printer))),
+        RootCommand::RecoverCluster(recover) => wait(Box::pin(recover.run(printer))),
+        RootCommand::Report(report) => wait(Box::pin(report.run(&global, printer))),
+        RootCommand::Rotation(rotation) => wait(Box::pin(rotation.run(&global, printer))),
+        RootCommand::Salvage(salvage) => wait(Box::pin(salvage.run(&global, printer))),
+        RootCommand::Server(server) => wait(Box::pin(server.run(printer))),
+        RootCommand::Status => wait(Box::pin(status::run(&global, printer))),
+    }
 }
 
 impl Global {

@@ -13,6 +13,7 @@ use super::{Exit, Failure, Printer};
 use crate::raft::NodeError;
 use crate::raft::StopReason;
 use crate::server::{Server, ServerError, StopSignals};
+use crate::task::spawn;
 use crate::telemetry;
 
 /// Pause between two checks for the parent process.
@@ -79,7 +80,7 @@ pub(super) fn stop_signals() -> Result<StopSignals, Failure> {
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let stop = StopSignals::default();
     let tokens = [stop.gently.clone(), stop.now.clone()];
-    tokio::spawn(async move {
+    spawn(async move {
         for token in tokens {
             tokio::select! {
                 _ = terminate.recv() => {}
@@ -96,7 +97,7 @@ pub(super) fn stop_signals() -> Result<StopSignals, Failure> {
 /// Polls, because a parent-death signal would come too early: it is sent when the thread that started this
 /// process ends.
 fn stop_without_parent(parent: u32, stop: CancellationToken) {
-    tokio::spawn(async move {
+    spawn(async move {
         let is_parent = || {
             rustix::process::getppid().is_some_and(|pid| pid.as_raw_nonzero().get().unsigned_abs() == parent)
         };

@@ -1,11 +1,12 @@
 //! The retry loop: which endpoint is asked next, and when to stop asking.
 
-use std::convert::Infallible;
 use std::error::Error;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
@@ -17,6 +18,7 @@ use super::error::{ClientError, EndpointTrouble, is_temporary};
 use super::{Budget, ClientOptions, Preference, UnaryRequest};
 use crate::error::root;
 use crate::metadata::{DEGRADED_KEY, TraceId};
+use crate::mutex::lock;
 use crate::proto;
 use crate::tls::Tls;
 
@@ -45,10 +47,12 @@ pub(super) struct Pool {
     connections: AtomicU64,
 }
 
-/// The outcome of one attempt at one endpoint.
-enum AttemptOutcome<T> {
-    /// The answer.
-    Answered(T),
+/// Sends one attempt of a call and keeps its answer. It hides the types of the messages, so that the retries are
+/// compiled once for all methods.
+type SendRequest<'a> = dyn Fn(Channel, Budget) -> BoxFuture<'a, Result<(), Status>> + Sync + 'a;
+
+/// Why one attempt at one endpoint gave no answer.
+enum AttemptFailure {
     /// A definite error: every endpoint would say the same.
     Definite(ClientError),
     /// The node itself failed, for example on a damaged row: the next endpoint may do better.
@@ -76,61 +80,70 @@ impl Pool {
 
     /// Makes `operation`, with the request id `trace`, at one endpoint after the other until one gives a
     /// definite answer or the time is up.
-    pub(super) async fn call<T, A: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn call<T: Send, A: Future<Output = Result<Response<T>, Status>> + Send>(
         &self,
         trace: TraceId,
-        operation: impl Fn(Channel, Budget) -> A,
+        operation: impl Fn(Channel, Budget) -> A + Sync,
     ) -> Result<T, ClientError> {
         self.call_from(trace, operation).await.map(|(answer, _)| answer)
     }
 
     /// As [`Pool::call`], for a stream: also returns the endpoint, for [`RespondingEndpoint::broke_off`].
-    pub(super) async fn call_from<T, A: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn call_from<T: Send, A: Future<Output = Result<Response<T>, Status>> + Send>(
         &self,
         trace: TraceId,
-        operation: impl Fn(Channel, Budget) -> A,
+        operation: impl Fn(Channel, Budget) -> A + Sync,
     ) -> Result<(T, RespondingEndpoint<'_>), ClientError> {
-        self.call_until_answered(&trace, operation).await.map_err(|error| error.with_request_id(&trace))
+        let answer = Mutex::new(None);
+        let operation = |channel, budget| {
+            operation(channel, budget).map_ok(|response| *lock(&answer) = Some(response.into_inner())).boxed()
+        };
+        let endpoint = self.call_until_answered(&trace, &operation).await;
+        let endpoint = endpoint.map_err(|error| error.with_request_id(&trace))?;
+        let answer = lock(&answer).take().expect("the attempt that succeeded has left it");
+        Ok((answer, endpoint))
     }
 
-    async fn call_until_answered<T, A: Future<Output = Result<Response<T>, Status>>>(
-        &self,
-        trace: &TraceId,
-        operation: impl Fn(Channel, Budget) -> A,
-    ) -> Result<(T, RespondingEndpoint<'_>), ClientError> {
-        let started = Instant::now();
-        let deadline = started + self.options.timeout;
-        self.survey_once(deadline).await;
-        let mut tried = FailedAttempts::default();
-        let mut backoff = BACKOFF_FIRST;
-        loop {
-            if let Some(answer) = self.round(trace, &operation, deadline, &mut tried).await? {
-                return Ok(answer);
+    fn call_until_answered<'pool: 'a, 'a>(
+        &'pool self,
+        trace: &'a TraceId,
+        operation: &'a SendRequest<'a>,
+    ) -> BoxFuture<'a, Result<RespondingEndpoint<'pool>, ClientError>> {
+        Box::pin(async move {
+            let started = Instant::now();
+            let deadline = started + self.options.timeout;
+            self.survey_once(deadline).await;
+            let mut tried = FailedAttempts::default();
+            let mut backoff = BACKOFF_FIRST;
+            loop {
+                if let Some(answer) = self.round(trace, operation, deadline, &mut tried).await? {
+                    return Ok(answer);
+                }
+                let next_round = Instant::now() + jittered(backoff);
+                if next_round >= deadline {
+                    let FailedAttempts { troubles, rounds, reached } = tried;
+                    return Err(ClientError::Unavailable {
+                        waited: started.elapsed(),
+                        rounds,
+                        reached,
+                        request_id: None,
+                        troubles,
+                    });
+                }
+                sleep_until(next_round).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
             }
-            let next_round = Instant::now() + jittered(backoff);
-            if next_round >= deadline {
-                let FailedAttempts { troubles, rounds, reached } = tried;
-                return Err(ClientError::Unavailable {
-                    waited: started.elapsed(),
-                    rounds,
-                    reached,
-                    request_id: None,
-                    troubles,
-                });
-            }
-            sleep_until(next_round).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
-        }
+        })
     }
 
     /// Asks every endpoint once, in the order of their ranks. `None` if none of them has an answer yet.
-    async fn round<T, A: Future<Output = Result<Response<T>, Status>>>(
+    async fn round(
         &self,
         trace: &TraceId,
-        operation: &impl Fn(Channel, Budget) -> A,
+        operation: &SendRequest<'_>,
         deadline: Instant,
         tried: &mut FailedAttempts,
-    ) -> Result<Option<(T, RespondingEndpoint<'_>)>, ClientError> {
+    ) -> Result<Option<RespondingEndpoint<'_>>, ClientError> {
         tried.rounds += 1;
         let (mut refused, mut provisional, mut failed) = (None, None, Vec::new());
         let ranked = self.ranked();
@@ -144,28 +157,28 @@ impl Pool {
                 break;
             }
             let budget = Budget { time, trace: trace.clone() };
-            let what = match self.attempt(endpoint, operation, budget).await {
-                AttemptOutcome::Answered(answer) => {
-                    endpoint.answered();
-                    return Ok(Some((answer, RespondingEndpoint(endpoint))));
-                }
-                AttemptOutcome::Definite(error) => return Err(error),
-                AttemptOutcome::Provisional(error) => {
+            let Err(failure) = self.attempt(endpoint, operation, budget).await else {
+                endpoint.answered();
+                return Ok(Some(RespondingEndpoint(endpoint)));
+            };
+            let what = match failure {
+                AttemptFailure::Definite(error) => return Err(error),
+                AttemptFailure::Provisional(error) => {
                     endpoint.answered();
                     provisional.get_or_insert(error);
                     continue;
                 }
-                AttemptOutcome::Failed(error) => {
+                AttemptFailure::Failed(error) => {
                     tried.reached = true;
                     let what = error.to_string();
                     failed.push(error);
                     what
                 }
-                AttemptOutcome::Next { what, reached } => {
+                AttemptFailure::Next { what, reached } => {
                     tried.reached |= reached;
                     what
                 }
-                AttemptOutcome::Silent { waited, reached } => {
+                AttemptFailure::Silent { waited, reached } => {
                     tried.reached |= reached;
                     if tried.knows(endpoint.address()) {
                         // Silence says less than an earlier error, or than the longer silence of an earlier
@@ -175,7 +188,7 @@ impl Pool {
                     }
                     silence(waited)
                 }
-                AttemptOutcome::Refused { reason, source } => {
+                AttemptFailure::Refused { reason, source } => {
                     let what = reason.clone();
                     let endpoint = endpoint.address().to_owned();
                     refused = Some(ClientError::Refused { endpoint, reason, source });
@@ -193,21 +206,21 @@ impl Pool {
     }
 
     /// Asks one endpoint, for at most the time of `budget`.
-    async fn attempt<T, A: Future<Output = Result<Response<T>, Status>>>(
+    async fn attempt(
         &self,
         endpoint: &Endpoint,
-        operation: &impl Fn(Channel, Budget) -> A,
+        operation: &SendRequest<'_>,
         budget: Budget,
-    ) -> AttemptOutcome<T> {
+    ) -> Result<(), AttemptFailure> {
         let waited = budget.time;
         let give_up = Instant::now() + waited;
         let established = match tokio::time::timeout_at(give_up, self.connection(endpoint)).await {
             Ok(Ok(established)) => established,
-            Ok(Err(error)) => return AttemptOutcome::of_dialling(error),
-            Err(_) => return AttemptOutcome::Silent { waited, reached: false },
+            Ok(Err(error)) => return Err(AttemptFailure::of_dialling(error)),
+            Err(_) => return Err(AttemptFailure::Silent { waited, reached: false }),
         };
         match tokio::time::timeout_at(give_up, operation(established.channel, budget)).await {
-            Ok(Ok(response)) => AttemptOutcome::Answered(response.into_inner()),
+            Ok(Ok(())) => Ok(()),
             Ok(Err(status)) => {
                 // Several nodes may share one address (a Kubernetes Service, a load balancer): a new
                 // connection may reach one that serves.
@@ -215,14 +228,14 @@ impl Pool {
                     endpoint.drop_connection(established.number).await;
                 }
                 if is_timeout(&status) {
-                    return AttemptOutcome::Silent { waited, reached: true };
+                    return Err(AttemptFailure::Silent { waited, reached: true });
                 }
-                AttemptOutcome::of_status(status, endpoint.address())
+                Err(AttemptFailure::of_status(status, endpoint.address()))
             }
             // The connection may be dead: the next call dials anew.
             Err(_) => {
                 endpoint.drop_connection(established.number).await;
-                AttemptOutcome::Silent { waited, reached: true }
+                Err(AttemptFailure::Silent { waited, reached: true })
             }
         }
     }
@@ -308,13 +321,12 @@ impl RespondingEndpoint<'_> {
     /// A definite [`ClientError`], if other endpoints would say the same.
     pub(super) fn broke_off(self, status: Status) -> Result<EndpointTrouble, ClientError> {
         let Self(endpoint) = self;
-        let what = match AttemptOutcome::<Infallible>::of_status(status, endpoint.address()) {
-            AttemptOutcome::Answered(never) => match never {},
-            AttemptOutcome::Silent { waited, .. } => silence(waited),
-            AttemptOutcome::Definite(error) | AttemptOutcome::Provisional(error) => return Err(error),
-            AttemptOutcome::Failed(error) => error.to_string(),
-            AttemptOutcome::Next { what, .. } => what,
-            AttemptOutcome::Refused { reason, .. } => reason,
+        let what = match AttemptFailure::of_status(status, endpoint.address()) {
+            AttemptFailure::Silent { waited, .. } => silence(waited),
+            AttemptFailure::Definite(error) | AttemptFailure::Provisional(error) => return Err(error),
+            AttemptFailure::Failed(error) => error.to_string(),
+            AttemptFailure::Next { what, .. } => what,
+            AttemptFailure::Refused { reason, .. } => reason,
         };
         endpoint.failed(Instant::now());
         Ok(EndpointTrouble::new(endpoint.address(), what))
@@ -344,7 +356,7 @@ impl FailedAttempts {
     }
 }
 
-impl<T> AttemptOutcome<T> {
+impl AttemptFailure {
     fn of_dialling(error: DialError) -> Self {
         match refusal(&error) {
             Some(reason) => Self::Refused { reason, source: Box::new(error) },

@@ -54,7 +54,7 @@ impl Budget {
 
 /// A request of a unary method.
 pub(super) trait UnaryRequest: Sized {
-    type Response;
+    type Response: Send;
 
     fn send(
         channel: Channel,
@@ -124,7 +124,7 @@ impl Client {
     /// which tells a node that a repeated command is the same one.
     pub(super) async fn call<R: UnaryRequest>(
         &self,
-        request: impl Fn(String) -> R,
+        request: impl Fn(String) -> R + Sync,
     ) -> Result<R::Response, ClientError> {
         self.call_as(TraceId::draw(), request).await
     }
@@ -133,7 +133,7 @@ impl Client {
     pub(super) async fn call_as<R: UnaryRequest>(
         &self,
         trace: TraceId,
-        request: impl Fn(String) -> R,
+        request: impl Fn(String) -> R + Sync,
     ) -> Result<R::Response, ClientError> {
         let send =
             |channel, budget: Budget| R::send(channel, budget.bounded(request(budget.trace.to_string())));

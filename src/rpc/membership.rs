@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
-use tracing::Instrument;
 
+use super::serving::spawn;
 use crate::domain::ids::NodeId;
-use crate::metadata::{HINT_KEY, NOT_BEGUN_KEY, carried};
+use crate::metadata::{HINT_KEY, NOT_BEGUN_KEY};
 use crate::proto::{MemberProgress, MembershipChange, peer};
 use crate::raft::NodeError;
 use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};
@@ -161,7 +161,7 @@ where
             let _ = failed.send(Err(status)).await;
         }
     };
-    tokio::spawn(carried(work).in_current_span());
+    spawn(work);
     ReceiverStream::new(progress).map(Ok).chain(ReceiverStream::new(failure)).boxed()
 }
 

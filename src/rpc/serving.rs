@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt as _, future, stream};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, future, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -33,7 +33,7 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `work` in a task of its own, as a part of the current request.
 pub(super) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    tokio::spawn(carried(work).in_current_span())
+    crate::task::spawn(carried(work.boxed()).in_current_span())
 }
 
 /// What a streaming method returns.

@@ -43,6 +43,7 @@ use crate::store::directory::{DataDir, Owner};
 use crate::store::log::LogOptions;
 use crate::store::machine::MachineOptions;
 use crate::store::policy::SnapshotPolicy;
+use crate::task::spawn;
 use crate::telemetry;
 use crate::tls::{Tls, TlsError, TlsPaths};
 
@@ -280,7 +281,7 @@ impl Server {
         let ports = OpenPorts { api, peer, admin, health };
         let watching = CancellationToken::new();
         let _ends_with_this = watching.clone().drop_guard();
-        tokio::spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
+        spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
         let feeding = notify::feed_watchdog(context.node.clone());
         tracing::info!(node = context.node.options().id, "serving");
         notify::serving(context.node.options().id);

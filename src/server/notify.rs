@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use sd_notify::NotifyState;
-use tokio::task::spawn_blocking;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::domain::ids::NodeId;
 use crate::raft::Node;
+use crate::task::{spawn, spawn_blocking};
 
 /// How often a starting node is checked for progress.
 const START_POLL: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub(super) fn starting(data_dir: &Path) -> Option<AbortOnDropHandle<()>> {
             tokio::time::sleep(START_POLL).await;
         }
     };
-    Some(AbortOnDropHandle::new(tokio::spawn(watch)))
+    Some(AbortOnDropHandle::new(spawn(watch)))
 }
 
 /// The time of the last write in `directory`, as far as it can be read.
@@ -79,7 +79,7 @@ pub(super) fn feed_watchdog(node: Node) -> Option<AbortOnDropHandle<()>> {
             }
         }
     };
-    Some(AbortOnDropHandle::new(tokio::spawn(feed)))
+    Some(AbortOnDropHandle::new(spawn(feed)))
 }
 
 /// Asks not to be killed before `limit` has passed.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -346,7 +347,7 @@ impl Tasks {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        self.tracker.spawn(self.cut.clone().run_until_cancelled_owned(task));
+        self.tracker.spawn(self.cut.clone().run_until_cancelled_owned(task.boxed()));
     }
 
     /// Whether all tasks end within `limit`.

@@ -12,6 +12,7 @@ use super::expiry::{CertificateExpiry, CertificateKind, Urgency};
 use super::revocation::Retained;
 use super::{Tls, TlsError, calendar, unix_now};
 use crate::mutex::lock;
+use crate::task::spawn_blocking;
 
 /// The time after which a warning is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -53,7 +54,7 @@ impl Tls {
         while stop.run_until_cancelled(tokio::time::sleep(every)).await.is_some() {
             let this = self.clone();
             let before = changed.take();
-            match tokio::task::spawn_blocking(move || this.check_files(before)).await {
+            match spawn_blocking(move || this.check_files(before)).await {
                 Ok((now, reloaded)) => {
                     changed = now;
                     if reloaded {

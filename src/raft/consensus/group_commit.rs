@@ -14,6 +14,8 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
+use crate::task::spawn;
+
 /// Most commands in a batch.
 pub const COMMANDS_PER_GROUP_MAX: usize = 256;
 /// A batch is closed by the command that brings it to this size: some hundred escrows, or one batch of an
@@ -69,7 +71,7 @@ where
         let (queue, queued) = mpsc::unbounded_channel();
         let send: Arc<SendBatch<T, A>> = Arc::new(move |commands| Box::pin(send(commands)));
         let in_flight = Arc::new(Semaphore::new(1));
-        tokio::spawn(send_batches(queued, in_flight.clone(), send.clone()));
+        spawn(send_batches(queued, in_flight.clone(), send.clone()));
         Self { queue, in_flight, send }
     }
 

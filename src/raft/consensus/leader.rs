@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
@@ -100,19 +101,27 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::propose`].
-    pub async fn propose_within(&self, command: &Command, limit: Duration) -> Result<Committed, NodeError> {
-        let outcome = match self.proposal(command) {
-            Ok(proposal) => self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await,
-            Err(error) => Err(error),
-        };
-        self.options().metrics.raft.proposals.count(match &outcome {
-            Ok(_) => ProposalOutcome::Committed,
-            Err(NodeError::NoQuorum(_) | NodeError::NotLeader(_)) => ProposalOutcome::NoQuorum,
-            Err(NodeError::Unconfirmed(_)) => ProposalOutcome::Unconfirmed,
-            Err(NodeError::Overloaded { .. }) => ProposalOutcome::Overloaded,
-            Err(_) => ProposalOutcome::Failed,
-        });
-        outcome
+    pub fn propose_within<'a>(
+        &'a self,
+        command: &'a Command,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Committed, NodeError>> {
+        Box::pin(async move {
+            let outcome = match self.proposal(command) {
+                Ok(proposal) => {
+                    self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await
+                }
+                Err(error) => Err(error),
+            };
+            self.options().metrics.raft.proposals.count(match &outcome {
+                Ok(_) => ProposalOutcome::Committed,
+                Err(NodeError::NoQuorum(_) | NodeError::NotLeader(_)) => ProposalOutcome::NoQuorum,
+                Err(NodeError::Unconfirmed(_)) => ProposalOutcome::Unconfirmed,
+                Err(NodeError::Overloaded { .. }) => ProposalOutcome::Overloaded,
+                Err(_) => ProposalOutcome::Failed,
+            });
+            outcome
+        })
     }
 
     /// Checks that this node may take `command` now, and encodes it.

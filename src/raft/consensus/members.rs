@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use crate::domain::ids::NodeId;
 use crate::domain::lookup;
 use crate::domain::records::NodeRecord;
+use crate::task::spawn;
 
 use super::Consensus;
 use super::forwarding::member_client;
@@ -139,7 +140,7 @@ impl Consensus {
     pub(super) fn watch_quorum(&self) {
         let (mut metrics, quorum) = (self.core.raft.metrics(), self.core.quorum.clone());
         let interval = QUORUM_CHECK_INTERVAL.min(Duration::from_millis(self.options().heartbeat_ms) / 4);
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 {
                     let metrics = metrics.borrow_and_update();
@@ -164,7 +165,7 @@ impl Consensus {
     pub(super) fn watch_leader(&self) {
         let mut metrics = self.core.raft.server_metrics();
         let changes = self.options().metrics.raft.leader_changes.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let mut last = None;
             loop {
                 let (leader, term) = {

@@ -29,6 +29,7 @@ use std::future::Future;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Semaphore;
@@ -43,6 +44,7 @@ use crate::domain::records::Source;
 use crate::seal::NodeKey;
 use crate::store::directory::DataDir;
 use crate::store::quarantine::Quarantine;
+use crate::task::spawn;
 use crate::tls::Tls;
 
 use self::forwarding::Forwarding;
@@ -268,7 +270,7 @@ impl Consensus {
 
     /// Spawns a task that is cancelled when this node stops.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.core.stop.clone().run_until_cancelled_owned(task));
+        spawn(self.core.stop.clone().run_until_cancelled_owned(task.boxed()));
     }
 
     /// The token that cancels every task of this node.
@@ -307,7 +309,7 @@ impl Consensus {
         // In a separate task, because openraft 0.10.0-alpha.37 panics here if its core failed and the first
         // request to wait for that was cancelled. The node still stops, and reports the failure of the core.
         let raft = self.core.raft.clone();
-        if let Err(error) = tokio::spawn(async move { raft.shutdown().await }).await.flatten() {
+        if let Err(error) = spawn(async move { raft.shutdown().await }).await.flatten() {
             tracing::error!(%error, "stopping the consensus core");
         }
         if let Err(error) = self.core.storage.close().await {

@@ -21,6 +21,7 @@ use crate::domain::ids::NodeId;
 use crate::mutation::Mutation;
 use crate::proto::peer::ReadIndexRequest;
 use crate::raft::error::NodeError;
+use crate::task::spawn;
 
 /// Most readers that wait for one confirmation. Beyond it, readers are told to try again.
 pub const READERS_MAX: usize = 4_096;
@@ -148,7 +149,7 @@ impl ReadIndex {
         F: Future<Output = Result<u64, NodeError>> + Send,
     {
         let (arrivals, mut arrived) = mpsc::channel::<WaitingReader>(READERS_MAX);
-        tokio::spawn(async move {
+        spawn(async move {
             let mut readers = Vec::new();
             while arrived.recv_many(&mut readers, READERS_MAX).await > 0 {
                 let index = confirm().await.map_err(Arc::new);

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Membership;
-use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
@@ -31,6 +30,7 @@ use crate::seal::NodeKey;
 use crate::store::StoreError;
 use crate::store::format::Payload;
 use crate::store::log::Vote;
+use crate::task::spawn_blocking;
 use crate::tls::ExpectedPeer;
 
 use super::admission::feature_level;

@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::task::spawn_blocking;
+
+use crate::task::spawn_blocking;
 
 /// An operation that takes longer than this has waited for the disk, not only for a busy processor.
 const SLOW_AFTER: Duration = Duration::from_millis(100);

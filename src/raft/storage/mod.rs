@@ -8,8 +8,6 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
-use tokio::task::spawn_blocking;
-
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;
 use self::state_machine::StateMachine;
@@ -22,6 +20,7 @@ use crate::store::policy::SnapshotPolicy;
 use crate::store::promises::{DoubtNote, Promises, Shortfall};
 use crate::store::quarantine::{Quarantine, QuarantineNote};
 use crate::store::snapshot::Snapshots;
+use crate::task::spawn_blocking;
 
 /// Sizes and time limits of the storage. Tests use smaller ones.
 #[derive(Debug, Clone, Default)]

@@ -31,7 +31,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -46,6 +45,7 @@ use crate::domain::records::Approval;
 use crate::proto::peer::KeepJournalRequest;
 use crate::store::format;
 use crate::store::journal::{Journal, JournalStats};
+use crate::task::spawn_blocking;
 
 use self::handover_quota::HandoverQuota;
 use crate::raft::consensus::Consensus;

@@ -6,7 +6,6 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::raft::admission::disk_space::RESERVE_BYTES;
@@ -16,6 +15,7 @@ use crate::raft::storage::Storage;
 use crate::store::StoreError;
 use crate::store::directory::Space;
 use crate::store::machine::MachineStats;
+use crate::task::spawn_blocking;
 
 /// Between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);

@@ -6,7 +6,6 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -14,6 +13,7 @@ use crate::domain::ids::NodeId;
 use crate::store::StoreError;
 use crate::store::digest::Digest;
 use crate::store::snapshot::SnapshotFile;
+use crate::task::{spawn, spawn_blocking};
 
 use super::divergence::Divergence;
 use super::fetch_snapshot::fetch;
@@ -72,7 +72,7 @@ impl RepairTask {
     /// Starts `repair` in a task of its own, unless one is running.
     pub fn start(&mut self, repair: impl Future<Output = Result<Digest, NodeError>> + Send + 'static) {
         if self.running.is_none() {
-            self.running = Some(AbortOnDropHandle::new(tokio::spawn(repair)));
+            self.running = Some(AbortOnDropHandle::new(spawn(repair)));
         }
     }
 

@@ -12,7 +12,6 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::domain::ids::NodeId;
@@ -22,6 +21,7 @@ use crate::store::StoreError;
 use crate::store::directory::DataDir;
 use crate::store::quarantine::{Cause, Quarantine, Stage};
 use crate::store::snapshot::Snapshots;
+use crate::task::spawn_blocking;
 use crate::tls::Tls;
 
 use super::fetch_snapshot::fetch;

@@ -12,10 +12,10 @@ mod query;
 mod send;
 
 use tonic::{Request, Status};
-use tracing::Instrument as _;
 
 use self::query::ReportQuery;
 use self::send::ReportSender;
+use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
 use super::{Context, now, wire};
 use crate::domain::audit::query::{Filter, Window};
@@ -27,7 +27,6 @@ use crate::domain::policy::{Operation, must_name_user};
 use crate::domain::records::LogPosition;
 use crate::domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
 use crate::domain::state::StateError;
-use crate::metadata::carried;
 use crate::proto::{Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow};
 use crate::raft::NodeError;
 use crate::store::spool::Spool;
@@ -92,7 +91,7 @@ impl Context {
         let freshness = self.fresh(request.consistency).await?;
         tracing::info!(by = %caller.identity, report = %kind, "a report is made");
         let sender = ReportSender::new(self.clone(), serving, query.order);
-        tokio::spawn(carried(sender.run(query, freshness)).in_current_span());
+        spawn(sender.run(query, freshness));
         Ok(answers)
     }
 

@@ -19,6 +19,7 @@ use crate::store::StoreError;
 use crate::store::format;
 use crate::store::spool::Spool;
 use crate::store::spool::sort::Sorter;
+use crate::task::spawn_blocking;
 
 /// Most rows of a batch, and about how many bytes.
 const BATCH_ROWS: usize = 256;
@@ -74,7 +75,7 @@ impl ReportSender {
         };
         let header = super::header(&query.machines, &source, freshness);
         let span = tracing::Span::current();
-        let served = tokio::task::spawn_blocking(move || {
+        let served = spawn_blocking(move || {
             let _in_span = span.enter();
             self.serve(header, &query, source, spool);
         });

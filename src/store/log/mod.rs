@@ -29,7 +29,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::{Config, RaftLog};
-use tokio::task::spawn_blocking;
 
 use self::settle::settle;
 use self::shared::{SharedLog, holds, next_index, state_of};
@@ -41,6 +40,7 @@ use crate::domain::ids::NodeId;
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
 use crate::mutation::Mutation;
+use crate::task::spawn_blocking;
 
 /// Entries kept in memory for readers.
 pub const CACHE_MAX_ENTRIES: usize = 65_536;

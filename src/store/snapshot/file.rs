@@ -15,6 +15,7 @@ use crate::store::StoreError;
 use crate::store::applied::Applied;
 use crate::store::files::FromStart;
 use crate::store::format::{self, FormatError, VALUE_MAX_BYTES};
+use crate::task::spawn_blocking;
 
 /// A complete snapshot file. Clones share the open file.
 #[derive(Debug, Clone)]
@@ -79,7 +80,7 @@ impl SnapshotFile {
             file.read_exact_at(&mut chunk, offset)?;
             Ok(chunk.into())
         };
-        tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
+        spawn_blocking(read).await.map_err(io::Error::other)?
     }
 
     /// Opens the file at `path` and reads its header and its end, but not its rows.
