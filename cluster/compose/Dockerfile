@@ -4,10 +4,10 @@ FROM rust:1.90-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends cmake g++ make
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --release
+RUN cargo build --locked --profile dist
 
 FROM debian:bookworm-slim
-COPY --from=build /source/target/release/strongroom /usr/bin/strongroom
+COPY --from=build /source/target/dist/strongroom /usr/bin/strongroom
 USER 10001:10001
 STOPSIGNAL SIGTERM
 EXPOSE 7420 7421 7422
