@@ -90,7 +90,7 @@ struct LackingKey {
     kind: &'static str,
     state: KeyState,
     escrowed_at: String,
-    outcome: SalvageOutcome,
+    outcome: LostKeyOutcome,
     /// The id under which the key is stored, or would be.
     kept_as: Option<KeyId>,
     /// Why the key cannot be returned, if so.
@@ -99,7 +99,7 @@ struct LackingKey {
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum SalvageOutcome {
+enum LostKeyOutcome {
     CannotOpen,
     Kept,
     Known,
@@ -171,17 +171,17 @@ impl DiskSearch {
         let (outcome, kept_as, reason) = match said {
             // Another state of the disk had the key intact.
             Err(_) if before.is_some() => return,
-            Err(why) => (SalvageOutcome::CannotOpen, None, Some(why)),
+            Err(why) => (LostKeyOutcome::CannotOpen, None, Some(why)),
             Ok(Salvaged::Known) => match before {
                 // An earlier attempt stored it, but its answer was lost.
-                Some(LackingKey { outcome: SalvageOutcome::Lacking, kept_as, .. }) => {
-                    (SalvageOutcome::Kept, *kept_as, None)
+                Some(LackingKey { outcome: LostKeyOutcome::Lacking, kept_as, .. }) => {
+                    (LostKeyOutcome::Kept, *kept_as, None)
                 }
-                _ => (SalvageOutcome::Known, None, None),
+                _ => (LostKeyOutcome::Known, None, None),
             },
-            Ok(Salvaged::Lacking(id)) => (SalvageOutcome::Lacking, Some(id), None),
-            Ok(Salvaged::Kept(id)) => (SalvageOutcome::Kept, Some(id), None),
-            Ok(Salvaged::Refused(refused)) => (SalvageOutcome::Refused, None, Some(refused.message)),
+            Ok(Salvaged::Lacking(id)) => (LostKeyOutcome::Lacking, Some(id), None),
+            Ok(Salvaged::Kept(id)) => (LostKeyOutcome::Kept, Some(id), None),
+            Ok(Salvaged::Refused(refused)) => (LostKeyOutcome::Refused, None, Some(refused.message)),
         };
         let key = LackingKey {
             key_id: key.id,
@@ -213,7 +213,7 @@ impl DiskSearch {
 }
 
 fn kept<'a>(keys: impl Iterator<Item = &'a LackingKey>) -> usize {
-    keys.filter(|key| key.outcome == SalvageOutcome::Kept).count()
+    keys.filter(|key| key.outcome == LostKeyOutcome::Kept).count()
 }
 
 impl SalvageReport {
@@ -254,11 +254,11 @@ impl LackingKey {
 
     fn cells(&self) -> Vec<String> {
         let mut remark = match self.outcome {
-            SalvageOutcome::CannotOpen => "cannot be opened, see below",
-            SalvageOutcome::Kept => "given back",
-            SalvageOutcome::Known => "given back meanwhile",
-            SalvageOutcome::Lacking => "lacking",
-            SalvageOutcome::Refused => "refused, see below",
+            LostKeyOutcome::CannotOpen => "cannot be opened, see below",
+            LostKeyOutcome::Kept => "given back",
+            LostKeyOutcome::Known => "given back meanwhile",
+            LostKeyOutcome::Lacking => "lacking",
+            LostKeyOutcome::Refused => "refused, see below",
         }
         .to_owned();
         if let Some(id) = self.new_id() {
@@ -284,11 +284,11 @@ mod tests {
         let own = KeyId(Uuid::nil());
         let why = || Some("why".to_owned());
         let outcomes = [
-            (SalvageOutcome::CannotOpen, None, why()),
-            (SalvageOutcome::Kept, Some(own), None),
-            (SalvageOutcome::Known, None, None),
-            (SalvageOutcome::Lacking, Some(KeyId(Uuid::max())), None),
-            (SalvageOutcome::Refused, None, why()),
+            (LostKeyOutcome::CannotOpen, None, why()),
+            (LostKeyOutcome::Kept, Some(own), None),
+            (LostKeyOutcome::Known, None, None),
+            (LostKeyOutcome::Lacking, Some(KeyId(Uuid::max())), None),
+            (LostKeyOutcome::Refused, None, why()),
         ];
         let lacking = outcomes.map(|(outcome, kept_as, reason)| LackingKey {
             key_id: own,

@@ -16,7 +16,7 @@ use strongroom::seal::{Keyring, NodeKey};
 use strongroom::secret::Secret;
 use strongroom::store::format;
 use strongroom::store::journal::{Journal, JournalError};
-use strongroom::store::log::{Log, LogOptions, Vote};
+use strongroom::store::log::{Log, LogOptions, StoredVote};
 use strongroom::store::quarantine::QuarantineNote;
 use strongroom::store::snapshot::Snapshots;
 use strongroom::tls::ca::{Authority, IssueRequest};
@@ -45,7 +45,7 @@ fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// What a log holds: its entries and its vote.
-type Held = (Vec<(LogPosition, Vec<u8>)>, Option<Vote>);
+type Held = (Vec<(LogPosition, Vec<u8>)>, Option<StoredVote>);
 
 fn held(log: &Log) -> Held {
     let entries = log.read_blocking(0, u64::MAX, usize::MAX).expect("it was read when it was opened");
@@ -63,7 +63,7 @@ fn a_chunk_of_the_log_is_refused_or_holds_nothing_that_was_not_written() {
         for index in 1..=9 {
             let entry = (LogPosition { term: 1 + index / 4, index }, vec![7; 10 * index as usize]);
             log.append(vec![entry], drop).await.unwrap();
-            log.save_vote(Vote { term: index, committed: index % 2 == 0, node: 2 }).await.unwrap();
+            log.save_vote(StoredVote { term: index, committed: index % 2 == 0, node: 2 }).await.unwrap();
         }
         log.save_committed(LogPosition { term: 1, index: 3 }).await.unwrap();
         log.sync().await.unwrap();

@@ -11,7 +11,7 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;
 use strongroom::store::format::Payload;
-use strongroom::store::log::Vote;
+use strongroom::store::log::StoredVote;
 use strongroom::store::machine::{Machine, MachineOptions};
 
 use super::base::StoppedBase;
@@ -186,7 +186,7 @@ async fn what_was_applied_is_kept_where_the_log_has_lost_it() {
 async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_is() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
-    let vote = |term| Vote { term, committed: true, node: 1 };
+    let vote = |term| StoredVote { term, committed: true, node: 1 };
     node.storage.log.save_vote(vote(1)).await.unwrap();
     node.escrow(0, 20).await;
     let reopened = async |dir: &Path| {

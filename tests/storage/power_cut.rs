@@ -9,7 +9,7 @@ use strongroom::domain::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom::domain::records::{LogPosition, Source};
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::journal::{Journal, JournalError};
-use strongroom::store::log::{Log, LogOptions, Vote};
+use strongroom::store::log::{Log, LogOptions, StoredVote};
 use uuid::Uuid;
 
 use super::disks::Disk;
@@ -57,7 +57,7 @@ async fn an_entry_that_the_log_says_is_on_the_disk_is_there_after_a_power_cut() 
 async fn a_vote_that_was_given_is_there_after_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let log = Log::open(&root, &LogOptions::default()).unwrap();
-    let vote = Vote { term: 3, committed: false, node: 2 };
+    let vote = StoredVote { term: 3, committed: false, node: 2 };
     log.save_vote(vote).await.unwrap();
     disk.copy();
     drop(log);

@@ -32,7 +32,7 @@ pub mod row;
 
 pub use self::bundle::{Bundle, without_secrets};
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
-pub use self::recovery::KeyRequest;
+pub use self::recovery::AuditedRequest;
 pub use self::row::{Cell, Column, ColumnKind, LIST_SEPARATOR};
 
 use self::enterprise::Overview;

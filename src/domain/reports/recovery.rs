@@ -11,7 +11,7 @@ use crate::domain::secrets::SecretKind;
 
 columns! {
     /// The columns of the report.
-    COLUMNS, request_row(request: &KeyRequest<'_>, kind: Option<SecretKind>):
+    COLUMNS, request_row(request: &AuditedRequest<'_>, kind: Option<SecretKind>):
     "time" Time = Cell::Time(request.at),
     "source" Text = Cell::Text(request.by.role.to_string()),
     "status" Text = Cell::Text(request.status.to_owned()),
@@ -28,7 +28,7 @@ columns! {
 }
 
 /// A request for a key, from its audit record.
-pub struct KeyRequest<'a> {
+pub struct AuditedRequest<'a> {
     at: Timestamp,
     by: &'a Identity,
     node: NodeId,
@@ -43,7 +43,7 @@ pub struct KeyRequest<'a> {
     sequence: u64,
 }
 
-impl<'a> KeyRequest<'a> {
+impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
     pub fn of(record: &'a AuditRecord) -> Option<Self> {
         let (reason, (status, details)) = match &record.event {

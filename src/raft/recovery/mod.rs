@@ -29,7 +29,7 @@ use crate::proto::peer::{self, DescribeResponse};
 use crate::seal::NodeKey;
 use crate::store::StoreError;
 use crate::store::format::Payload;
-use crate::store::log::Vote;
+use crate::store::log::StoredVote;
 use crate::task::spawn_blocking;
 use crate::tls::ExpectedPeer;
 
@@ -245,7 +245,7 @@ impl Storage {
         let membership = Membership::new(vec![BTreeSet::from([id])], nodes)
             .map_err(|error| StoreError::Log(std::io::Error::other(error.to_string())))?;
         // The vote is saved first. It keeps this node from voting for anyone else in the same term.
-        let vote = Vote { term: position.term, committed: false, node: id };
+        let vote = StoredVote { term: position.term, committed: false, node: id };
         self.log.save_vote(vote).await.map_err(StoreError::Log)?;
         let record = Payload::Membership(&encode_membership(&membership)).encode();
         self.log.append(vec![(position, record)], drop).await.map_err(StoreError::Log)?;

@@ -80,7 +80,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
 }
 
 /// Converts a stored vote to openraft's type.
-pub(in crate::raft) fn vote_of(vote: log::Vote) -> VoteOf<TypeConfig> {
+pub(in crate::raft) fn vote_of(vote: log::StoredVote) -> VoteOf<TypeConfig> {
     Vote { leader_id: LeaderId { term: vote.term, voted_for: vote.node }, committed: vote.committed }
 }
 
@@ -142,7 +142,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
-        let vote = log::Vote {
+        let vote = log::StoredVote {
             term: vote.leader_id.term,
             committed: vote.committed,
             node: vote.leader_id.voted_for,

@@ -10,7 +10,7 @@ use super::{Context, ReportSource, SourceData, cells};
 use crate::domain::audit::query::{Filter, Window};
 use crate::domain::ids::MachineId;
 use crate::domain::lookup;
-use crate::domain::reports::{Cell, KeyRequest, RecoveryFilter, ReportBuilder};
+use crate::domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
 use crate::proto::report_chunk::Part;
 use crate::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use crate::raft::NodeError;
@@ -176,7 +176,9 @@ impl ReportSender {
             let view = self.context.node.view()?;
             let page = window.next_page(&view, &Filter::default(), false).map_err(NodeError::State)?;
             let mut rows = Vec::new();
-            for request in page.iter().filter_map(KeyRequest::of).filter(|request| request.matches(filter)) {
+            for request in
+                page.iter().filter_map(AuditedRequest::of).filter(|request| request.matches(filter))
+            {
                 let key = lookup::key(&view, request.key_id).map_err(NodeError::State)?;
                 // As of the report's own index: this view may be newer.
                 let key = key.filter(|key| key.position.index <= index);

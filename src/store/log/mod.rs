@@ -89,7 +89,7 @@ impl Default for LogOptions {
 /// In one term, an elected leader orders after any vote and so replaces it: the node may have voted for
 /// another candidate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Vote {
+pub struct StoredVote {
     /// The term.
     pub term: u64,
     /// A quorum agreed: `node` leads the term.
@@ -102,7 +102,7 @@ pub struct Vote {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogState {
     /// The last saved vote.
-    pub vote: Option<Vote>,
+    pub vote: Option<StoredVote>,
     /// The last saved commit index.
     pub committed: Option<LogPosition>,
     /// The last entry that was purged.
@@ -266,7 +266,7 @@ impl Log {
     ///
     /// # Errors
     /// The vote is older than the saved one, or the log cannot be written.
-    pub async fn save_vote(&self, vote: Vote) -> io::Result<()> {
+    pub async fn save_vote(&self, vote: StoredVote) -> io::Result<()> {
         if Mutation::ForgetVote.is_active() {
             return Ok(());
         }
@@ -278,7 +278,7 @@ impl Log {
     }
 
     /// The last saved vote.
-    pub fn vote(&self) -> io::Result<Option<Vote>> {
+    pub fn vote(&self) -> io::Result<Option<StoredVote>> {
         Ok(self.0.read()?.log_state().vote().copied())
     }
 

@@ -34,7 +34,7 @@ async fn indexes(log: &Log) -> Vec<u64> {
 async fn what_was_flushed_is_there_after_reopening() {
     let (dir, log) = new_log();
     append(&log, (1..=200).map(|index| entry(1, index)).collect()).await.unwrap();
-    let vote = Vote { term: 3, committed: true, node: 2 };
+    let vote = StoredVote { term: 3, committed: true, node: 2 };
     log.save_vote(vote).await.unwrap();
     log.save_committed(LogPosition { term: 1, index: 150 }).await.unwrap();
     // A copy is what a crash leaves: it has nothing of this process's memory.
@@ -76,9 +76,9 @@ async fn how_far_it_is_committed_is_synced_unless_an_append_has_done_it() {
 #[tokio::test]
 async fn a_leader_of_the_same_term_replaces_another_vote_and_nothing_goes_back() {
     let (_dir, log) = new_log();
-    log.save_vote(Vote { term: 2, committed: false, node: 3 }).await.unwrap();
-    log.save_vote(Vote { term: 2, committed: true, node: 1 }).await.unwrap();
-    assert!(log.save_vote(Vote { term: 1, committed: true, node: 3 }).await.is_err());
+    log.save_vote(StoredVote { term: 2, committed: false, node: 3 }).await.unwrap();
+    log.save_vote(StoredVote { term: 2, committed: true, node: 1 }).await.unwrap();
+    assert!(log.save_vote(StoredVote { term: 1, committed: true, node: 3 }).await.is_err());
 }
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn a_flipped_bit_never_makes_the_log_forget() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), &LogOptions::default()).unwrap();
     append(&log, vec![entry(1, 1), entry(1, 2), entry(1, 3)]).await.unwrap();
-    let vote = Vote { term: 7, committed: false, node: 2 };
+    let vote = StoredVote { term: 7, committed: false, node: 2 };
     log.save_vote(vote).await.unwrap();
     append(&log, vec![entry(1, 4)]).await.unwrap();
     drop(log);
@@ -220,7 +220,7 @@ async fn after_a_chunk_that_could_not_be_begun_nothing_is_written() {
         assert!(written.is_err(), "entry {next}");
         assert!(!told.await.unwrap(), "entry {next}");
     }
-    assert!(log.save_vote(Vote { term: 2, committed: false, node: 1 }).await.is_err());
+    assert!(log.save_vote(StoredVote { term: 2, committed: false, node: 1 }).await.is_err());
     assert!(log.sync().await.is_err());
     drop(log);
     let acknowledged = (1..index).collect::<Vec<_>>();

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use raft_log::codeq::{Decode, Encode};
 
-use super::Vote;
+use super::StoredVote;
 use crate::domain::records::LogPosition;
 use crate::store::format::VALUE_MAX_BYTES;
 
@@ -17,7 +17,7 @@ pub(super) struct Wal;
 impl raft_log::Types for Wal {
     type LogId = LogPosition;
     type LogPayload = EntryBytes;
-    type Vote = Vote;
+    type Vote = StoredVote;
     type Callback = OnFlush;
     type UserData = Unused;
 
@@ -121,7 +121,7 @@ impl Decode for LogPosition {
     }
 }
 
-impl Encode for Vote {
+impl Encode for StoredVote {
     fn encode<W: Write>(&self, mut writer: W) -> io::Result<usize> {
         writer.write_all(&self.term.to_be_bytes())?;
         writer.write_all(&[u8::from(self.committed)])?;
@@ -130,7 +130,7 @@ impl Encode for Vote {
     }
 }
 
-impl Decode for Vote {
+impl Decode for StoredVote {
     fn decode<R: Read>(mut reader: R) -> io::Result<Self> {
         let term = read_u64(&mut reader)?;
         let mut committed = [0];
@@ -210,11 +210,11 @@ mod tests {
     fn records_keep_their_bytes() {
         let position = LogPosition { term: 2, index: 258 };
         assert_eq!(hex(&position), "00000000000000020000000000000102");
-        let vote = Vote { term: 2, committed: true, node: 3 };
+        let vote = StoredVote { term: 2, committed: true, node: 3 };
         let bytes = "0000000000000002010000000000000003";
         assert_eq!(hex(&vote), bytes);
         assert_eq!(
-            Vote::decode(&data_encoding::HEXLOWER.decode(bytes.as_bytes()).unwrap()[..]).unwrap(),
+            StoredVote::decode(&data_encoding::HEXLOWER.decode(bytes.as_bytes()).unwrap()[..]).unwrap(),
             vote
         );
         let record = EntryBytes(Bytes::from_static(b"ab"));

@@ -12,7 +12,7 @@ use crate::domain::memory::Memory;
 use crate::domain::records::MachineRecord;
 use crate::domain::reports::query::stale_days;
 use crate::domain::reports::{
-    Bundle, Cell, KeyRequest, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
+    AuditedRequest, Bundle, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
 };
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
@@ -64,7 +64,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
     let mut rows = Vec::new();
     while !window.is_empty() {
         let page = window.next_page(state, &Filter::default(), false)?;
-        for request in page.iter().filter_map(KeyRequest::of).filter(|request| request.matches(&filter)) {
+        for request in page.iter().filter_map(AuditedRequest::of).filter(|request| request.matches(&filter)) {
             rows.push(request.row(lookup::key(state, request.key_id)?.map(|key| key.kind)));
         }
     }
