@@ -97,6 +97,9 @@ pub enum Action {
     /// [`REVIEWED_PER_ENTRY_MAX`](super::apply::REVIEWED_PER_ENTRY_MAX). An empty list says that all are
     /// done.
     Review(Vec<ReviewedMachine>),
+    /// End the caller's sessions of the portal, up to and including those of this
+    /// [generation](super::records::SessionGeneration).
+    SignOut(u64),
 }
 
 impl Action {
@@ -143,6 +146,7 @@ impl Action {
             Self::Salvage(_) => "salvage",
             Self::ImportKeys(_) => "import-keys",
             Self::Review(_) => "review",
+            Self::SignOut(_) => "sign-out",
         }
     }
 }

@@ -84,6 +84,36 @@ pub struct RevealGrounds<'a> {
     pub level: FeatureLevel,
 }
 
+/// The rule that denied a reveal, for callers that explain it in words of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DenialCause {
+    /// The role may not reveal keys, or none of this kind.
+    Role,
+    /// The user is not on record for the machine.
+    User,
+    /// The machine has no users on record, so no name can help.
+    NoUsers,
+    /// There were too many reveals or denials. The next request can succeed at this time.
+    Limit(Timestamp),
+}
+
+impl DenialCause {
+    /// The cause of a refusal in this file. Refusals are stored as text, which only a new feature level may
+    /// change.
+    pub fn of(refusal: &str) -> Option<Self> {
+        if refusal.contains("; the next one is ") {
+            return refusal.rsplit(' ').next()?.parse().ok().map(Self::Limit);
+        }
+        if refusal.starts_with("no user is on record") {
+            return Some(Self::NoUsers);
+        }
+        if refusal.contains("a user of") {
+            return Some(Self::User);
+        }
+        refusal.contains(" may not reveal ").then_some(Self::Role)
+    }
+}
+
 /// Decides about a reveal.
 ///
 /// # Errors

@@ -46,16 +46,17 @@ impl FeatureLevel {
     /// Machines are found by names with spaces. In the policy, a pattern such as `PC-1.*` no longer matches a
     /// machine without a domain.
     pub const SPOKEN_NAMES: Self = Self(8);
+    /// Signing out of the portal ends a session at every node.
+    pub const SESSIONS: Self = Self(9);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self(8);
+    pub const SUPPORTED: Self = Self(9);
 
     /// The lowest level that allows `command`.
     pub fn required_by(command: &Command) -> Self {
-        // Releases without end users cannot even decode a command from one.
-        if command.by.role == Role::SelfService {
-            return Self::DESK;
-        }
         match &command.action {
+            Action::SignOut(_) => Self::SESSIONS,
+            // Releases without end users cannot even decode a command from one.
+            _ if command.by.role == Role::SelfService => Self::DESK,
             Action::SetPolicy(set) if set.policy.contains(DOMAINS) => Self::NAMES,
             Action::Initialize(_)
             | Action::Escrow(_)

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::digest::Canonical;
 use super::secrets::check_is_none;
 use super::typed::{composed, hex_digit, is_separator};
 
@@ -160,6 +161,14 @@ uuid_id!(
     /// The id of a recovery key: the protector's GUID for BitLocker, otherwise a UUID drawn by the caller.
     KeyId
 );
+
+impl RequestId {
+    /// The id of a request that `parts` identify, so that every retry has the same one.
+    pub fn derived(parts: &[&[u8]]) -> Self {
+        let label = Canonical::new("strongroom request id v1");
+        Self(KeyId::derived(&parts.iter().fold(label, |hashed, part| hashed.bytes(part)).sha256()).0)
+    }
+}
 
 impl FromStr for KeyId {
     type Err = Invalid;

@@ -15,7 +15,7 @@ const PATH_ENDS_MAX_BYTES: (usize, usize) = (96, 96);
 ///
 /// # Errors
 /// [`Invalid`].
-pub(super) fn read<T: DeserializeOwned>(root: &str, whole: &str, text: &str) -> Result<T, Invalid> {
+pub fn read<T: DeserializeOwned>(root: &str, whole: &str, text: &str) -> Result<T, Invalid> {
     let mut reader = serde_json::Deserializer::from_str(text.trim_start_matches('\u{feff}'));
     let value = serde_path_to_error::deserialize(&mut reader).map_err(|error| {
         // A path ends in a question mark if the field has no name yet.

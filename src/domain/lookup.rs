@@ -16,7 +16,7 @@ use super::policy::document::Policy;
 use super::records::{
     Approval, AuditRecord, ClusterRecord, DenialTally, DepartedNode, ExemptionTally, FeatureLevelRecord,
     KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord,
-    ReconciledEntry, ResealRecord, RevealTally,
+    ReconciledEntry, ResealRecord, RevealTally, SessionGeneration,
 };
 use super::rows::{Heads, ONLY_ROW, number_key};
 use super::state::{Rows, StateError};
@@ -123,6 +123,11 @@ pub fn approval<S: Rows>(rows: &S, id: RequestId) -> Result<Option<Approval>, St
 pub fn reveals<S: Rows>(rows: &S, person: Option<String>) -> Result<RevealTally, StateError> {
     let row = rows.row(&RevealTally::row_key(person.as_deref()))?;
     Ok(row.unwrap_or_else(|| RevealTally::none(person)))
+}
+
+/// The current generation of the sessions of `person`.
+pub fn session_generation<S: Rows>(rows: &S, person: &str) -> Result<u64, StateError> {
+    Ok(rows.row::<SessionGeneration>(person.as_bytes())?.map_or(0, |row| row.current))
 }
 
 /// Recent denials of `person`.

@@ -19,6 +19,7 @@
 //! | [`lookup`] | reading the state, and finding keys |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`disclosure`] | the rules of a reveal |
+//! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`journal`] | decisions of a node without a quorum |
 //! | [`rotation`] | which keys must be replaced, and which wait to be confirmed |
 //! | [`names`] | which machine a name means |
@@ -43,6 +44,7 @@ pub mod ids;
 pub mod inventory;
 pub mod journal;
 pub mod json;
+pub mod key_requests;
 pub mod lookup;
 pub mod memory;
 mod named;

@@ -311,6 +311,16 @@ pub struct ReviewRecord {
     pub done_at: Timestamp,
 }
 
+/// Counts the sign-outs of a person. A session of the portal carries the count at its beginning, and ends when
+/// the count rises. This needs one row for each person, and no clock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionGeneration {
+    /// The [person](Identity::person).
+    pub person: String,
+    /// Sessions of a lower generation have ended.
+    pub current: u64,
+}
+
 /// The policy of reveals: one row, absent until an officer sets one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyRecord {

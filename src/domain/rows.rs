@@ -17,7 +17,7 @@ use super::names::MachineName;
 use super::records::{
     Approval, AuditRecord, ClusterRecord, DenialTally, DepartedNode, ExemptionTally, FeatureLevelRecord,
     Fingerprint, KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord,
-    ReconciledEntry, ResealRecord, RevealTally, ReviewRecord, UsedApproval,
+    ReconciledEntry, ResealRecord, RevealTally, ReviewRecord, SessionGeneration, UsedApproval,
 };
 use super::state::{Row, Table};
 
@@ -140,6 +140,7 @@ row!(RequestSlot, RequestSlot, |row| number_key(row.slot));
 row!(ResealRecord, Reseal, |_| ONLY_ROW.to_vec());
 row!(RevealTally, RevealTally, |tally| Self::row_key(tally.person.as_deref()));
 row!(ReviewRecord, Review, |_| ONLY_ROW.to_vec());
+row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());
 row!(UsedApproval, UsedApproval, |used| used.approval.row_key());
 row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine));
 

@@ -86,6 +86,8 @@ pub enum Table {
     KeyOrigin = 32,
     /// One row: says that machines of older releases were migrated.
     Review = 33,
+    /// Person: the generation of their sessions of the portal.
+    SessionGeneration = 34,
 }
 
 /// A type of row.

@@ -31,6 +31,7 @@ mod review;
 mod room;
 mod rotation;
 mod salvage;
+mod sign_out;
 
 use self::escrow::Offer;
 use super::audit::ChainHead;
@@ -145,6 +146,7 @@ impl<'a, S: State> Turn<'a, S> {
             Action::Salvage(keys) => salvage::apply(self, keys),
             Action::ImportKeys(keys) => escrow_many::apply_imported(self, keys),
             Action::Review(machines) => review::apply(self, machines),
+            Action::SignOut(generation) => sign_out::apply(self, *generation),
         }
     }
 

@@ -159,6 +159,7 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::ImportKeys(_) => canonical.number(26),
         // Not remembered: repeating it changes nothing.
         Action::Review(_) => canonical.number(27),
+        Action::SignOut(_) => canonical.number(28),
     };
     canonical.sha256()
 }

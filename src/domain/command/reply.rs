@@ -80,6 +80,8 @@ pub enum Reply {
     Salvaged(Vec<SalvageOutcome>),
     /// The machines of the command are migrated, as far as they needed it.
     Reviewed,
+    /// The sessions have ended, now or since an earlier entry.
+    SignedOut,
 }
 
 /// The outcome for one salvaged key.

@@ -44,6 +44,11 @@ impl UserName {
         &self.domain
     }
 
+    /// The account name, without the domain.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// The form by which users are compared and indexed: both parts in lower case.
     pub fn folded(&self) -> String {
         lower(&self.to_string())

@@ -38,6 +38,8 @@
 //! | `report report= [now=SECONDS] [as-of=SECONDS] [machine=] [filter=PATTERN] [status=…/…] [finding=…/…] [domain=] [user=] [after=] [days=] [users=] [since=SECONDS] [until=SECONDS] [actor=]` | shows the rows of a report, what is empty left out |
 //! | `find [key=PREFIX] [machine=] [user=] [limit=] [asked-only=] [seen-by=]` | looks keys up |
 //! | `salvage … [state=] [kept=SECONDS] [index=] [seen=SECONDS] [replaced-by=HEX] [instead-of=HEX] [by=]` | offers a key that was lost; as `escrow` |
+//! | `requests [now=SECONDS] [node=]` | shows the recent requests for keys, with those in the journal of that node |
+//! | `sign-out [generation=] [by=]` | ends sessions of the portal |
 //! | `audit [after=]` | verifies the audit chain, and shows the records behind that number |
 //! | `count` | shows how many rows each table has |
 //! | `dump TABLE…` | shows the rows of tables |
@@ -114,6 +116,7 @@ scripts!(
     find,
     initialize,
     inventory,
+    key_requests,
     limits,
     machines,
     names,
@@ -129,7 +132,8 @@ scripts!(
     rotate,
     rotation,
     salvage,
-    self_service
+    self_service,
+    sign_out
 );
 
 /// 2026-01-01T00:00:00Z, where every script begins.
@@ -203,6 +207,10 @@ impl goldenscript::Runner for Script {
             "init" => self.apply(&mut args, "node/1", initialize)?,
             "pending" => self.apply(&mut args, "importer/imp", |args| pending(args, drawn))?,
             "confirm" => self.apply(&mut args, "importer/imp", confirm)?,
+            "requests" => self.key_requests(&mut args)?,
+            "sign-out" => self.apply(&mut args, "helpdesk/desk1", |args| {
+                Ok(Action::SignOut(optional(args, "generation")?.unwrap_or(0)))
+            })?,
             "standing" => self.standing(&mut args)?,
             "policy" => self.apply(&mut args, "officer/olga", set_policy)?,
             "reconcile" => self.apply(&mut args, "node/2", |args| reconcile(args, drawn))?,
@@ -565,6 +573,7 @@ fn describe(reply: &Reply) -> String {
         }
         Reply::Salvaged(outcomes) => salvage::describe(outcomes),
         Reply::Reviewed => "reviewed".to_owned(),
+        Reply::SignedOut => "signed out".to_owned(),
         Reply::ClusterRecovered => "recovered".to_owned(),
         Reply::FeatureLevel(level) => format!("feature level {level}"),
         Reply::Initialized => "initialized".to_owned(),

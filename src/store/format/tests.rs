@@ -280,6 +280,13 @@ fn salvaged_key() -> SalvagedKey {
     SalvagedKey { key, history: Some(history), seen, instead_of: Some(key_id) }
 }
 
+/// Journals on disk are chained by this hash, and the state knows their entries by it.
+#[test]
+fn the_hash_of_a_journal_entry_never_changes() {
+    let hash = data_encoding::HEXLOWER.encode(&journal_entry().hash());
+    assert_eq!(hash, "2fc95d8eb54b1435e7d9802841839960c819aac453e3a1303f804927f9656cb3");
+}
+
 #[test]
 fn commands_keep_decoding() {
     let ClusterRecord { id: cluster, name, offline_recipient, .. } = cluster();
@@ -324,6 +331,7 @@ fn commands_keep_decoding() {
             domain: "corp.example".to_owned(),
             made_at: Some(Timestamp(7)),
         }]),
+        Action::SignOut(7),
         Action::Review(vec![ReviewedMachine {
             machine: "pc-1".parse().unwrap(),
             into: Some(machine()),
@@ -427,6 +435,7 @@ fn rows_of_every_table_keep_decoding() {
     rows.check("row older-key", &older);
     let name = MachineName { host: "pc-0001".to_owned(), is_told: true, machine: approval.machine.clone() };
     rows.check("row machine-name", &name);
+    rows.check("row session-generation", &SessionGeneration { person: "d01".to_owned(), current: 7 });
     rows.check("row review", &ReviewRecord { done_at: Timestamp(7) });
     let missing: Vec<_> = variants_of::<Table>().difference(&rows.0).cloned().collect();
     assert!(missing.is_empty(), "tables without a vector: {missing:?}");
@@ -646,6 +655,7 @@ fn remembered_replies_keep_decoding() {
         ("reply compliance-noted", Reply::ComplianceNoted(uploads)),
         ("reply salvaged", Reply::Salvaged(salvaged)),
         ("reply reviewed", Reply::Reviewed),
+        ("reply signed-out", Reply::SignedOut),
     ];
     check_every(replies, request_row);
     let refusals = vec![

@@ -12,8 +12,8 @@ use crate::domain::journal::degraded::{
     Circumstances, DegradedOutcome, PendingEntries, decide_approval, decide_reveal,
 };
 use crate::domain::journal::{JournalEntry, JournalEvent, JournalPlace};
-use crate::domain::lookup;
 use crate::domain::records::{LogPosition, Source};
+use crate::domain::{key_requests, lookup};
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -81,6 +81,22 @@ impl Script {
         });
         let lines: Vec<String> = lines.collect();
         Ok(if lines.is_empty() { "nothing".to_owned() } else { lines.join("\n") })
+    }
+
+    pub(super) fn key_requests(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        let journal = self.own(optional(args, "node")?.unwrap_or(1));
+        let now = super::at(optional(args, "now")?.unwrap_or(self.seconds));
+        let lines = key_requests::recent(&self.state, &journal, now)?.into_iter().map(|request| {
+            let second = request.approval.and_then(|steps| steps.decided_by).map(|by| by.name);
+            format!(
+                "{:?} of {}: {} decided-by={}",
+                request.reason,
+                request.by.name,
+                request.state,
+                or_none(second)
+            )
+        });
+        Ok(lines.collect::<Vec<_>>().join("\n"))
     }
 
     pub(super) fn heal(&mut self, args: &mut ArgumentConsumer<'_>) -> Outcome {
