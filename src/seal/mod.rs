@@ -29,6 +29,7 @@ mod recipient;
 mod resealed;
 mod sealed;
 mod signed;
+mod token;
 
 pub use error::SealError;
 pub use fingerprint::parse_fingerprint;
@@ -39,6 +40,7 @@ pub use recipient::is_recipient;
 pub use resealed::{Resealed, context_of};
 pub use sealed::{Part, SealContext};
 pub use signed::{Signed, Statement, StatementError};
+pub use token::Token;
 
 #[cfg(test)]
 mod tests;

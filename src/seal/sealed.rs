@@ -163,7 +163,7 @@ impl Keyring {
 }
 
 /// The record key for `binding`.
-fn record_key(data_key: &Key, binding: &[u8]) -> Result<LessSafeKey, SealError> {
+pub(super) fn record_key(data_key: &Key, binding: &[u8]) -> Result<LessSafeKey, SealError> {
     let mut bytes = Zeroizing::new([0; KEY_BYTES]);
     Salt::new(HKDF_SHA256, RECORD_KEY_LABEL)
         .extract(data_key.bytes())
