@@ -5,23 +5,28 @@ use std::path::PathBuf;
 use prost_types::FileDescriptorSet;
 use tonic_prost_build::Builder;
 
-const SERVICES: [&str; 7] = [
+const SERVICES: [&str; 8] = [
     "strongroom/v1/audit.proto",
     "strongroom/v1/cluster.proto",
     "strongroom/v1/compliance.proto",
     "strongroom/v1/escrow.proto",
     "strongroom/v1/peer.proto",
     "strongroom/v1/policy.proto",
+    "strongroom/v1/portal.proto",
     "strongroom/v1/recovery.proto",
 ];
 
 /// Messages that carry plaintext: what shows them is written by hand, in `src/proto.rs`.
-const SECRET_MESSAGES: [&str; 3] =
-    [".strongroom.v1.CustodyRequest", ".strongroom.v1.EscrowRequest", ".strongroom.v1.RecoverResponse"];
+const SECRET_MESSAGES: [&str; 4] = [
+    ".strongroom.v1.CustodyRequest",
+    ".strongroom.v1.EscrowRequest",
+    ".strongroom.v1.RecoverResponse",
+    ".strongroom.v1.SignInLinkResponse",
+];
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 18] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 19] = [
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("ConfirmKeyResponse", &[]),
     ("CustodyAnswer", &[("node", r#"rename = "id""#)]),
@@ -40,7 +45,11 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 18] = [
     ("RotationResponse", &[]),
     ("ShowCompliancePolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
     ("ShowPolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
+    ("SignInLinkResponse", &[]),
 ];
+/// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
+const API_MESSAGES: [&str; 6] =
+    ["ConfirmKeyResponse", "FindResponse", "Freshness", "Key", "RotationKey", "RotationResponse"];
 const DOCUMENT: &str = r#"serialize_with = "json::document""#;
 const TEXT_OR_NULL: &str = r#"serialize_with = "json::text_or_null""#;
 
@@ -61,7 +70,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Derives `Serialize` for [`PRINTED_MESSAGES`].
+/// Derives `Serialize` for [`PRINTED_MESSAGES`], and a schema for [`API_MESSAGES`].
 fn printed(mut config: Builder, descriptors: &FileDescriptorSet) -> Builder {
     for message in descriptors.file.iter().flat_map(|file| &file.message_type) {
         let Some((name, formats)) = PRINTED_MESSAGES.iter().find(|(name, _)| *name == message.name()) else {
@@ -69,10 +78,20 @@ fn printed(mut config: Builder, descriptors: &FileDescriptorSet) -> Builder {
         };
         let path = format!(".strongroom.v1.{name}");
         config = config.message_attribute(&path, "#[derive(serde::Serialize)]");
+        let has_schema = API_MESSAGES.contains(name);
+        if has_schema {
+            config = config.message_attribute(&path, "#[derive(utoipa::ToSchema)]");
+        }
         let times = message.field.iter().filter_map(|field| time_field(field.name()));
         let formats = formats.iter().map(|(field, format)| (*field, (*format).to_owned()));
         for (field, format) in times.chain(formats) {
-            config = config.field_attribute(format!("{path}.{field}"), format!("#[serde({format})]"));
+            let schema = match (has_schema, format.as_str()) {
+                (false, _) => "",
+                (true, TEXT_OR_NULL) => "#[schema(value_type = Option<String>)]",
+                (true, _) => "#[schema(value_type = Option<String>, format = DateTime)]",
+            };
+            config =
+                config.field_attribute(format!("{path}.{field}"), format!("#[serde({format})] {schema}"));
         }
     }
     config

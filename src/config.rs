@@ -9,6 +9,7 @@
 mod layers;
 mod load;
 mod read;
+mod web;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -20,6 +21,7 @@ use serde::Serialize;
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;
+pub use self::web::{OidcSettings, WEB_PORT, WebSettings, provider_url};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{ClusterName, Invalid, NodeId};
 
@@ -80,6 +82,9 @@ pub struct Config {
     pub raft: RaftSettings,
     /// Its behaviour during an upgrade of the cluster.
     pub upgrade: Upgrade,
+    /// The portal and the JSON API. Without the section, the node opens no port for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web: Option<WebSettings>,
 }
 
 /// The addresses a node listens on.
@@ -252,6 +257,7 @@ impl Config {
         let upgrade = Upgrade {
             hold_feature_level: reader.optional_number("upgrade.hold_feature_level", FEATURE_LEVELS),
         };
+        let web = reader.has_section("web").then(|| WebSettings::read(reader, &listen, &advertise));
         let identity = IdentityFile { node_key };
         Self {
             cluster: cluster.unwrap_or_else(|| "unknown".parse().expect("a name by construction")),
@@ -266,6 +272,7 @@ impl Config {
             limits,
             raft,
             upgrade,
+            web,
         }
     }
 

@@ -13,6 +13,7 @@
 //! | [`client`] | the caller's library: endpoints, nearest node, failover, retries |
 //! | [`server`] | builds a node from its configuration, serves it, drains it |
 //! | [`http`] | the admin port: `/metrics`, `/livez`, `/readyz` |
+//! | [`web`] | the web port: the portal, the JSON API, signing in; it calls the operations of [`rpc`] |
 //! | [`rpc`] | the gRPC services, [`rpc::wire`] (protobuf to domain) and [`rpc::guard`] (identity to role) |
 //! | [`raft`] | the only room that names openraft: propose, read, membership, peer network, upkeep |
 //! | [`store`] | the only room that names sled and raft-log: log, machine, snapshots, formats |
@@ -57,6 +58,7 @@ pub mod task;
 pub mod telemetry;
 pub mod text;
 pub mod tls;
+pub mod web;
 
 #[doc(hidden)]
 #[deprecated(note = "use `domain`")]

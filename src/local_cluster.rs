@@ -99,6 +99,7 @@ struct ClusterFileNode {
     api: String,
     peer: String,
     admin: String,
+    web: Option<String>,
     /// `strongroom server --config` with it restarts the node.
     config: PathBuf,
     log: PathBuf,
@@ -306,6 +307,7 @@ impl LocalCluster {
             api: node.api_address(),
             peer: node.peer_address(),
             admin: node.admin_address(),
+            web: node.web_address(),
             config: node.config_path(),
             log: node.log_path(),
         });

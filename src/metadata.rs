@@ -16,6 +16,8 @@ pub const REQUEST_ID_KEY: &str = "strongroom-request-id";
 pub const FIELD_KEY: &str = "strongroom-field";
 /// Metadata key that marks an answer without a quorum: a node with a quorum may answer differently.
 pub const DEGRADED_KEY: &str = "strongroom-degraded";
+/// Metadata key of the request for approval that a reveal waits for.
+pub const APPROVAL_KEY: &str = "strongroom-approval";
 /// Metadata key of a hint on what the caller can do.
 pub const HINT_KEY: &str = "strongroom-hint";
 /// Metadata key that marks an error before anything was begun: the request had no effect.

@@ -10,6 +10,6 @@ FROM debian:bookworm-slim
 COPY --from=build /source/target/dist/strongroom /usr/bin/strongroom
 USER 10001:10001
 STOPSIGNAL SIGTERM
-EXPOSE 7420 7421 7422
+EXPOSE 7420 7421 7422 7443
 ENTRYPOINT ["/usr/bin/strongroom"]
 CMD ["server", "--config", "/etc/strongroom/node.toml"]

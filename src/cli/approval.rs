@@ -6,10 +6,10 @@ use uuid::Uuid;
 
 use super::args::ConsistencyArgs;
 use super::output::{facts, freshness};
-use super::recover::JournalReport;
 use super::{Failure, Global, Printer};
 use crate::domain::ids::Timestamp;
 use crate::proto;
+use crate::proto::json::JournalReport;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {

@@ -8,21 +8,24 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use hyper::Request;
+use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
 
-use super::dev::own_program;
+use super::dev::{own_program, watch};
 use super::output::{OutputFormat, line, wrapped};
 use super::sample;
 use super::server::stop_signals;
 use super::{Failure, Printer};
 use crate::client::{ClientError, Deposit};
-use crate::domain::ids::{NodeId, UserName};
+use crate::domain::ids::{Invalid, NodeId, UserName};
 use crate::domain::secrets::SecretKind;
 use crate::local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
 use crate::proto::StatusResponse;
 use crate::seal::receipt::Receipt;
-use crate::tls::TrustAnchors;
 use crate::tls::ca::CA_CERTIFICATE_FILE;
+use crate::tls::{TrustAnchors, https_connector};
+use crate::web::https;
 
 /// The nodes of the demo.
 const NODES: [NodeId; 3] = [1, 2, 3];
@@ -36,10 +39,16 @@ pub(super) struct DemoCommand {
     /// Keep the directory with configurations, certificates, data and logs.
     #[arg(long)]
     keep: bool,
+    /// Leave the cluster running until Ctrl-C, and print a link to its portal.
+    #[arg(long)]
+    stay: bool,
 }
 
 impl DemoCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
+        if self.stay && printer.format() == OutputFormat::Json {
+            return Err(Invalid::new("stay", "only with --output table; scripts use `dev`").into());
+        }
         let stop = stop_signals()?.gently;
         let mut dir = tempfile::Builder::new()
             .prefix("strongroom-demo-")
@@ -47,10 +56,15 @@ impl DemoCommand {
             .map_err(|error| Failure::failed(format!("making a temporary directory: {error}")))?;
         dir.disable_cleanup(self.keep);
         let mut record = DemoRecord { printer, started: Instant::now(), steps: Vec::new() };
-        let outcome = tokio::select! {
-            outcome = play(dir.path().to_owned(), &mut record) => outcome,
-            () = stop.cancelled() => Err(Failure::failed("interrupted")),
+        let outcome = async {
+            let played = stop.run_until_cancelled(Box::pin(play(dir.path().to_owned(), &mut record))).await;
+            let mut demo = played.ok_or_else(|| Failure::failed("interrupted"))??;
+            if self.stay {
+                watch(&mut demo.cluster, &stop, printer).await?;
+            }
+            record.step("stop", demo.stop().await)
         };
+        let outcome = outcome.await;
         if self.keep {
             printer.note(&format!("everything is kept in {}", dir.path().display()));
         }
@@ -110,7 +124,7 @@ struct EscrowedKey {
     receipt: Receipt,
 }
 
-async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<(), Failure> {
+async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<Demo, Failure> {
     let plan = ClusterPlan {
         name: "demo".parse()?,
         nodes: NODES.len() as u64,
@@ -144,7 +158,8 @@ async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<(), Failure> {
 
     record.step("restart", demo.restart(leader).await)?;
     record.step("recover", demo.recover_all(leader).await)?;
-    record.step("stop", demo.stop().await)
+    record.step("portal", demo.portal(leader).await)?;
+    Ok(demo)
 }
 
 /// Machine, volume and kind of a key to escrow.
@@ -304,6 +319,25 @@ impl Demo {
         Ok(format!(
             "node {node} caught up in {caught_up} ms: all nodes at {} with digest {digest}…",
             state.applied
+        ))
+    }
+
+    /// Signs in to the portal of `node` and searches there, as a browser does.
+    async fn portal(&self, node: NodeId) -> Result<String, Failure> {
+        let layout = self.cluster.layout();
+        let tls = https_connector(Some(&layout.authority().join(CA_CERTIFICATE_FILE)))?;
+        let failed = |error: std::io::Error| Failure::failed(error.to_string());
+        let link = self.cluster.client("helpdesk", &[node])?.sign_in_link().await?;
+        let signed_in = https::send(&tls, Request::get(link.url), String::new()).await.map_err(failed)?;
+        let cookie = signed_in.headers().get(SET_COOKIE).and_then(|set| set.to_str().ok()?.split(';').next());
+        let portal = format!("https://{}/", layout.node(node)?.web_address().unwrap_or_default());
+        let search =
+            Request::get(format!("{portal}?q={AGENT_MACHINE}")).header(COOKIE, cookie.unwrap_or_default());
+        let page = https::send(&tls, search, String::new()).await.map_err(failed)?;
+        let key_id = self.keys[0].receipt.key_id.to_string();
+        expect(String::from_utf8_lossy(page.body()).contains(&key_id), "the portal finds a key")?;
+        Ok(format!(
+            "the help desk signed in at {portal} and found the key of {AGENT_MACHINE}; `demo --stay` lets you sign in too"
         ))
     }
 

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::output::{cell, line, shell_word, table, wrapped};
 use super::server::stop_signals;
-use super::{Failure, Printer};
+use super::{Failure, Printer, portal};
 use crate::domain::ids::ClusterName;
 use crate::local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 
@@ -19,8 +19,8 @@ pub(super) struct DevCommand {
     /// Nodes of a new cluster, 1 to 7.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=NODES_MAX))]
     nodes: u64,
-    /// Port of the first node's API. Its peer and admin ports follow; the next node's ports are ten further
-    /// on. By default free ports are chosen.
+    /// Port of the first node's API. Its peer, admin and web ports follow; the next node's ports are ten
+    /// further on. By default free ports are chosen.
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
     /// Name of a new cluster.
@@ -59,13 +59,14 @@ impl DevCommand {
 }
 
 /// Prints how to use the cluster, then reports nodes that end, until `stop`.
-async fn watch(
+pub(super) async fn watch(
     cluster: &mut LocalCluster,
     stop: &CancellationToken,
     printer: Printer,
 ) -> Result<(), Failure> {
+    let invitation = portal::invitation(cluster).await;
     cluster.write_cluster_file()?;
-    line(&introduction(cluster))?;
+    line(&introduction(cluster, &invitation))?;
     loop {
         let (node, how) = tokio::select! {
             ended = cluster.ended() => ended,
@@ -87,15 +88,22 @@ pub(super) fn own_program() -> Result<PathBuf, Failure> {
         .map_err(|error| Failure::failed(format!("finding this program's own file: {error}")))
 }
 
-fn introduction(cluster: &LocalCluster) -> String {
+fn introduction(cluster: &LocalCluster, invitation: &str) -> String {
     let layout = cluster.layout();
     // The directory is printed once: in every row it would make the table too wide.
     let within = |path: &Path| path.strip_prefix(&layout.dir).unwrap_or(path).display().to_string();
     let rows = layout.nodes.iter().map(|node| {
         let pid = cell(cluster.pid(node.id));
-        vec![node.id.to_string(), pid, node.api_address(), node.admin_address(), within(&node.log_path())]
+        vec![
+            node.id.to_string(),
+            pid,
+            node.api_address(),
+            node.admin_address(),
+            cell(node.web_address()),
+            within(&node.log_path()),
+        ]
     });
-    let nodes = table(&["NODE", "PID", "API", "ADMIN", "LOG"], &[0, 1], rows.collect());
+    let nodes = table(&["NODE", "PID", "API", "ADMIN", "PORTAL", "LOG"], &[0, 1], rows.collect());
     let endpoints: Vec<_> = layout.nodes.iter().map(crate::local_cluster::NodePlan::api_address).collect();
     let profiles =
         format!("operator, officer, helpdesk, helpdesk-advanced, auditor, importer, agent-{AGENT_MACHINE}");
@@ -105,7 +113,7 @@ fn introduction(cluster: &LocalCluster) -> String {
          export STRONGROOM_ENDPOINTS={}\n  \
          export STRONGROOM_PROFILE={}\n  \
          strongroom status\n\n\
-         {}\n\n\
+         {}\n\n{invitation}\n\n\
          A node that is killed stays down; this terminal then says how to start it again.\n\
          Ctrl-C stops the cluster. A node that you started yourself is yours to stop.",
         layout.cluster,

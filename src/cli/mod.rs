@@ -28,6 +28,7 @@ mod member;
 mod node_config;
 mod output;
 mod policy;
+mod portal;
 mod receipt;
 mod recover;
 mod recover_cluster;
@@ -183,6 +184,8 @@ enum RootCommand {
     /// Show or replace the reveal policy.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Print a link that signs a browser in to the portal as you.
+    Portal,
     /// Verify receipts.
     #[command(subcommand)]
     Receipt(receipt::ReceiptCommand),
@@ -249,6 +252,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Man => manual::print(),
         RootCommand::Member(member) => wait(Box::pin(member.run(&global, printer))),
         RootCommand::Policy(policy) => wait(Box::pin(policy.run(&global, printer))),
+        RootCommand::Portal => wait(Box::pin(portal::run(&global, printer))),
         RootCommand::Receipt(receipt) => receipt.run(&global, printer),
         RootCommand::Recover(recover) => wait(Box::pin(recover.run(&global, printer))),
         RootCommand::RecoverCluster(recover) => wait(Box::pin(recover.run(printer))),

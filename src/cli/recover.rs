@@ -17,7 +17,7 @@ use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use crate::domain::lookup::KeyIdPrefix;
 use crate::domain::secrets::SecretKind;
 use crate::proto;
-use crate::proto::json::known;
+use crate::proto::json::RevealDetails;
 use crate::seal::receipt::disclosure::DisclosureReceipt;
 use crate::secret::Secret;
 
@@ -226,54 +226,19 @@ fn warning(details: &proto::RecoverResponse) -> Option<String> {
 /// A reveal for output, without the secret. Scripts rely on the names.
 #[derive(Serialize)]
 struct RevealReport<'a> {
-    key_id: &'a str,
-    machine: &'a str,
-    volume: &'a str,
-    users: &'a [String],
-    kind: &'a str,
-    state: &'a str,
-    replaced_by: Option<&'a str>,
-    escrowed_at: String,
-    revealed_at: String,
-    audit_sequence: Option<u64>,
-    journal: Option<JournalReport<'a>>,
-    freshness: Option<&'a proto::Freshness>,
+    #[serde(flatten)]
+    details: RevealDetails<'a>,
     receipt: Option<&'a DisclosureReceipt>,
     package_written: bool,
 }
 
-/// The place of a reveal or a decision in the journal of a node, if it was made without a quorum.
-#[derive(Serialize)]
-pub(super) struct JournalReport<'a> {
-    id: &'a str,
-    sequence: u64,
-}
-
 impl<'a> RevealReport<'a> {
     fn of(recovered: &'a RecoveredKey, package_written: bool) -> Self {
-        let details = &recovered.details;
         Self {
-            key_id: &details.key_id,
-            machine: &details.machine,
-            volume: &details.volume,
-            users: &details.users,
-            kind: &details.kind,
-            state: &details.state,
-            replaced_by: known(&details.replaced_by),
-            escrowed_at: Timestamp(details.escrowed_at_ms).to_string(),
-            revealed_at: Timestamp(details.revealed_at_ms).to_string(),
-            audit_sequence: (details.audit_sequence > 0).then_some(details.audit_sequence),
-            journal: JournalReport::of(&details.journal, details.journal_sequence),
-            freshness: details.freshness.as_ref(),
+            details: RevealDetails::of(&recovered.details),
             receipt: recovered.receipt.as_ref(),
             package_written,
         }
-    }
-}
-
-impl<'a> JournalReport<'a> {
-    pub(super) fn of(id: &'a str, sequence: u64) -> Option<Self> {
-        (sequence > 0).then_some(Self { id, sequence })
     }
 }
 

@@ -15,6 +15,7 @@ use crate::proto::cluster_service_client::ClusterServiceClient;
 use crate::proto::compliance_service_client::ComplianceServiceClient;
 use crate::proto::escrow_service_client::EscrowServiceClient;
 use crate::proto::policy_service_client::PolicyServiceClient;
+use crate::proto::portal_service_client::PortalServiceClient;
 use crate::proto::recovery_service_client::RecoveryServiceClient;
 use crate::proto::*;
 
@@ -104,6 +105,9 @@ unary! {
         list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
         set_policy(SetPolicyRequest) -> SetPolicyResponse;
         show_policy(ShowPolicyRequest) -> ShowPolicyResponse;
+    }
+    PortalServiceClient {
+        sign_in_link(SignInLinkRequest) -> SignInLinkResponse;
     }
     RecoveryServiceClient {
         custody(CustodyRequest) -> CustodyResponse;

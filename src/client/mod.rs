@@ -263,6 +263,11 @@ impl Client {
         }
     }
 
+    /// A link that signs a browser in to the portal as this client. Treat it like a password until it expires.
+    pub async fn sign_in_link(&self) -> Result<proto::SignInLinkResponse, ClientError> {
+        self.call(|_| proto::SignInLinkRequest {}).await
+    }
+
     /// Replaces the data key by a new one, and returns its version. Stored keys are resealed in the
     /// background.
     pub async fn rotate_keyring(&self) -> Result<u32, ClientError> {

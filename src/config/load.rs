@@ -90,14 +90,24 @@ impl Loaded {
     /// [`ConfigError::Render`] if a path in it is not UTF-8.
     pub fn fields(&self) -> Result<Vec<(String, toml::Value, ValueSource)>, ConfigError> {
         let table = toml::Table::try_from(&self.config).map_err(ConfigError::Render)?;
-        let (sections, fields): (Vec<_>, Vec<_>) = table.into_iter().partition(|(_, value)| value.is_table());
-        let mut named: Vec<(String, toml::Value)> = fields;
-        for (section, value) in sections {
-            let toml::Value::Table(fields) = value else { unreachable!("only sections were selected") };
-            named.extend(fields.into_iter().map(|(field, value)| (format!("{section}.{field}"), value)));
-        }
-        Ok(named.into_iter().map(|(field, value)| (field.clone(), value, self.source(&field))).collect())
+        Ok(flattened("", table)
+            .into_iter()
+            .map(|(field, value)| (field.clone(), value, self.source(&field)))
+            .collect())
     }
+}
+
+/// The fields of `table` with their full names, then those of its sections.
+fn flattened(prefix: &str, table: toml::Table) -> Vec<(String, toml::Value)> {
+    let (mut fields, mut below) = (Vec::new(), Vec::new());
+    for (name, value) in table {
+        match value {
+            toml::Value::Table(section) => below.extend(flattened(&format!("{prefix}{name}."), section)),
+            value => fields.push((format!("{prefix}{name}"), value)),
+        }
+    }
+    fields.extend(below);
+    fields
 }
 
 /// The error for a text that is not TOML, with its position.

@@ -56,6 +56,40 @@ impl<'a> FieldReader<'a> {
         })
     }
 
+    /// Whether the file has `section`, or an override sets a field of it. Ask before its fields are read.
+    pub(super) fn has_section(&self, section: &str) -> bool {
+        let mut names = section.split('.');
+        let top = names.next().and_then(|name| self.table.get(name));
+        top.and_then(|top| names.try_fold(top, |value, name| value.get(name))).is_some()
+            || self.overrides.keys().any(|field| field.starts_with(&format!("{section}.")))
+    }
+
+    /// `true` or `false`; `false` if it is missing.
+    pub(super) fn switch(&mut self, field: &str) -> bool {
+        let Some(value) = self.take(field) else { return false };
+        value.as_bool().or_else(|| value.as_str()?.parse().ok()).unwrap_or_else(|| {
+            self.refuse(field, format!("true or false, not {value}"));
+            false
+        })
+    }
+
+    /// One text or a list of them; empty if it is missing. Variables and flags write a list as TOML does.
+    pub(super) fn texts(&mut self, field: &str) -> Vec<String> {
+        let items = match self.take(field) {
+            None => Some(Vec::new()),
+            Some(Value::String(text)) if text.starts_with('[') => {
+                text.parse::<Value>().ok().and_then(|list| list.as_array().cloned())
+            }
+            Some(Value::Array(items)) => Some(items),
+            Some(one) => Some(vec![one]),
+        };
+        let text = |item: &Value| item.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+        items.and_then(|items| items.iter().map(text).collect()).unwrap_or_else(|| {
+            self.refuse(field, r#"a text in quotes, or a list of them: ["one", "two"]"#);
+            Vec::new()
+        })
+    }
+
     /// A text that may be missing.
     pub(super) fn text(&mut self, field: &str) -> Option<String> {
         match self.take(field)? {
@@ -159,21 +193,10 @@ impl<'a> FieldReader<'a> {
 
     /// All problems, including unknown fields, sorted by field, and the source of each field that is set.
     pub(super) fn finish(mut self) -> (Vec<Invalid>, BTreeMap<String, ValueSource>) {
-        let mut unknown =
-            |field: &str, what, source: ValueSource| self.problems.push(source.problem(field, what));
-        for (name, value) in std::mem::take(&mut self.table) {
-            match value {
-                Value::Table(section) if self.sections.contains(&name) => {
-                    for field in section.keys() {
-                        unknown(&format!("{name}.{field}"), "no such field", ValueSource::File);
-                    }
-                }
-                Value::Table(_) => unknown(&name, "no such section", ValueSource::File),
-                _ => unknown(&name, "no such field", ValueSource::File),
-            }
-        }
+        let unread = std::mem::take(&mut self.table);
+        self.refuse_unknown("", unread);
         for (field, (_, source)) in std::mem::take(&mut self.overrides) {
-            unknown(&field, "no such field", source);
+            self.problems.push(source.problem(&field, "no such field"));
         }
         self.problems.sort_by(|one, other| one.field.cmp(&other.field));
         (self.problems, self.sources)
@@ -190,17 +213,30 @@ impl<'a> FieldReader<'a> {
         Some(value)
     }
 
-    /// Removes `field` from the table: `name` or `section.name`.
+    /// Removes `field` from the table: a name, after those of its sections.
     fn take_from_file(&mut self, field: &str) -> Option<Value> {
-        let Some((section, name)) = field.split_once('.') else { return self.table.remove(field) };
-        self.sections.insert(section.to_owned());
-        match self.table.get_mut(section)? {
-            Value::Table(table) => table.remove(name),
-            other => {
-                let problem = format!("a section [{section}], not {other}");
-                self.table.remove(section);
+        let (mut table, mut begin) = (&mut self.table, 0);
+        for (end, _) in field.match_indices('.') {
+            let (section, name) = (&field[..end], &field[begin..end]);
+            self.sections.insert(section.to_owned());
+            if !table.get(name)?.is_table() {
+                let problem = format!("a section [{section}], not {}", table.remove(name)?);
                 self.problems.push(ValueSource::File.problem(section, &problem));
-                None
+            }
+            (table, begin) = (table.get_mut(name)?.as_table_mut()?, end + 1);
+        }
+        table.remove(&field[begin..])
+    }
+
+    fn refuse_unknown(&mut self, prefix: &str, unread: Table) {
+        for (name, value) in unread {
+            let name = format!("{prefix}{name}");
+            match value {
+                Value::Table(section) if self.sections.contains(&name) => {
+                    self.refuse_unknown(&format!("{name}."), section);
+                }
+                Value::Table(_) => self.problems.push(ValueSource::File.problem(&name, "no such section")),
+                _ => self.problems.push(ValueSource::File.problem(&name, "no such field")),
             }
         }
     }

@@ -411,3 +411,46 @@ fn the_example_files_of_each_folder_form_one_cluster() {
         }
     }
 }
+
+const OIDC: &str = r#"
+    [web.oidc]
+    issuer = "https://login.corp.example"
+    client_id = "portal"
+    domains = "corp.example"
+    roles = { helpdesk-advanced = ["CN=Leads,DC=corp"], self_service = "*" }
+"#;
+
+#[test]
+fn the_web_port_opens_only_with_its_section() {
+    assert_eq!(parse(MINIMAL).unwrap().web, None);
+    let web = parse(&format!("{MINIMAL}[web]")).unwrap().web.unwrap();
+    assert_eq!(
+        (web.listen.to_string(), web.advertise),
+        ("0.0.0.0:7443".into(), "one.acme.example:7443".into())
+    );
+    assert!(!web.sign_in_links && web.oidc.is_none());
+    let config = parse(&format!("{MINIMAL}{OIDC}")).unwrap();
+    assert_eq!(parse(&config.render().unwrap()).unwrap(), config);
+    assert_eq!(config.web.unwrap().oidc.unwrap().roles.len(), 2);
+}
+
+#[test]
+fn wrong_web_settings_are_refused_by_name() {
+    for (flag, field) in [
+        ("web.listen=0.0.0.0:7420", "web.listen"),
+        ("web.cert=web.crt", "web.key"),
+        ("web.sign_in_links=yes", "web.sign_in_links"),
+        ("web.oidc.issuer=http://login.corp.example", "web.oidc.issuer"),
+        ("web.oidc.domains=[]", "web.oidc.domains"),
+        ("web.oidc.api_audience=portal", "web.oidc.api_audience"),
+        ("web.oidc.scopes=[1]", "web.oidc.scopes"),
+        (r#"web.oidc.roles.helpdesk=["Desk", "*"]"#, "web.oidc.roles.helpdesk"),
+        ("web.oidc.roles.node=Servers", "web.oidc.roles.node"),
+    ] {
+        let overrides = Overrides::new([], &[flag.to_owned()]);
+        let loaded = Loaded::parse(&format!("{MINIMAL}{OIDC}"), overrides, Path::new(""));
+        let Err(ConfigError::Invalid(problems)) = loaded else { panic!("{flag} is accepted") };
+        assert_eq!(problems.iter().map(|problem| &problem.field).collect::<Vec<_>>(), [field]);
+    }
+    assert_eq!(problems(&format!("{MINIMAL}{OIDC}client_secret = 'x'"))[0].0, "web.oidc.client_secret");
+}

@@ -44,8 +44,8 @@ pub struct ClusterPlan {
     /// How many of them form the cluster, from node 1 on. The others are prepared, but neither started nor
     /// added: that can be done later.
     pub members: u64,
-    /// Port of the first node's API. The next two are its peer and admin ports, and the next node's ports are
-    /// ten further on. `None` chooses free ports.
+    /// Port of the first node's API. The next three are its peer, admin and web ports, and the next node's ports
+    /// are ten further on. `None` chooses free ports.
     pub base_port: Option<u16>,
     /// Lines to add to the configuration of every node (TOML).
     pub extra_config: String,
@@ -60,6 +60,8 @@ pub struct Ports {
     pub peer: u16,
     /// Metrics and health.
     pub admin: u16,
+    /// The portal and the JSON API. Clusters that release 0.1.0 made have none.
+    pub web: Option<u16>,
 }
 
 /// One node: its ports and its directory.
@@ -87,6 +89,11 @@ impl NodePlan {
     /// Host and port of its admin service.
     pub fn admin_address(&self) -> String {
         loopback(self.ports.admin)
+    }
+
+    /// Host and port of its portal.
+    pub fn web_address(&self) -> Option<String> {
+        self.ports.web.map(loopback)
     }
 
     /// Its configuration file.
@@ -251,7 +258,11 @@ impl Layout {
         let agent = authority.issue(IssueRequest::new(Role::Agent, AGENT_MACHINE))?;
         authority.write_profile(&self.profile(&agent_profile(AGENT_MACHINE)), &agent)?;
         for node in &self.nodes {
-            let issued = authority.issue(IssueRequest::new(Role::Node, node.id.to_string()))?;
+            let issued = authority.issue(IssueRequest {
+                dns: vec!["localhost".to_owned()],
+                ips: vec![Ipv4Addr::LOCALHOST.into()],
+                ..IssueRequest::new(Role::Node, node.id.to_string())
+            })?;
             authority.write_new(&node.dir, &issued, FileNames::NODE)?;
             write(&node.config_path(), self.config(node, &plan.extra_config).as_bytes())?;
         }
@@ -266,11 +277,12 @@ impl Layout {
         let (data, crl) = (text(node.data_path()), text(self.authority().join(crate::tls::ca::CRL_FILE)));
         let (ca, cert, key) = (dir.join("ca.crt"), dir.join("node.crt"), dir.join("node.key"));
         let (ca, cert, key) = (text(ca), text(cert), text(key));
-        let cluster = &self.cluster;
+        let (cluster, web) = (&self.cluster, node.web_address().unwrap_or_default());
         format!(
             "cluster = \"{cluster}\"\nnode_id = {id}\ndata_dir = {data}\nzone = \"zone-{id}\"\n\n\
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\n\
              [advertise]\napi = \"{api}\"\npeer = \"{peer}\"\n\n\
+             [web]\nlisten = \"{web}\"\nsign_in_links = true\n\n\
              [tls]\nca = {ca}\ncert = {cert}\nkey = {key}\ncrl = {crl}\n\n{extra}"
         )
     }
@@ -327,7 +339,12 @@ fn ports_from(base: u16, nodes: u64) -> Option<Vec<Ports>> {
     let node = |position: u64| {
         let api = u16::try_from(position).ok()?.checked_mul(PORTS_PER_NODE)?.checked_add(base)?;
         (api > 0).then_some(())?;
-        Some(Ports { api, peer: api.checked_add(1)?, admin: api.checked_add(2)? })
+        Some(Ports {
+            api,
+            peer: api.checked_add(1)?,
+            admin: api.checked_add(2)?,
+            web: Some(api.checked_add(3)?),
+        })
     };
     (0..nodes).map(node).collect()
 }
@@ -362,8 +379,8 @@ fn claim(dir: &Path) -> Result<(PathBuf, File), LocalClusterError> {
 impl Ports {
     /// Fails if another process listens on one of them.
     pub(super) fn check_free(&self) -> Result<(), LocalClusterError> {
-        let Self { api, peer, admin } = *self;
-        let taken = [api, peer, admin].into_iter().find(|port| !is_free(*port));
+        let Self { api, peer, admin, web } = *self;
+        let taken = [api, peer, admin].into_iter().chain(web).find(|port| !is_free(*port));
         taken.map_or(Ok(()), |port| Err(LocalClusterError::PortTaken(port)))
     }
 }
@@ -424,7 +441,10 @@ mod tests {
     fn ports_follow_the_base_port() {
         let (ports, _reservation) = choose_ports(&plan(2, Some(7_420))).unwrap();
         let expected = [(7_420, 7_421, 7_422), (7_430, 7_431, 7_432)];
-        assert_eq!(ports, expected.map(|(api, peer, admin)| Ports { api, peer, admin }));
+        assert_eq!(
+            ports,
+            expected.map(|(api, peer, admin)| Ports { api, peer, admin, web: Some(admin + 1) })
+        );
         assert!(choose_ports(&plan(2, Some(65_530))).is_err());
         assert!(choose_ports(&plan(2, Some(0))).is_err());
         assert!(choose_ports(&plan(0, None)).is_err());

@@ -144,6 +144,8 @@ label! {
         Peer = "peer",
         /// For probes and scrapers.
         Admin = "admin",
+        /// For browsers and the JSON API.
+        Web = "web",
     }
 }
 

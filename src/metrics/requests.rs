@@ -32,6 +32,9 @@ pub const CODES: [&str; 17] = [
     "DATA_LOSS",
     "UNAUTHENTICATED",
 ];
+/// All pages of the portal count as one method, and so do all calls of the JSON API.
+const WEB_METHODS: [(&str, &str, &str, bool); 2] =
+    [("page", "Web", "Page", false), ("api", "Web", "Api", false)];
 /// The name of any unknown method.
 const UNKNOWN: &str = "unknown";
 
@@ -61,6 +64,7 @@ impl Default for RequestMetrics {
     fn default() -> Self {
         let by_path = METHODS
             .iter()
+            .chain(&WEB_METHODS)
             .map(|(path, service, method, streams)| (*path, MethodMetrics::new(service, method, !streams)));
         Self(Arc::new(MethodTable {
             by_path: by_path.collect(),

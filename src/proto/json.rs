@@ -1,11 +1,66 @@
-//! Formats of message fields in the JSON output of the command line. `build.rs` says which field has which.
+//! Messages as JSON, for the command line and the JSON API alike. `build.rs` says which field has which format.
 
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
+use utoipa::ToSchema;
 
-use super::ReportColumn;
+use super::{Freshness, RecoverResponse, ReportColumn};
 use crate::domain::ids::Timestamp;
+
+/// A reveal without its secret. Scripts rely on the names.
+#[derive(Serialize, ToSchema)]
+pub struct RevealDetails<'a> {
+    key_id: &'a str,
+    machine: &'a str,
+    volume: &'a str,
+    users: &'a [String],
+    kind: &'a str,
+    state: &'a str,
+    replaced_by: Option<&'a str>,
+    #[schema(format = DateTime)]
+    escrowed_at: String,
+    #[schema(format = DateTime)]
+    revealed_at: String,
+    /// The audit record. A reveal without a quorum has a place in a journal instead.
+    audit_sequence: Option<u64>,
+    journal: Option<JournalReport<'a>>,
+    freshness: Option<&'a Freshness>,
+}
+
+impl<'a> RevealDetails<'a> {
+    /// The details of an answer.
+    pub fn of(details: &'a RecoverResponse) -> Self {
+        Self {
+            key_id: &details.key_id,
+            machine: &details.machine,
+            volume: &details.volume,
+            users: &details.users,
+            kind: &details.kind,
+            state: &details.state,
+            replaced_by: known(&details.replaced_by),
+            escrowed_at: Timestamp(details.escrowed_at_ms).to_string(),
+            revealed_at: Timestamp(details.revealed_at_ms).to_string(),
+            audit_sequence: (details.audit_sequence > 0).then_some(details.audit_sequence),
+            journal: JournalReport::of(&details.journal, details.journal_sequence),
+            freshness: details.freshness.as_ref(),
+        }
+    }
+}
+
+/// The place of a reveal or a decision in the journal of a node, if it was made without a quorum.
+#[derive(Serialize, ToSchema)]
+pub struct JournalReport<'a> {
+    id: &'a str,
+    sequence: u64,
+}
+
+impl<'a> JournalReport<'a> {
+    /// `None` if a quorum decided.
+    pub fn of(id: &'a str, sequence: u64) -> Option<Self> {
+        (sequence > 0).then_some(Self { id, sequence })
+    }
+}
 
 /// A text that is empty if it is unknown, as an option.
 pub fn known(text: &str) -> Option<&str> {

@@ -32,10 +32,11 @@ pub struct CallerConnection {
     pub address: SocketAddr,
 }
 
-/// A caller with permission for its request.
+/// An authenticated caller. As an extension of a request, it stands in for the certificate: the web port knows
+/// callers by sessions and tokens too. Nothing on the wire can set an extension.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// The identity in its certificate.
+    /// Its identity.
     pub identity: Identity,
     /// The node it called, and the address it called from.
     pub source: Source,
@@ -47,8 +48,8 @@ impl Caller {
         Command { request, at: now(), by: self.identity.clone(), source: self.source.clone(), action }
     }
 
-    /// As [`Caller::command`], for an action on many records. Apply recognises a repeated record by its
-    /// content, so the command needs no request id from the caller.
+    /// As [`Caller::command`], for an action whose repetition apply recognises by its content, such as one on
+    /// many records. It needs no request id from the caller.
     pub(super) fn bulk_command(&self, action: Action) -> Command {
         self.command(RequestId(Uuid::new_v4()), action)
     }
@@ -96,9 +97,14 @@ impl Context {
         request: &Request<T>,
         operation: Operation,
     ) -> Result<(Caller, Option<Status>), Status> {
-        let identity = self.certificate(request)?.identity.clone();
-        let address = connection(request)?.address.to_string();
-        let caller = Caller { identity, source: Source { node: self.node.options().id, address } };
+        let caller = match request.extensions().get::<Caller>() {
+            Some(caller) => caller.clone(),
+            None => {
+                let identity = self.certificate(request)?.identity.clone();
+                let address = connection(request)?.address.to_string();
+                Caller { identity, source: Source { node: self.node.options().id, address } }
+            }
+        };
         if self.is_draining() {
             return Err(stopping());
         }
@@ -175,6 +181,18 @@ impl Context {
                 Err(NodeError::Excluded(why).into())
             }
         }
+    }
+
+    /// Checks that this node serves clients.
+    ///
+    /// # Errors
+    /// `UNAVAILABLE` if it is stopping, was removed, is quarantined or belongs to no cluster yet.
+    pub fn check_serves(&self) -> Result<(), Status> {
+        if self.is_draining() {
+            return Err(stopping());
+        }
+        self.may_continue(None)?;
+        Ok(self.node.cluster()?.map(drop).ok_or(NodeError::NoCluster)?)
     }
 
     /// Refuses requests if this node was removed from the cluster.

@@ -6,6 +6,7 @@ pub mod audit;
 pub mod cluster;
 pub mod compliance;
 pub mod custody;
+pub mod desk;
 mod disclosure;
 pub mod escrow;
 mod escrow_many;
@@ -21,6 +22,7 @@ pub mod report;
 mod rotation;
 mod salvage;
 mod serving;
+pub mod sessions;
 pub mod status;
 pub mod wire;
 
@@ -57,6 +59,8 @@ pub struct Context {
     pub guesses: custody::Guesses,
     /// Slots for long streams.
     pub streams: NodeStreams,
+    /// Sign-in links and sign-outs of the portal.
+    pub sessions: sessions::Sessions,
 }
 
 impl Context {
@@ -73,7 +77,7 @@ impl Context {
     }
 
     /// Reads the state on a thread for blocking work.
-    async fn read_state<T: Send + 'static>(
+    pub(crate) async fn read_state<T: Send + 'static>(
         &self,
         read: impl FnOnce(&View) -> Result<T, NodeError> + Send + 'static,
     ) -> Result<T, NodeError> {

@@ -6,12 +6,12 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
 
 use crate::domain::command::{ApprovalAsked, Refusal, Reply};
-use crate::domain::ids::Invalid;
+use crate::domain::ids::{Invalid, RequestId};
 use crate::domain::journal::DegradedAsk;
 use crate::domain::records::Source;
 use crate::domain::state::StateError;
 use crate::error::chain;
-use crate::metadata::{DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY};
+use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY};
 use crate::proto::RefusedRecord;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
@@ -126,7 +126,7 @@ pub fn needs_approval(asked: &ApprovalAsked) -> Status {
     let hint = format!(
         "once somebody has run `strongroom approval grant {approval}`, run the same command again, word for word"
     );
-    with(Status::permission_denied(why), HINT_KEY, &hint)
+    waits_for(*approval, why, &hint)
 }
 
 /// As [`needs_approval`], for a reveal without a quorum: only the node that has the request can approve it.
@@ -138,7 +138,11 @@ pub fn needs_approval_alone(ask: &DegradedAsk) -> Status {
     let hint = format!(
         "once somebody has run `strongroom approval grant {approval}` at that node, run the same command again there, word for word; with a quorum, ask anew"
     );
-    with(with(Status::permission_denied(why), HINT_KEY, &hint), DEGRADED_KEY, "true")
+    with(waits_for(*approval, why, &hint), DEGRADED_KEY, "true")
+}
+
+fn waits_for(approval: RequestId, why: String, hint: &str) -> Status {
+    with(with(Status::permission_denied(why), HINT_KEY, hint), APPROVAL_KEY, &approval.to_string())
 }
 
 /// A reply that does not belong to its command: a bug of ours.
@@ -149,12 +153,17 @@ pub(super) fn unexpected(reply: &Reply) -> Status {
 
 /// The refusal of one record among many, which alone would have been answered with `status`.
 pub(super) fn refused(status: &Status) -> RefusedRecord {
-    let field = status.metadata().get(FIELD_KEY).and_then(|field| field.to_str().ok()).unwrap_or_default();
+    let field = detail(status, FIELD_KEY).unwrap_or_default();
     RefusedRecord {
         code: status.code().into(),
         field: field.to_owned(),
         message: status.message().to_owned(),
     }
+}
+
+/// The value under `key` in the metadata of `status`.
+pub fn detail<'a>(status: &'a Status, key: &str) -> Option<&'a str> {
+    status.metadata().get(key)?.to_str().ok()
 }
 
 /// `status` with `value` in its metadata under `key`.

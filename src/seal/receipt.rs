@@ -20,31 +20,39 @@ pub type Receipt = Signed<EscrowStatement>;
 pub type ReceiptError = StatementError;
 
 /// A node's statement that the cluster has escrowed a key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct EscrowStatement {
     /// The cluster that holds the key.
+    #[schema(value_type = String)]
     pub cluster: ClusterId,
     /// The trust domain of the node.
+    #[schema(value_type = String)]
     pub cluster_name: ClusterName,
     /// Term of the entry that escrowed the key.
     pub term: u64,
     /// Index of that entry.
     pub index: u64,
     /// The machine.
+    #[schema(value_type = String)]
     pub machine: MachineId,
     /// The volume.
+    #[schema(value_type = String)]
     pub volume: VolumeId,
     /// The id of the key.
+    #[schema(value_type = String)]
     pub key_id: KeyId,
     /// Keyed hash of the secret; hexadecimal in JSON.
     #[serde(with = "fingerprint")]
+    #[schema(value_type = String)]
     pub fingerprint: Fingerprint,
     /// When the key was first escrowed; RFC 3339 in JSON.
     #[serde(with = "text")]
+    #[schema(value_type = String)]
     pub at: Timestamp,
     /// The key was escrowed before the request that this receipt answers.
     pub already_escrowed: bool,
     /// The node that signed.
+    #[schema(value_type = String)]
     pub node: Identity,
 }
 

@@ -20,6 +20,7 @@ use crate::proto::compliance_service_server::ComplianceServiceServer;
 use crate::proto::escrow_service_server::EscrowServiceServer;
 use crate::proto::peer::peer_service_server::PeerServiceServer;
 use crate::proto::policy_service_server::PolicyServiceServer;
+use crate::proto::portal_service_server::PortalServiceServer;
 use crate::proto::recovery_service_server::RecoveryServiceServer;
 use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
 use crate::rpc::guard::CallerConnection;
@@ -29,13 +30,14 @@ use crate::rpc::{API_MESSAGE_MAX_BYTES, Context};
 /// could block all other clients by leaving its requests unfinished.
 const IN_FLIGHT_PER_AGENT_MAX: usize = 16;
 /// The services that gRPC health reports on. The empty name is the node as a whole.
-const HEALTH_NAMES: [&str; 7] = [
+const HEALTH_NAMES: [&str; 8] = [
     "",
     <AuditServiceServer<Context> as NamedService>::NAME,
     <ClusterServiceServer<Context> as NamedService>::NAME,
     <ComplianceServiceServer<Context> as NamedService>::NAME,
     <EscrowServiceServer<Context> as NamedService>::NAME,
     <PolicyServiceServer<Context> as NamedService>::NAME,
+    <PortalServiceServer<Context> as NamedService>::NAME,
     <RecoveryServiceServer<Context> as NamedService>::NAME,
 ];
 
@@ -83,6 +85,7 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (Router, Health)
         .add_service(service!(ComplianceServiceServer))
         .add_service(service!(EscrowServiceServer))
         .add_service(service!(PolicyServiceServer))
+        .add_service(service!(PortalServiceServer))
         .add_service(service!(RecoveryServiceServer))
         .add_service(health_service)
         .add_service(reflection);

@@ -1,4 +1,4 @@
-//! A node as a process: started from its configuration, served on three ports, drained when it stops.
+//! A node as a process: started from its configuration, served on its ports, drained when it stops.
 
 mod admin;
 mod api;
@@ -16,6 +16,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -36,6 +37,7 @@ use crate::raft::storage::StorageOptions;
 use crate::raft::types::Member;
 use crate::raft::{Node, NodeError, NodeOptions, open_storage};
 use crate::rpc::custody::Guesses;
+use crate::rpc::sessions::Sessions;
 use crate::rpc::{Context, NodeStreams, now};
 use crate::seal::{Keyring, NodeKey, SealError};
 use crate::store::StoreError;
@@ -45,7 +47,8 @@ use crate::store::machine::MachineOptions;
 use crate::store::policy::SnapshotPolicy;
 use crate::task::spawn;
 use crate::telemetry;
-use crate::tls::{Tls, TlsError, TlsPaths};
+use crate::tls::{Tls, TlsError, TlsPaths, WebTls};
+use crate::web::{self, WebSetup};
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
@@ -228,6 +231,7 @@ pub struct Server {
     api: TcpListener,
     peer: TcpListener,
     admin: TcpListener,
+    web: Option<(TcpListener, WebSetup)>,
     limits: NodeLimits,
 }
 
@@ -238,6 +242,14 @@ impl Server {
         let api = listen("api", config.listen.api).await?;
         let peer = listen("peer", config.listen.peer).await?;
         let admin = listen("admin", config.listen.admin).await?;
+        let web = match &config.web {
+            Some(web) => Some((
+                listen("web", web.listen).await?,
+                WebSetup::load(web).map_err(|mut faults| faults.remove(0).1)?,
+            )),
+            None => None,
+        };
+        let links = config.web.as_ref().filter(|web| web.sign_in_links);
         let starting = notify::starting(&config.data_dir);
         let (node, tls) = assemble(config).await?;
         drop(starting);
@@ -248,8 +260,9 @@ impl Server {
             draining: CancellationToken::new(),
             guesses: Guesses::default(),
             streams: NodeStreams::default(),
+            sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
         };
-        Ok(Self { context, api, peer, admin, limits: config.limits.clone() })
+        Ok(Self { context, api, peer, admin, web, limits: config.limits.clone() })
     }
 
     /// The node, for tests that reach behind the ports.
@@ -263,7 +276,7 @@ impl Server {
     /// # Errors
     /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed.
     pub async fn run(self, stop: StopSignals) -> Result<(), ServerError> {
-        let Self { context, api, peer, admin, limits } = self;
+        let Self { context, api, peer, admin, web, limits } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();
         let tls = context.tls.clone();
@@ -278,7 +291,8 @@ impl Server {
         let (api_router, health) = api::api(&context, bound(limits.max_in_flight)).await;
         let clients = PortLimits::of(bound(limits.max_connections));
         let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, api_router);
-        let ports = OpenPorts { api, peer, admin, health };
+        let web = web.map(|(listener, setup)| serve_web(listener, setup, &context, clients));
+        let ports = OpenPorts { api, peer, admin, web, health };
         let watching = CancellationToken::new();
         let _ends_with_this = watching.clone().drop_guard();
         spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
@@ -304,11 +318,23 @@ impl Server {
     }
 }
 
+/// Serves the portal and the JSON API. Their background tasks end when the node begins to stop.
+fn serve_web(listener: TcpListener, setup: WebSetup, context: &Context, limits: PortLimits) -> Port {
+    let tls = WebTls { node: context.tls.clone(), certificate: setup.certificate.clone() };
+    if let Some(certificate) = setup.certificate.clone() {
+        spawn(context.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
+    }
+    spawn(context.draining.clone().run_until_cancelled_owned(context.clone().retry_sign_outs()));
+    let metrics = &context.node.options().metrics.connections;
+    Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(context.clone(), setup))
+}
+
 /// The ports of a serving node.
 struct OpenPorts {
     api: Port,
     peer: Port,
     admin: Port,
+    web: Option<Port>,
     health: api::Health,
 }
 
@@ -326,19 +352,20 @@ impl OpenPorts {
     /// leader if need be, for at most `drain` or until `now`. The peer port stays open until the node has
     /// stopped: until then it is a voter, and a follower that forwards those requests.
     async fn stop(self, context: &Context, failed: bool, drain: Duration, now: &CancellationToken) {
-        let Self { api, peer, admin, health } = self;
+        let Self { api, peer, admin, web, health } = self;
         context.draining.cancel();
         health.not_serving().await;
+        let clients = || web.iter().chain([&api]);
         let gently = async {
             if !failed {
                 context.node.membership.hand_over().await;
             }
             health.end().await;
-            api.finish(drain).await;
+            join_all(clients().map(|port| port.finish(drain))).await;
         };
         if now.run_until_cancelled(gently).await.is_none() {
             tracing::warn!("told to stop again: current requests are cancelled");
-            api.cut().await;
+            join_all(clients().map(Port::cut)).await;
         }
         context.node.stop().await;
         // A leader's append stream never ends by itself.

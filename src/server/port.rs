@@ -25,7 +25,8 @@ use super::slots::{NoSlot, PoolSlot, SlotPool};
 use crate::domain::ids::{Identity, Role};
 use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
 use crate::rpc::guard::CallerConnection;
-use crate::tls::{PeerCertificate, Tls};
+use crate::tls::{PeerCertificate, Tls, WebTls};
+use crate::web::WebConnection;
 
 /// Concurrent handshakes on one port; more connections wait to be accepted. Enough for hundreds of new ones a
 /// second.
@@ -50,6 +51,11 @@ const STREAMS_PER_CONNECTION_MAX: u32 = 1_024;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Longest an HTTP/1 client may take to send the head of its next request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// After this time a connection to the web port ends with its current request. Otherwise a stranger who reads no
+/// answers could hold a slot for ever.
+const WEB_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
+/// One in so many slots of the web port is kept for clients with a certificate.
+const WEB_RESERVED_SHARE: usize = 4;
 /// Flow-control window of a stream from another node: several appends or snapshot chunks in flight. With the
 /// protocol's default, a stream could carry only 64 KiB per round trip.
 const PEER_STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
@@ -70,6 +76,8 @@ pub(super) enum Access {
     Clients(Tls),
     /// To the peer port: nodes of the cluster.
     Nodes(Tls),
+    /// To the web port: anyone, with TLS. A certificate is optional.
+    Visitors(WebTls),
 }
 
 impl Access {
@@ -78,6 +86,7 @@ impl Access {
             Self::Anyone => PortName::Admin,
             Self::Clients(_) => PortName::Api,
             Self::Nodes(_) => PortName::Peer,
+            Self::Visitors(_) => PortName::Web,
         }
     }
 }
@@ -202,15 +211,17 @@ impl PortState {
             Access::Anyone => {
                 let Some(slot) = self.slot(None, address) else { return };
                 drop(handshake);
-                return self.serve(tcp, self.router.clone(), address, slot, None).await;
+                return self.serve(tcp, address, slot, None).await;
             }
-            Access::Clients(tls) | Access::Nodes(tls) => tls,
+            Access::Clients(tls) | Access::Nodes(tls) | Access::Visitors(WebTls { node: tls, .. }) => tls,
         };
         let handshaking = async {
-            match &self.access {
-                Access::Nodes(_) => tls.accept_node(tcp).await,
-                _ => tls.accept(tcp).await,
-            }
+            let (stream, certificate) = match &self.access {
+                Access::Visitors(web) => return web.accept(tcp).await,
+                Access::Nodes(_) => tls.accept_node(tcp).await?,
+                _ => tls.accept(tcp).await?,
+            };
+            Ok((stream, Some(certificate)))
         };
         let Some(accepted) = self.closing.run_until_cancelled(handshaking).await else { return };
         drop(handshake);
@@ -228,10 +239,9 @@ impl PortState {
                 return;
             }
         };
-        let Some(slot) = self.slot(Some(&certificate), address) else { return };
-        let credentials = (tls, certificate.clone());
-        let router = self.router.clone().layer(axum::Extension(CallerConnection { certificate, address }));
-        self.serve(stream, router, address, slot, Some(credentials)).await;
+        let Some(slot) = self.slot(certificate.as_ref(), address) else { return };
+        let credentials = certificate.map(|certificate| (tls, certificate));
+        self.serve(stream, address, slot, credentials).await;
     }
 
     /// A slot for a connection, if its identity may connect and a slot is free.
@@ -247,6 +257,10 @@ impl PortState {
         if matches!(self.access, Access::Nodes(_)) && by.and_then(Identity::node_id).is_none() {
             return refused("only nodes may use this port");
         }
+        let is_stranger = matches!(self.access, Access::Visitors(_)) && by.is_none();
+        if is_stranger && self.slots.free() <= self.limits.connections / WEB_RESERVED_SHARE {
+            return refused("the port has too many connections without a certificate");
+        }
         match self.slots.take(by.map(|identity| (identity, connections_max(identity.role)))) {
             Ok(_slot) => Some(ConnectionSlot { _slot, _counted: self.metrics.open(self.access.port()) }),
             Err(NoSlot::Full) => refused("the port has too many connections"),
@@ -260,7 +274,6 @@ impl PortState {
     async fn serve<I>(
         &self,
         io: I,
-        router: Router,
         address: SocketAddr,
         slot: ConnectionSlot,
         credentials: Option<(&Tls, PeerCertificate)>,
@@ -268,14 +281,21 @@ impl PortState {
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (requested, expired) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let is_web = matches!(self.access, Access::Visitors(_));
         let service = hyper::service::service_fn({
             let (requested, expired) = (requested.clone(), expired.clone());
-            move |request: hyper::Request<Incoming>| {
+            move |mut request: hyper::Request<Incoming>| {
                 requested.notify_one();
                 if credentials.as_ref().is_some_and(|(tls, certificate)| tls.check(certificate).is_err()) {
                     expired.notify_one();
                 }
-                router.clone().oneshot(request)
+                let certificate = credentials.as_ref().map(|(_, certificate)| certificate.clone());
+                if is_web {
+                    request.extensions_mut().insert(WebConnection { certificate, address });
+                } else if let Some(certificate) = certificate {
+                    request.extensions_mut().insert(CallerConnection { certificate, address });
+                }
+                self.router.clone().oneshot(request)
             }
         });
         let mut connection = std::pin::pin!(self.http.serve_connection(TokioIo::new(io), service));
@@ -288,6 +308,10 @@ impl PortState {
         let served = tokio::select! {
             served = connection.as_mut() => served,
             () = silence => return,
+            () = tokio::time::sleep(WEB_CONNECTION_LIFETIME), if is_web => {
+                connection.as_mut().graceful_shutdown();
+                tokio::time::timeout(HEAD_TIMEOUT, connection).await.unwrap_or(Ok(()))
+            }
             () = self.closing.cancelled() => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
@@ -325,6 +349,8 @@ fn http(access: &Access, tasks: Tasks) -> auto::Builder<Tasks> {
         .keep_alive_timeout(KEEPALIVE_INTERVAL);
     match access {
         Access::Anyone | Access::Clients(_) => http,
+        // One request at a time, so the limits on connections also bound the requests, and idle browsers leave.
+        Access::Visitors(_) => http.http1_only(),
         Access::Nodes(_) => {
             http.http2()
                 .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)

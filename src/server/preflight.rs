@@ -17,7 +17,8 @@ use crate::error::chain;
 use crate::seal::{NodeKey, SealError};
 use crate::store::directory::{DataDir, Inspection, Owner};
 use crate::store::is_of_the_disk;
-use crate::tls::{CertificateKind, CredentialFile, Tls, unix_now};
+use crate::tls::{CertificateKind, CredentialFile, Tls, certificates_in, unix_now};
+use crate::web::WebSetup;
 
 /// The kernel's code for a listening socket (`TCP_LISTEN`, include/net/tcp_states.h).
 const LISTENING: &str = "0A";
@@ -45,6 +46,7 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
         }
     }
     findings.addresses(config);
+    findings.web(config, is_known);
     findings
 }
 
@@ -57,7 +59,8 @@ pub fn ports_in_use(config: &Config) -> Vec<Invalid> {
         ("listen.api", config.listen.api),
         ("listen.peer", config.listen.peer),
     ];
-    let in_use = ports.into_iter().filter(|(_, address)| taken.contains(&address.port()));
+    let web = config.web.as_ref().map(|web| ("web.listen", web.listen));
+    let in_use = ports.into_iter().chain(web).filter(|(_, address)| taken.contains(&address.port()));
     in_use
         .map(|(field, address)| {
             let text = format!("port {} is already in use, maybe by this node itself", address.port());
@@ -102,6 +105,31 @@ impl Findings {
         }
         if config.tls.crl.is_none() {
             self.warn("tls.crl", "none is configured: revoked certificates are believed until they expire");
+        }
+    }
+
+    fn web(&mut self, config: &Config, is_known: IsKnown<'_>) {
+        match config.web.as_ref().map(WebSetup::load) {
+            None => {}
+            Some(Err(faults)) => {
+                for (field, error) in faults.into_iter().filter(|(field, _)| is_known(field)) {
+                    self.refuse(field, chain(&error));
+                }
+            }
+            Some(Ok(WebSetup { certificate: Some(certificate), .. })) => {
+                if let Some(problem) = certificate.expiry_problem() {
+                    self.warn("web.cert", problem.text);
+                }
+            }
+            Some(Ok(_)) => {
+                let own = certificates_in(&config.tls.cert).unwrap_or_default();
+                if own.first().is_some_and(|own| own.dns.is_empty() && own.ips.is_empty()) {
+                    self.warn(
+                        "tls.cert",
+                        "names no host, so browsers refuse it: issue it with --dns, or set web.cert",
+                    );
+                }
+            }
         }
     }
 

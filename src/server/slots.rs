@@ -53,7 +53,6 @@ impl SlotPool {
         Ok(PoolSlot { _permit: permit, _share: share })
     }
 
-    #[cfg(test)]
     pub(super) fn free(&self) -> usize {
         self.free.available_permits()
     }

@@ -153,21 +153,30 @@ impl Credentials {
 }
 
 fn certified_key(paths: &TlsPaths, files: &Files) -> Result<CertifiedKey, TlsError> {
-    let chain = certificates(&paths.cert, &files.certificate)?;
-    let unusable = |what: String| TlsError::Unusable { path: paths.key.clone(), what };
-    let key = PrivateKeyDer::from_pem_slice(&files.key)
-        .map_err(|error| unusable(format!("holds no private key (PEM, PKCS#8): {error}")))?;
-    let certified = CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            TlsError::KeyMismatch { key: paths.key.clone(), certificate: paths.cert.clone() }
-        }
-        error => unusable(format!("the private key is not usable: {error}")),
-    })?;
+    let certified = key_pair((&paths.cert, &files.certificate), (&paths.key, &files.key))?;
     // Receipts are verified with this algorithm only.
     if certified.key.choose_scheme(&[SIGNATURE_SCHEME]).is_none() {
-        return Err(unusable("the private key is not an ECDSA key on the curve P-256".to_owned()));
+        let what = "the private key is not an ECDSA key on the curve P-256".to_owned();
+        return Err(TlsError::Unusable { path: paths.key.clone(), what });
     }
     Ok(certified)
+}
+
+/// A chain of certificates with its private key. Each is given as the path and the content of its file.
+pub(super) fn key_pair(
+    (cert_path, cert): (&Path, &[u8]),
+    (key_path, key): (&Path, &[u8]),
+) -> Result<CertifiedKey, TlsError> {
+    let chain = certificates(cert_path, cert)?;
+    let unusable = |what: String| TlsError::Unusable { path: key_path.to_owned(), what };
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .map_err(|error| unusable(format!("holds no private key (PEM, PKCS#8): {error}")))?;
+    CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+            TlsError::KeyMismatch { key: key_path.to_owned(), certificate: cert_path.to_owned() }
+        }
+        error => unusable(format!("the private key is not usable: {error}")),
+    })
 }
 
 /// The certificates of a PEM file, own first.

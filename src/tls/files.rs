@@ -47,7 +47,7 @@ pub(super) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, TlsError> 
 /// The content of a private key file. Others must not be able to read it, see
 /// [`private_file`](crate::private_file). Checks the open file, not the path, so the checked file is the one
 /// that is read.
-pub(super) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
+pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     let mut file = File::open(path).map_err(at(path))?;
     let metadata = file.metadata().map_err(at(path))?;
     if let Some(mode) = PermissionRule::this_process().exposed(path, &metadata) {

@@ -21,6 +21,7 @@ mod signature;
 mod trust;
 mod verifier;
 mod watch;
+mod web;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -47,10 +48,12 @@ pub use expiry::{
     AUTHORITY_EXPIRY_URGENT, AUTHORITY_EXPIRY_WARNING, CertificateExpiry, CertificateKind, EXPIRY_URGENT,
     EXPIRY_URGENT_SHARE, EXPIRY_WARNING, EXPIRY_WARNING_SHARE, Urgency,
 };
+pub(crate) use files::read_private;
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
 pub use watch::{CredentialsProblem, ReloadFailure};
+pub use web::{WebCertificate, WebTls, https_connector};
 
 /// How long a whole handshake may take.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -255,21 +258,28 @@ impl Tls {
         tcp: TcpStream,
         acceptor: fn(&Credentials) -> &Acceptor,
     ) -> Result<(server::TlsStream<TcpStream>, PeerCertificate), TlsError> {
-        let deadline = Instant::now() + self.handshake_timeout;
         let credentials = self.shared.current.load_full();
         let Acceptor { config, verifier } = acceptor(&credentials).clone();
-        // Boxed: the state of a handshake is large, and this future is part of its callers' futures.
-        let handshake = Box::pin(TlsAcceptor::from(config).accept(tcp).into_fallible());
-        let stream = match timeout_at(deadline, handshake).await {
-            Err(_) => return Err(TlsError::HandshakeTimeout { after: self.handshake_timeout }),
-            Ok(Err((error, tcp))) => {
-                hang_up(tcp, deadline).await;
-                return Err(TlsError::from_handshake(error));
-            }
-            Ok(Ok(stream)) => stream,
-        };
+        let stream = self.handshake(tcp, config.into()).await?;
         let peer = PeerCertificate::judged(stream.get_ref().1, verifier, credentials.generation)?;
         Ok((stream, peer))
+    }
+
+    async fn handshake(
+        &self,
+        tcp: TcpStream,
+        acceptor: TlsAcceptor,
+    ) -> Result<server::TlsStream<TcpStream>, TlsError> {
+        let deadline = Instant::now() + self.handshake_timeout;
+        // Boxed: the state of a handshake is large, and this future is part of its callers' futures.
+        match timeout_at(deadline, Box::pin(acceptor.accept(tcp).into_fallible())).await {
+            Err(_) => Err(TlsError::HandshakeTimeout { after: self.handshake_timeout }),
+            Ok(Err((error, tcp))) => {
+                hang_up(tcp, deadline).await;
+                Err(TlsError::from_handshake(error))
+            }
+            Ok(Ok(stream)) => Ok(stream),
+        }
     }
 
     /// Makes the client's side of a handshake, with a node of our cluster (HTTP/2). It ends before the server

@@ -1,7 +1,8 @@
 //! The rules of a handshake, for rustls.
 //!
-//! TLS 1.3 only: all our clients speak it, and it hides the client's certificate. No tickets, stored sessions
-//! or early data: a resumed session would skip the certificates, and with them reload and revocation.
+//! TLS 1.3 only: all our clients speak it, and it hides the client's certificate. The web port also takes TLS
+//! 1.2, the newest that Windows 10 has. No tickets, stored sessions or early data: a resumed session would skip
+//! the certificates, and with them reload and revocation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::version::TLS13;
-use rustls::{DigitallySignedStruct, DistinguishedName, PeerIncompatible, SignatureScheme};
+use rustls::version::{TLS12, TLS13};
+use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 
 use super::ExpectedPeer;
 use super::error::{CertificateFault, TlsError};
@@ -23,6 +24,8 @@ use crate::domain::ids::{ClusterName, Role};
 
 /// The protocols of a server, the preferred one first.
 const SERVER_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+/// The protocol of the web port.
+const WEB_PROTOCOL: &[u8] = b"http/1.1";
 /// The protocol of our client.
 const CLIENT_PROTOCOL: &[u8] = b"h2";
 
@@ -31,6 +34,8 @@ const CLIENT_PROTOCOL: &[u8] = b"h2";
 pub(super) enum Expected {
     /// Any client of our cluster. What it may do is decided for each request.
     Client,
+    /// On the web port: any client of our cluster, or somebody without a certificate.
+    Visitor,
     /// A client that is a node of our cluster.
     Node,
     /// A server that is a node of our cluster.
@@ -59,7 +64,7 @@ impl PeerVerifier {
     /// Checks the chain, revocation, the cluster, and that this is the expected peer.
     pub(super) fn judge(&self, chain: &[CertificateDer<'_>], now: u64) -> Result<Verified, CertificateFault> {
         let purpose = match self.expected {
-            Expected::Client | Expected::Node => Purpose::Client,
+            Expected::Client | Expected::Node | Expected::Visitor => Purpose::Client,
             Expected::Server(_) => Purpose::Server,
         };
         let verified = self.trust.verify(chain, purpose, now)?;
@@ -70,7 +75,7 @@ impl PeerVerifier {
                 expected: self.cluster.clone(),
             });
         }
-        if self.expected != Expected::Client && found.role != Role::Node {
+        if !matches!(self.expected, Expected::Client | Expected::Visitor) && found.role != Role::Node {
             return Err(CertificateFault::NotANode { found: found.clone() });
         }
         if let Expected::Server(ExpectedPeer::Node(meant)) = self.expected
@@ -99,15 +104,15 @@ impl fmt::Debug for PeerVerifier {
 }
 
 /// The methods that both traits of rustls have in common.
-macro_rules! tls13_signatures_only {
+macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            _: &[u8],
-            _: &CertificateDer<'_>,
-            _: &DigitallySignedStruct,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, rustls::Error> {
-            Err(PeerIncompatible::Tls12NotOffered.into())
+            rustls::crypto::verify_tls12_signature(message, certificate, signed, &supported_algorithms())
         }
 
         fn verify_tls13_signature(
@@ -126,6 +131,10 @@ macro_rules! tls13_signatures_only {
 }
 
 impl ClientCertVerifier for PeerVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.expected != Expected::Visitor
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.hints
     }
@@ -139,7 +148,7 @@ impl ClientCertVerifier for PeerVerifier {
         self.judge_for_rustls(own, others, now).map(|()| ClientCertVerified::assertion())
     }
 
-    tls13_signatures_only!();
+    verify_signatures!();
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -155,7 +164,7 @@ impl ServerCertVerifier for PeerVerifier {
         self.judge_for_rustls(own, others, now).map(|()| ServerCertVerified::assertion())
     }
 
-    tls13_signatures_only!();
+    verify_signatures!();
 }
 
 /// The cryptography of every connection: aws-lc-rs.
@@ -168,12 +177,17 @@ pub(super) fn server_config(
     own: &Arc<CertifiedKey>,
     verifier: Arc<PeerVerifier>,
 ) -> Result<ServerConfig, TlsError> {
+    let (versions, protocols): (&[_], &[_]) = match verifier.expected {
+        Expected::Visitor => (&[&TLS13, &TLS12], &[WEB_PROTOCOL]),
+        _ => (&[&TLS13], &SERVER_PROTOCOLS),
+    };
     let mut config = ServerConfig::builder_with_provider(provider().clone())
-        .with_protocol_versions(&[&TLS13])
+        .with_protocol_versions(versions)
         .map_err(TlsError::Unconfigurable)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own.clone())));
-    config.alpn_protocols = SERVER_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+    config.require_ems = true;
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.max_early_data_size = 0;

@@ -192,11 +192,11 @@ impl Tls {
 
 /// The problems that were logged, and when.
 #[derive(Default)]
-struct WarningLog(BTreeMap<CredentialsProblem, Instant>);
+pub(super) struct WarningLog(BTreeMap<CredentialsProblem, Instant>);
 
 impl WarningLog {
     /// Logs new problems, and those that were last logged a day ago.
-    fn log(&mut self, problems: &[CredentialsProblem]) {
+    pub(super) fn log(&mut self, problems: &[CredentialsProblem]) {
         self.0.retain(|known, at| problems.contains(known) && at.elapsed() < WARNING_INTERVAL);
         for problem in problems {
             if self.0.contains_key(problem) {

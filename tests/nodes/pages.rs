@@ -80,7 +80,14 @@ fn every_link_of_a_page_leads_somewhere() {
 #[test]
 fn every_setting_of_a_node_is_in_the_reference_with_its_default() {
     // What is only there if it was set.
-    let flags = ["upgrade.hold_feature_level=1".to_owned()];
+    let flags = [
+        "upgrade.hold_feature_level=1",
+        "web.oidc.issuer=https://login.corp.example",
+        "web.oidc.client_id=portal",
+        "web.oidc.domains=corp.example",
+        "web.oidc.roles.helpdesk=Desk",
+    ]
+    .map(str::to_owned);
     let overrides = Overrides::new(std::iter::empty(), &flags);
     let loaded = Loaded::load(&root().join("cluster/three/node1.toml"), overrides).expect("a configuration");
     let page = read(&root().join("docs/settings.md"));

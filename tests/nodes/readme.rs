@@ -66,10 +66,10 @@ struct Tour {
 }
 
 impl Tour {
-    /// Runs the commands of `page`, whose cluster is in the folder `cluster`, until the second terminal is done.
-    fn run(page: &str, cluster: &str) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(page);
-        let text = std::fs::read_to_string(path).expect("the page");
+    /// Runs the commands of `pages`, whose cluster is in the folder `cluster`, until the second terminal is done.
+    fn run(pages: &[&str], cluster: &str) -> Self {
+        let paths = pages.iter().map(|page| Path::new(env!("CARGO_MANIFEST_DIR")).join(page));
+        let text: String = paths.map(|path| std::fs::read_to_string(path).expect("the page")).collect();
         let (first, second) = (commands(&text, "first terminal"), commands(&text, "second terminal"));
         assert!(first.contains("strongroom dev") && second.contains("strongroom recover"), "it is marked");
         let dir = tempfile::tempdir().expect("a directory");
@@ -112,15 +112,16 @@ fn succeeds(terminal: &mut Terminal, dir: &TempDir, deadline: Instant) -> bool {
 
 #[test]
 fn the_first_key_of_the_readme_comes_back() {
-    let tour = Tour::run("README.md", "first-key");
+    let tour = Tour::run(&["README.md", "docs/api.md"], "first-key");
     let text = shown(&tour.dir, "second.txt");
-    assert!(text.contains("000000-000011-000022-000033-000044-000055-000066-000077"), "{text}");
+    let shown = text.matches("000000-000011-000022-000033-000044-000055-000066-000077").count();
+    assert_eq!(shown, 2, "on the command line and by the JSON API: {text}");
     tour.stop();
 }
 
 #[test]
 fn the_tour_runs_as_it_stands() {
-    let tour = Tour::run("docs/tour.md", "tour");
+    let tour = Tour::run(&["docs/tour.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
     for expected in ["the receipt holds", "exit code 4", "1 of 3 voters away", "tolerates 1 failure"] {
         assert!(text.contains(expected), "{expected} is missing: {text}");

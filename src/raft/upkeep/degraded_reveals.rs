@@ -94,6 +94,11 @@ impl DegradedReveals {
         self.journal.stats()
     }
 
+    /// The decisions in the journal of this node, in order.
+    pub fn own_entries(&self) -> Vec<JournalEntry> {
+        self.journal.own().to_vec()
+    }
+
     /// Whether the request for this approval is in the journal of this node, and so was made
     /// without a quorum.
     pub fn was_asked(&self, approval: RequestId) -> bool {

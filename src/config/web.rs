@@ -1,0 +1,224 @@
+//! The section `[web]`: the port of the portal and the JSON API, and how people sign in.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+
+use hyper::Uri;
+use serde::{Serialize, Serializer};
+
+use super::read::FieldReader;
+use super::{Advertise, Listen, check_host_and_port, clash};
+use crate::domain::ids::{Invalid, Role};
+
+/// Default port of the portal and the JSON API (HTTPS).
+pub const WEB_PORT: u16 = 7443;
+
+/// From a second to a day.
+const SESSION_MS: RangeInclusive<u64> = 1_000..=86_400_000;
+
+/// The portal and the JSON API of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct WebSettings {
+    /// The address to listen on (default: that of the API, with port 7443).
+    pub listen: SocketAddr,
+    /// `host:port` in sign-in links (default: the host of `advertise.api`, with the port of `listen`).
+    pub advertise: String,
+    /// A certificate that browsers trust, followed by intermediate ones (default: the node's).
+    pub cert: Option<PathBuf>,
+    /// The private key of `cert`.
+    pub key: Option<PathBuf>,
+    /// A session ends after this long without a request, in milliseconds (default 15 minutes).
+    pub idle_timeout_ms: u64,
+    /// A session ends this long after signing in, in milliseconds (default 2 hours).
+    pub session_timeout_ms: u64,
+    /// Whether the holder of a certificate may ask for a link that signs a browser in.
+    pub sign_in_links: bool,
+    /// The telephone number of the help desk.
+    pub help_contact: Option<String>,
+    /// The telephone number that the help desk calls for approvals and for keys that it may not see.
+    pub escalation_contact: Option<String>,
+    /// The organisation's own notice, which end users accept before they see a key.
+    pub notice: Option<String>,
+    /// Single sign-on.
+    pub oidc: Option<OidcSettings>,
+}
+
+/// An OpenID provider, and how its claims become identities.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct OidcSettings {
+    /// The provider's URL, exactly as its tokens have it.
+    pub issuer: String,
+    /// The id of the portal at the provider.
+    pub client_id: String,
+    /// A private file with the portal's secret. Without one, the portal is a public client.
+    pub client_secret_file: Option<PathBuf>,
+    /// The CAs of the provider's certificate (default: those of the system).
+    pub ca: Option<PathBuf>,
+    /// The scopes to ask for beside `openid` (default `profile`).
+    pub scopes: Vec<String>,
+    /// The claim with the user name (default `preferred_username`).
+    pub name_claim: String,
+    /// The claim with roles or groups (default `roles`). Dots lead into objects.
+    pub roles_claim: String,
+    /// The domains whose users may sign in.
+    pub domains: Vec<String>,
+    /// The domain of user names that have none. Without it, such names are refused.
+    pub default_domain: Option<String>,
+    /// The domains whose users can have other roles than `self-service` (default: `default_domain`, or else the
+    /// first of `domains`). Such an identity has no domain, so account names must be unique among them.
+    pub staff_domains: Vec<String>,
+    /// The claim with the name of a device or an importer (default `sub`).
+    pub machine_claim: String,
+    /// The audience of bearer tokens for the JSON API. Without it, they are refused.
+    pub api_audience: Option<String>,
+    /// The provider's page for signing out there too.
+    pub logout_url: Option<String>,
+    /// For each role, the values of the claim that give it. `*` gives `self-service` to everybody.
+    #[serde(serialize_with = "by_field_name")]
+    pub roles: BTreeMap<Role, Vec<String>>,
+}
+
+impl WebSettings {
+    pub(super) fn read(reader: &mut FieldReader<'_>, others: &Listen, advertised: &Advertise) -> Self {
+        let listen = reader.address("web.listen", SocketAddr::new(others.api.ip(), WEB_PORT));
+        for (name, other) in [("api", others.api), ("peer", others.peer), ("admin", others.admin)] {
+            if clash(listen, other) {
+                reader
+                    .refuse("web.listen", format!("another port than listen.{name} ({other}), not {listen}"));
+            }
+        }
+        let advertise = checked_text(reader, "web.advertise", check_host_and_port).unwrap_or_else(|| {
+            let (host, _) = advertised.api.rsplit_once(':').unwrap_or_default();
+            format!("{host}:{}", listen.port())
+        });
+        let (cert, key) = (reader.path("web.cert"), reader.path("web.key"));
+        match (&cert, &key) {
+            (Some(_), None) => reader.refuse("web.key", "required with web.cert"),
+            (None, Some(_)) => reader.refuse("web.cert", "required with web.key"),
+            _ => {}
+        }
+        Self {
+            listen,
+            advertise,
+            cert,
+            key,
+            idle_timeout_ms: reader.number("web.idle_timeout_ms", SESSION_MS, 900_000),
+            session_timeout_ms: reader.number("web.session_timeout_ms", SESSION_MS, 7_200_000),
+            sign_in_links: reader.switch("web.sign_in_links"),
+            help_contact: filled(reader, "web.help_contact"),
+            escalation_contact: filled(reader, "web.escalation_contact"),
+            notice: filled(reader, "web.notice"),
+            oidc: reader.has_section("web.oidc").then(|| OidcSettings::read(reader)),
+        }
+    }
+}
+
+impl OidcSettings {
+    fn read(reader: &mut FieldReader<'_>) -> Self {
+        let issuer = reader.required("web.oidc.issuer");
+        if let Some(issuer) = &issuer {
+            reader.checked("web.oidc.issuer", issuer.clone(), provider_url);
+        }
+        let (domains, default_domain) =
+            (reader.texts("web.oidc.domains"), filled(reader, "web.oidc.default_domain"));
+        if domains.is_empty() && default_domain.is_none() && reader.accepts("web.oidc.domains") {
+            reader.refuse(
+                "web.oidc.domains",
+                r#"the domains whose users may sign in, such as ["corp.example"]"#,
+            );
+        }
+        let mut staff_domains = reader.texts("web.oidc.staff_domains");
+        if staff_domains.is_empty() {
+            staff_domains.extend(default_domain.as_ref().or(domains.first()).cloned());
+        }
+        let (client_id, api_audience) =
+            (reader.required("web.oidc.client_id"), filled(reader, "web.oidc.api_audience"));
+        if api_audience.is_some() && api_audience == client_id {
+            reader.refuse(
+                "web.oidc.api_audience",
+                "another value than client_id: ID tokens would pass for access tokens",
+            );
+        }
+        let scopes = reader.texts("web.oidc.scopes");
+        Self {
+            issuer: issuer.unwrap_or_default(),
+            client_id: client_id.unwrap_or_default(),
+            client_secret_file: reader.path("web.oidc.client_secret_file"),
+            ca: reader.path("web.oidc.ca"),
+            scopes: if scopes.is_empty() { vec!["profile".to_owned()] } else { scopes },
+            name_claim: filled(reader, "web.oidc.name_claim")
+                .unwrap_or_else(|| "preferred_username".to_owned()),
+            roles_claim: filled(reader, "web.oidc.roles_claim").unwrap_or_else(|| "roles".to_owned()),
+            domains,
+            default_domain,
+            staff_domains,
+            machine_claim: filled(reader, "web.oidc.machine_claim").unwrap_or_else(|| "sub".to_owned()),
+            api_audience,
+            logout_url: checked_text(reader, "web.oidc.logout_url", provider_url),
+            roles: roles(reader),
+        }
+    }
+}
+
+/// Parses a URL of an identity provider.
+///
+/// # Errors
+/// [`Invalid`] unless it uses HTTPS, or stays on this machine: codes and signing keys travel that way.
+pub fn provider_url(text: &str) -> Result<Uri, Invalid> {
+    let is_local = |host: &str| {
+        host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    };
+    let is_safe = |url: &Uri| match (url.scheme_str(), url.host()) {
+        (Some("https"), Some(_)) => true,
+        (Some("http"), Some(host)) => is_local(host),
+        _ => false,
+    };
+    text.parse().ok().filter(is_safe).ok_or_else(|| Invalid::new("url", "a URL that begins with https://"))
+}
+
+fn roles(reader: &mut FieldReader<'_>) -> BTreeMap<Role, Vec<String>> {
+    let mut roles = BTreeMap::new();
+    for role in Role::ALL.into_iter().filter(|role| *role != Role::Node) {
+        let field = format!("web.oidc.roles.{}", field_name(role));
+        // People also write a role as it is written everywhere else.
+        let values = [reader.texts(&field), reader.texts(&format!("web.oidc.roles.{role}"))].concat();
+        if role != Role::SelfService && values.iter().any(|value| value == "*") {
+            reader.refuse(&field, "names of roles or groups; only self_service can be given to everybody");
+        }
+        if !values.is_empty() {
+            roles.insert(role, values);
+        }
+    }
+    if roles.is_empty() && reader.accepts("web.oidc.roles") {
+        reader.refuse("web.oidc.roles", r#"at least one role, such as helpdesk = ["Service desk"]"#);
+    }
+    roles
+}
+
+/// With underscores, because the name of an environment variable has no hyphens.
+fn field_name(role: Role) -> String {
+    role.as_str().replace('-', "_")
+}
+
+fn by_field_name<S: Serializer>(
+    roles: &BTreeMap<Role, Vec<String>>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(roles.iter().map(|(role, values)| (field_name(*role), values)))
+}
+
+/// A text, unless it is missing or blank.
+fn filled(reader: &mut FieldReader<'_>, field: &str) -> Option<String> {
+    reader.text(field).filter(|text| !text.trim().is_empty())
+}
+
+fn checked_text<T>(
+    reader: &mut FieldReader<'_>,
+    field: &str,
+    check: fn(&str) -> Result<T, Invalid>,
+) -> Option<String> {
+    let text = filled(reader, field)?;
+    reader.checked(field, text.clone(), check).map(|_| text)
+}

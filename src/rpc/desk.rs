@@ -1,0 +1,94 @@
+//! Requests for keys as the people at the desk see them: their own, and those that need a second person.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tonic::{Request, Status};
+
+use super::{Context, now};
+use crate::domain::ids::{Identity, Role, VolumeId};
+use crate::domain::key_requests::{self, KeyRequest, RequestState};
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::domain::tally::DAY_MS;
+
+/// Longest wait for a quorum before a page is made from this replica as it is.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most requests in a list that have ended; older ones are left out. Open ones are all listed.
+pub const ENDED_MAX: usize = 50;
+
+/// A request for a key, with what helps to judge it.
+#[derive(Debug, Clone)]
+pub struct ListedRequest {
+    /// The request.
+    pub request: KeyRequest,
+    /// The volume of its key.
+    pub volume: Option<VolumeId>,
+    /// Whether the user who was named is on record for the machine.
+    pub user_is_known: bool,
+    /// How many keys the person who asked was shown within the last day.
+    pub shown_today: u64,
+}
+
+impl Context {
+    /// Brings this replica up to date if a quorum answers soon. Returns whether one did. A person's next step
+    /// may reach another node, which must know of the step before.
+    pub async fn catch_up(&self) -> bool {
+        let confirm = async { self.node.wait_applied(self.node.read_index().await.ok()?).await.ok() };
+        self.node.leader_in_contact().is_some()
+            && matches!(timeout(CATCH_UP_TIMEOUT, confirm).await, Ok(Some(())))
+    }
+
+    /// The caller's own recent requests, the newest first.
+    ///
+    /// # Errors
+    /// As [`Context::admit`], for [`Operation::Recover`].
+    pub async fn own_requests(&self, request: Request<()>) -> Result<Vec<ListedRequest>, Status> {
+        let own = self.admit(&request, Operation::Recover)?.identity;
+        let mut listed = self.list_requests(Some(own.clone())).await?;
+        for ListedRequest { request, volume, .. } in &mut listed {
+            // An end user must not learn whether somebody else's key exists.
+            if own.role == Role::SelfService && request.state == RequestState::Denied {
+                (request.machine, *volume) = (None, None);
+            }
+        }
+        Ok(listed)
+    }
+
+    /// Everybody's recent requests that needed a second person, the newest first.
+    ///
+    /// # Errors
+    /// As [`Context::admit`], for [`Operation::Approve`].
+    pub async fn approval_requests(&self, request: Request<()>) -> Result<Vec<ListedRequest>, Status> {
+        self.admit(&request, Operation::Approve)?;
+        self.list_requests(None).await
+    }
+
+    /// The requests of one identity, or else all with an approval.
+    async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, Status> {
+        let journal = self.node.upkeep.degraded_reveals.own_entries();
+        let listed = self.read_state(move |view| {
+            let (at, domains) = (now(), lookup::policy(view)?.domains);
+            let (mut listed, mut ended) = (Vec::new(), 0);
+            for request in key_requests::recent(view, &journal, at)? {
+                let is_wanted = of.as_ref().map_or(request.approval.is_some(), |own| request.by == *own);
+                if !is_wanted || (!request.state.is_open() && ended == ENDED_MAX) {
+                    continue;
+                }
+                ended += usize::from(!request.state.is_open());
+                let key = lookup::key(view, request.key_id)?;
+                let machine =
+                    key.as_ref().map(|key| lookup::machine(view, &key.machine)).transpose()?.flatten();
+                let user = machine.zip(request.user.as_ref());
+                listed.push(ListedRequest {
+                    volume: key.map(|key| key.volume),
+                    user_is_known: user.is_some_and(|(machine, user)| domains.have(&machine.users, user)),
+                    shown_today: lookup::reveals(view, Some(request.by.person()))?.slots.within(DAY_MS, at),
+                    request,
+                });
+            }
+            Ok(listed)
+        });
+        Ok(listed.await?)
+    }
+}

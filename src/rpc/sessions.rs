@@ -1,0 +1,132 @@
+//! The cluster's part in sessions of the portal: links that begin one, and sign-outs that end them everywhere.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tonic::{Request, Response, Status};
+
+use super::guard::Caller;
+use super::status::with;
+use super::{Context, now};
+use crate::domain::command::Action;
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{Identity, Timestamp};
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::metadata::HINT_KEY;
+use crate::mutex::lock;
+use crate::proto::portal_service_server::PortalService;
+use crate::proto::{SignInLinkRequest, SignInLinkResponse};
+use crate::raft::NodeError;
+use crate::seal::Token;
+
+/// How long a sign-in link works, in milliseconds.
+pub const LINK_LIFETIME_MS: u64 = 10 * 60 * 1_000;
+/// Most sign-outs that wait for a quorum. Any further one only deletes the cookie of its browser.
+const WAITING_MAX: usize = 10_000;
+/// Between two attempts to commit them.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+
+/// What a node keeps for sessions. Clones share it.
+#[derive(Clone, Default)]
+pub struct Sessions {
+    /// Host and port of the portal, if this node gives out sign-in links.
+    link_address: Option<Arc<str>>,
+    /// Sign-outs that are not committed yet, by person, with the generation that each ends.
+    waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
+}
+
+impl Sessions {
+    /// For a node that gives out sign-in links to the portal at `link_address`, or none.
+    pub fn new(link_address: Option<&str>) -> Self {
+        Self { link_address: link_address.map(Arc::from), waiting: Arc::default() }
+    }
+}
+
+/// The token in a sign-in link: identity, session generation and expiry. Names would make the link longer.
+#[derive(Serialize, Deserialize)]
+pub struct SignInTicket(pub Identity, pub u64, pub Timestamp);
+
+impl Token for SignInTicket {
+    const PURPOSE: &'static str = "sign-in link";
+}
+
+#[tonic::async_trait]
+impl PortalService for Context {
+    async fn sign_in_link(
+        &self,
+        request: Request<SignInLinkRequest>,
+    ) -> Result<Response<SignInLinkResponse>, Status> {
+        // Every role of a person may look keys up, and no role of a machine.
+        let Caller { identity, .. } = self.admit(&request, Operation::Find)?;
+        let Some(address) = &self.sessions.link_address else {
+            let refused = Status::failed_precondition("this node gives out no sign-in links");
+            return Err(with(
+                refused,
+                HINT_KEY,
+                "sign in in the browser, or set web.sign_in_links = true on the nodes",
+            ));
+        };
+        self.catch_up().await;
+        tracing::info!(by = %identity, "a sign-in link was given out");
+        let (generation, expires_at_ms) = (self.session_generation(&identity)?, now().0 + LINK_LIFETIME_MS);
+        let ticket = SignInTicket(identity, generation, Timestamp(expires_at_ms));
+        let ticket = self.node.keyring()?.seal_token(&ticket).map_err(NodeError::from)?;
+        Ok(Response::new(SignInLinkResponse {
+            url: format!("https://{address}/signin/link?t={ticket}"),
+            expires_at_ms,
+        }))
+    }
+}
+
+impl Context {
+    /// The [generation](crate::domain::records::SessionGeneration) of a session that `identity` begins now.
+    /// Sessions of a lower one have ended.
+    ///
+    /// # Errors
+    /// [`NodeError::State`] if the replica cannot be read.
+    pub fn session_generation(&self, identity: &Identity) -> Result<u64, NodeError> {
+        let person = identity.person();
+        // In this order: a sign-out leaves the list only after the replica has it.
+        let waiting = lock(&self.sessions.waiting).get(&person).map_or(0, |(_, ended)| ended + 1);
+        Ok(lookup::session_generation(&self.node.view()?, &person)?.max(waiting))
+    }
+
+    /// Ends the caller's sessions up to `generation`: at this node at once, and at the others through a quorum.
+    /// Returns whether a quorum has it. If not, [`Context::retry_sign_outs`] goes on trying.
+    pub async fn sign_out(&self, caller: Caller, generation: u64) -> bool {
+        let person = caller.identity.person();
+        {
+            let mut waiting = lock(&self.sessions.waiting);
+            if waiting.get(&person).map_or(waiting.len() < WAITING_MAX, |(_, ended)| *ended < generation) {
+                waiting.insert(person.clone(), (caller.clone(), generation));
+            }
+        }
+        // A leader of an older release could not decode the command.
+        if self.require_level(FeatureLevel::SESSIONS).is_err() {
+            return false;
+        }
+        let Ok(committed) = self.commit(&caller.bulk_command(Action::SignOut(generation))).await else {
+            return false;
+        };
+        if self.node.wait_applied(committed.position.index).await.is_ok() {
+            lock(&self.sessions.waiting).retain(|other, (_, ended)| *other != person || *ended > generation);
+        }
+        true
+    }
+
+    /// Commits the sign-outs that found no quorum, for ever.
+    pub async fn retry_sign_outs(self) {
+        loop {
+            tokio::time::sleep(RETRY_EVERY).await;
+            let waiting: Vec<_> = lock(&self.sessions.waiting).values().cloned().collect();
+            for (caller, generation) in waiting {
+                if !self.sign_out(caller, generation).await {
+                    break;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! TLS as browsers and identity providers speak it: servers have host names, and clients need no certificate.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, server};
+
+use super::certificate::leaf_facts;
+use super::credentials::{Acceptor, key_pair};
+use super::verifier::{Expected, PeerVerifier, provider};
+use super::watch::WarningLog;
+use super::{
+    CertificateExpiry, CertificateKind, CredentialsProblem, PeerCertificate, Tls, TlsError, Urgency,
+    calendar, files, unix_now,
+};
+use crate::task::spawn_blocking;
+
+/// The server's side of the web port.
+#[derive(Clone)]
+pub struct WebTls {
+    /// The node's credentials. They judge the certificates of clients.
+    pub node: Tls,
+    /// The certificate that browsers get instead of the node's.
+    pub certificate: Option<Arc<WebCertificate>>,
+}
+
+impl WebTls {
+    /// As [`Tls::accept`], but the client need not show a certificate.
+    pub async fn accept(
+        &self,
+        tcp: TcpStream,
+    ) -> Result<(server::TlsStream<TcpStream>, Option<PeerCertificate>), TlsError> {
+        let node = self.node.shared.current.load_full();
+        let shown =
+            self.certificate.as_ref().map_or_else(|| node.certified.clone(), |web| web.current.load_full());
+        let verifier =
+            PeerVerifier::new(node.trust.clone(), node.own.identity.cluster.clone(), Expected::Visitor);
+        let Acceptor { config, verifier } = Acceptor::new(&shown, Arc::new(verifier))?;
+        let stream = self.node.handshake(tcp, config.into()).await?;
+        match PeerCertificate::judged(stream.get_ref().1, verifier, node.generation) {
+            Err(TlsError::NoPeerCertificate) => Ok((stream, None)),
+            judged => Ok((stream, Some(judged?))),
+        }
+    }
+}
+
+/// A certificate of any CA with its key. It is reloaded apart from the node's credentials, so that a fault in it
+/// never keeps an old revocation list in force.
+pub struct WebCertificate {
+    cert: PathBuf,
+    key: PathBuf,
+    current: ArcSwap<CertifiedKey>,
+}
+
+impl WebCertificate {
+    /// Reads both files. The key must be private, and match the certificate.
+    pub fn load(cert: &Path, key: &Path) -> Result<Self, TlsError> {
+        Ok(Self {
+            cert: cert.to_owned(),
+            key: key.to_owned(),
+            current: ArcSwap::from_pointee(read(cert, key)?),
+        })
+    }
+
+    /// The warning about a certificate that has expired, or soon will.
+    pub fn expiry_problem(&self) -> Option<CredentialsProblem> {
+        let facts = leaf_facts(&self.current.load().cert).ok()?;
+        let (subject, serial, not_before, not_after) =
+            (facts.subject, facts.serial, facts.not_before, facts.not_after);
+        let expiry = CertificateExpiry { kind: CertificateKind::Own, subject, serial, not_before, not_after };
+        let urgency = expiry.urgency(unix_now());
+        (urgency > Urgency::None).then(|| CredentialsProblem {
+            urgent: urgency > Urgency::Soon,
+            text: format!(
+                "the web certificate in {} is valid until {}: replace it",
+                self.cert.display(),
+                calendar(not_after)
+            ),
+        })
+    }
+
+    /// Checks the files regularly, for ever. Uses them if they are valid, and keeps the old ones otherwise.
+    pub async fn watch(self: Arc<Self>, every: Duration) {
+        let (mut warnings, mut failed_before) = (WarningLog::default(), false);
+        loop {
+            tokio::time::sleep(every).await;
+            let this = self.clone();
+            let Ok(read) = spawn_blocking(move || read(&this.cert, &this.key)).await else { return };
+            let mut problems = Vec::from_iter(self.expiry_problem());
+            // One failure says little: the files may be half copied.
+            let fails_again = std::mem::replace(&mut failed_before, read.is_err());
+            match read {
+                Ok(new) if new.cert != self.current.load().cert => {
+                    self.current.store(Arc::new(new));
+                    tracing::info!("web certificate reloaded");
+                }
+                Err(error) if fails_again => {
+                    let text = format!("the old web certificate stays in use: {error}");
+                    problems.push(CredentialsProblem { urgent: false, text });
+                }
+                _ => {}
+            }
+            warnings.log(&problems);
+        }
+    }
+}
+
+fn read(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
+    key_pair((cert, &files::read(cert)?), (key, &files::read_private(key)?))
+}
+
+/// The client's side of ordinary HTTPS. It trusts the CAs in the file `ca`, or else those of the system.
+///
+/// # Errors
+/// [`TlsError::File`], or [`TlsError::Unusable`] if the file holds no CA.
+pub fn https_connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match ca {
+        Some(path) => CertificateDer::pem_slice_iter(&files::read(path)?).flatten().collect(),
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    if let Some(path) = ca.filter(|_| roots.is_empty()) {
+        let what = "holds no certificate (PEM, BEGIN CERTIFICATE)".to_owned();
+        return Err(TlsError::Unusable { path: path.to_owned(), what });
+    }
+    let versions =
+        ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions();
+    let config =
+        versions.map_err(TlsError::Unconfigurable)?.with_root_certificates(roots).with_no_client_auth();
+    Ok(Arc::new(config).into())
+}

@@ -1,0 +1,249 @@
+//! The operations of people: find a key, reveal it, and decide as the second person.
+
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+use utoipa::ToSchema;
+use zeroize::Zeroizing;
+
+use super::{ApiCall, ApiResult, json_bytes, json_response, number};
+use crate::domain::ids::{Invalid, MachineId};
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::domain::tally::DAY_MS;
+use crate::proto::json::{JournalReport, RevealDetails};
+use crate::proto::policy_service_server::PolicyService as _;
+use crate::proto::recovery_service_server::RecoveryService as _;
+use crate::proto::{
+    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
+};
+use crate::rpc::desk::ListedRequest;
+use crate::rpc::{now, wire};
+use crate::seal::receipt::disclosure::DisclosureReceipt;
+use crate::secret::Secret;
+
+/// Room for a reveal without its secret and package: the users of the machine, and the receipt.
+const DETAILS_BYTES: usize = 32 * 1024;
+
+#[derive(Serialize, ToSchema)]
+struct CallerAnswer {
+    /// One for each role of the caller.
+    identities: Vec<String>,
+    /// How many keys the caller was shown within the last 24 hours.
+    shown_today: u64,
+    /// The reasons that the policy lists.
+    reasons: Vec<String>,
+    /// Fewest characters of any other reason; null if the policy accepts no other.
+    own_reason_min_chars: Option<usize>,
+}
+
+/// Who the caller is, and which reasons it may give
+#[utoipa::path(get, path = "/api/v1/me", responses((status = OK, description = "The caller.", body = CallerAnswer)))]
+pub(super) async fn me(call: ApiCall) -> ApiResult {
+    let caller = call.context().admit(&call.request(Operation::Find, ()), Operation::Find)?;
+    call.context().catch_up().await;
+    let view = call.context().node.view()?;
+    let reasons = lookup::policy(&view)?.reasons;
+    Ok(json_response(&CallerAnswer {
+        identities: call.account.identities().map(ToString::to_string).collect(),
+        shown_today: lookup::reveals(&view, Some(caller.identity.person()))?.slots.within(DAY_MS, now()),
+        own_reason_min_chars: reasons.free_text.then_some(reasons.min_chars),
+        reasons: reasons.listed,
+    }))
+}
+
+/// Find keys
+///
+/// Give at least one of prefix, machine and user. An end user may give none, and finds only keys of own machines.
+#[utoipa::path(get, path = "/api/v1/keys",
+    params(
+        ("prefix" = Option<String>, Query, description = "At least the first 8 digits of the key id."),
+        ("machine" = Option<String>, Query, description = "Any name of the machine.", example = "PC-0001"),
+        ("user" = Option<String>, Query, description = "A user of the machine: DOMAIN\\NAME or NAME@DOMAIN."),
+        ("limit" = Option<u32>, Query, description = "Most keys; 100 by default.", maximum = 1000),
+        ("consistency" = Option<String>, Query, pattern = "^(local|quorum)$",
+            description = "By default the node catches up if a quorum answers, and answers in any case."),
+    ),
+    responses((status = OK, description = "The keys, without their secrets.", body = FindResponse)))]
+pub(super) async fn find(call: ApiCall) -> ApiResult {
+    let [prefix, machine, user, limit, consistency] =
+        call.parameters(["prefix", "machine", "user", "limit", "consistency"])?;
+    let machine = machine.filter(|name| !name.is_empty()).map(|name| MachineId::called(&name)).transpose()?;
+    let message = FindRequest {
+        key_id_prefix: prefix.unwrap_or_default(),
+        machine: machine.map(String::from).unwrap_or_default(),
+        user: user.unwrap_or_default(),
+        limit: number("limit", limit)?,
+        consistency: match consistency.as_deref() {
+            None | Some("local") => Consistency::Local.into(),
+            Some("quorum") => Consistency::Quorum.into(),
+            Some(_) => return Err(Invalid::new("consistency", "local or quorum").into()),
+        },
+        min_index: 0,
+    };
+    if consistency.is_none() {
+        call.context().catch_up().await;
+    }
+    Ok(json_response(call.context().find(call.request(Operation::Find, message)).await?.get_ref()))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct RevealBody {
+    /// Why the key is needed. It goes on record.
+    #[schema(min_length = 1, max_length = 1000, example = "forgotten PIN")]
+    reason: String,
+    /// The locked-out user. The role helpdesk must name one.
+    user: Option<String>,
+    /// Whether the BitLocker key package is wanted too.
+    #[serde(default)]
+    package: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RevealAnswer<'a> {
+    secret: &'a str,
+    /// The key package in base64, if it was wanted and is stored.
+    package: Option<&'a str>,
+    #[serde(flatten)]
+    details: RevealDetails<'a>,
+    /// The node's signed statement of this reveal. `strongroom receipt verify` checks it.
+    #[schema(value_type = Object)]
+    receipt: Option<DisclosureReceipt>,
+}
+
+/// Reveal a key
+///
+/// The only operation that returns a secret. It is recorded, and so is a denial.
+#[utoipa::path(post, path = "/api/v1/keys/{id}/reveal",
+    params(("id" = String, Path, description = "The whole key id.", format = "uuid")),
+    request_body = RevealBody,
+    responses((status = OK, description = "The key.", body = RevealAnswer<'_>)))]
+pub(super) async fn reveal(call: ApiCall) -> ApiResult {
+    let RevealBody { reason, user, package } = call.body()?;
+    let (request_id, key_id, user) = (call.request_id(), call.incoming.id.clone(), user.unwrap_or_default());
+    let request =
+        call.request(Operation::Recover, RecoverRequest { request_id, key_id, reason, user, package });
+    let revealed = call.context().recover(request).await?.into_inner();
+    let secret = str::from_utf8(&revealed.secret).map_err(|_| Status::internal("the secret is not text"))?;
+    let package = Zeroizing::new(BASE64.encode(&revealed.package));
+    let answer = RevealAnswer {
+        secret,
+        package: Some(package.as_str()).filter(|package| !package.is_empty()),
+        details: RevealDetails::of(&revealed),
+        receipt: revealed.receipt.clone().and_then(|receipt| receipt.try_into().ok()),
+    };
+    // At full size from the start: a buffer that grows leaves copies of the secret that nobody wipes.
+    let mut body = Vec::with_capacity(secret.len() * r"\u0000".len() + package.len() + DETAILS_BYTES);
+    serde_json::to_writer(&mut body, &answer).expect("text and names, into memory");
+    Ok(json_bytes(Secret::new(body).into_bytes()))
+}
+
+/// Requests for keys, the newest first: all open ones, and up to 50 recent others.
+#[derive(Serialize, ToSchema)]
+struct RequestsAnswer {
+    requests: Vec<RequestObject>,
+    freshness: Freshness,
+}
+
+#[derive(Serialize, ToSchema)]
+struct RequestObject {
+    key_id: String,
+    machine: Option<String>,
+    volume: Option<String>,
+    asked_by: String,
+    /// How many keys that person was shown within the last 24 hours.
+    shown_today: u64,
+    user: Option<String>,
+    reason: String,
+    #[schema(format = DateTime)]
+    asked_at: String,
+    /// waiting, approved, rejected, expired, shown or denied.
+    state: &'static str,
+    approval: Option<ApprovalObject>,
+}
+
+/// The part of a request that concerns the second person.
+#[derive(Serialize, ToSchema)]
+struct ApprovalObject {
+    id: String,
+    #[schema(format = DateTime)]
+    expires_at: String,
+    decided_by: Option<String>,
+    #[schema(format = DateTime)]
+    decided_at: Option<String>,
+    /// It was made without a quorum, and can be approved and used only at the same node.
+    degraded: bool,
+}
+
+impl From<ListedRequest> for RequestObject {
+    fn from(ListedRequest { request, volume, shown_today, .. }: ListedRequest) -> Self {
+        Self {
+            key_id: request.key_id.to_string(),
+            machine: request.machine.map(String::from),
+            volume: volume.map(String::from),
+            asked_by: request.by.into(),
+            shown_today,
+            user: request.user.map(String::from),
+            reason: request.reason,
+            asked_at: request.at.to_string(),
+            state: request.state.as_str(),
+            approval: request.approval.map(|steps| ApprovalObject {
+                id: steps.id.to_string(),
+                expires_at: steps.expires_at.to_string(),
+                decided_by: steps.decided_by.map(String::from),
+                decided_at: steps.decided_at.map(|at| at.to_string()),
+                degraded: steps.degraded,
+            }),
+        }
+    }
+}
+
+/// List the caller's own requests for keys
+#[utoipa::path(get, path = "/api/v1/requests", responses((status = OK, description = "The requests.", body = RequestsAnswer)))]
+pub(super) async fn requests(call: ApiCall) -> ApiResult {
+    list(&call, call.account.requests(&call.incoming)).await
+}
+
+/// List the requests that need or needed a second person
+#[utoipa::path(get, path = "/api/v1/approvals", responses((status = OK, description = "The requests.", body = RequestsAnswer)))]
+pub(super) async fn approvals(call: ApiCall) -> ApiResult {
+    list(&call, call.context().approval_requests(call.request(Operation::Approve, ()))).await
+}
+
+async fn list(call: &ApiCall, read: impl Future<Output = Result<Vec<ListedRequest>, Status>>) -> ApiResult {
+    let consistency = if call.context().catch_up().await { "quorum" } else { "local" };
+    let freshness = wire::freshness(&call.context().node, consistency);
+    Ok(json_response(&RequestsAnswer {
+        requests: read.await?.into_iter().map(Into::into).collect(),
+        freshness,
+    }))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct DecisionBody {
+    granted: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+struct DecisionAnswer<'a> {
+    granted: bool,
+    journal: Option<JournalReport<'a>>,
+    freshness: Option<Freshness>,
+}
+
+/// Grant or reject the request of another person
+#[utoipa::path(post, path = "/api/v1/approvals/{id}",
+    params(("id" = String, Path, description = "The id of the approval.", format = "uuid")),
+    request_body = DecisionBody,
+    responses((status = OK, description = "The decision is on record.", body = DecisionAnswer<'_>)))]
+pub(super) async fn decide(call: ApiCall) -> ApiResult {
+    let DecisionBody { granted } = call.body()?;
+    let message =
+        DecideApprovalRequest { request_id: call.request_id(), approval: call.incoming.id.clone(), granted };
+    let request = call.incoming.request(call.account.approver(call.context())?, message);
+    let decided = call.context().decide_approval(request).await?.into_inner();
+    let journal = JournalReport::of(&decided.journal, decided.journal_sequence);
+    Ok(json_response(&DecisionAnswer { granted, journal, freshness: decided.freshness }))
+}

@@ -1,0 +1,150 @@
+//! The operations of devices: escrow a key, rotate it, and report compliance.
+
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+use utoipa::ToSchema;
+
+use super::{ApiCall, ApiResult, json_response, number};
+use crate::domain::ids::{Invalid, Timestamp};
+use crate::domain::policy::Operation;
+use crate::proto::compliance_service_server::ComplianceService as _;
+use crate::proto::escrow_service_server::EscrowService as _;
+use crate::proto::{
+    ConfirmKeyRequest, ConfirmKeyResponse, EscrowRequest, PutComplianceRequest, RotationRequest,
+    RotationResponse,
+};
+use crate::seal::receipt::{EscrowStatement, Receipt};
+use crate::secret::Secret;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EscrowBody {
+    /// The id of the device. An agent may name only its own.
+    #[schema(min_length = 1, max_length = 63, example = "PC-0001")]
+    machine: String,
+    /// The volume that the key unlocks.
+    #[schema(min_length = 1, max_length = 128, example = "C:")]
+    volume: String,
+    /// bitlocker-password, bitlocker-package, tpm-owner, luks-recovery, filevault-recovery or generic.
+    #[schema(example = "bitlocker-password")]
+    kind: String,
+    /// The secret, in the format of its kind.
+    #[schema(min_length = 1, example = "000000-000011-000022-000033-000044-000055-000066-000077")]
+    secret: String,
+    /// A UUID: for BitLocker, that of the protector. Without one, the node derives it.
+    key_id: Option<String>,
+    /// A BitLocker key package, in base64.
+    package: Option<String>,
+    /// A user of the machine.
+    user: Option<String>,
+    /// The device does not use the key yet, and will confirm it.
+    #[serde(default)]
+    pending: bool,
+}
+
+/// A node's signed statement that the cluster has the key. `strongroom receipt verify` checks it.
+#[derive(ToSchema)]
+#[schema(as = Receipt)]
+#[expect(dead_code, reason = "it describes the JSON of the generic `Signed`")]
+struct ReceiptSchema {
+    #[serde(flatten)]
+    statement: EscrowStatement,
+    /// ECDSA P-256 with SHA-256, in base64.
+    signature: String,
+    /// The chain of the node, DER in base64.
+    certificates: Vec<String>,
+}
+
+/// Escrow a key
+///
+/// The answer comes after a quorum has the key on disk. Sending the same key again is safe.
+#[utoipa::path(post, path = "/api/v1/keys", request_body = EscrowBody,
+    responses((status = OK, description = "The key is stored.", body = ReceiptSchema)))]
+pub(super) async fn escrow(call: ApiCall) -> ApiResult {
+    let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } = call.body()?;
+    let (secret, package) = (Secret::from(secret), Secret::from(package.unwrap_or_default()));
+    let message = EscrowRequest {
+        package: BASE64.decode(package.expose()).map_err(|_| Invalid::new("package", "base64"))?,
+        secret: secret.expose().to_vec(),
+        request_id: call.request_id(),
+        machine,
+        volume,
+        kind,
+        key_id: key_id.unwrap_or_default(),
+        user: user.unwrap_or_default(),
+        pending,
+        ..EscrowRequest::default()
+    };
+    let receipt = call.context().escrow(call.request(Operation::Escrow, message)).await?.into_inner().receipt;
+    let receipt = receipt.and_then(|receipt| Receipt::try_from(receipt).ok());
+    Ok(json_response(&receipt.ok_or_else(|| Status::internal("the key is stored, but it has no receipt"))?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ConfirmBody {
+    #[schema(min_length = 1, example = "PC-0001")]
+    machine: String,
+}
+
+/// Confirm that the device uses this key now
+///
+/// Older keys of the same volume and kind are retired. Take them off the volume first.
+#[utoipa::path(post, path = "/api/v1/keys/{id}/confirm",
+    params(("id" = String, Path, description = "The whole key id.", format = "uuid")),
+    request_body = ConfirmBody,
+    responses((status = OK, description = "The key is the one in use.", body = ConfirmKeyResponse)))]
+pub(super) async fn confirm(call: ApiCall) -> ApiResult {
+    let ConfirmBody { machine } = call.body()?;
+    let message =
+        ConfirmKeyRequest { request_id: call.request_id(), machine, key_id: call.incoming.id.clone() };
+    Ok(json_response(call.context().confirm_key(call.request(Operation::Escrow, message)).await?.get_ref()))
+}
+
+/// Ask which keys the device must replace or confirm
+#[utoipa::path(get, path = "/api/v1/machines/{id}/rotation",
+    params(
+        ("id" = String, Path, description = "The id of the device.", example = "PC-0001"),
+        ("min_index" = Option<u64>, Query, description = "The index in an earlier answer, which this one must include."),
+    ),
+    responses((status = OK, description = "What the device owes.", body = RotationResponse)))]
+pub(super) async fn rotation(call: ApiCall) -> ApiResult {
+    let [min_index] = call.parameters(["min_index"])?;
+    let message =
+        RotationRequest { machine: call.incoming.id.clone(), min_index: number("min_index", min_index)? };
+    Ok(json_response(call.context().rotation(call.request(Operation::Escrow, message)).await?.get_ref()))
+}
+
+#[derive(Serialize, ToSchema)]
+struct ReportAnswer {
+    machine: String,
+    /// newest, repeated or superseded.
+    outcome: String,
+    /// The machine is in another state than before.
+    state_changed: bool,
+    /// The clock of the device is ahead, so its time was not believed.
+    clock_ahead: bool,
+    #[schema(format = DateTime)]
+    rotation_owed_since: Option<String>,
+    /// The log entry that holds the document.
+    index: u64,
+}
+
+/// Report the compliance of a device
+#[utoipa::path(post, path = "/api/v1/compliance",
+    request_body(content = ref("#/components/schemas/ComplianceDocument"), content_type = "application/json"),
+    responses((status = OK, description = "The document is stored.", body = ReportAnswer)))]
+pub(super) async fn report(call: ApiCall) -> ApiResult {
+    let message = PutComplianceRequest { document: call.text()?.to_string() };
+    let stored = call.context().put(call.request(Operation::ReportCompliance, message)).await?.into_inner();
+    let outcome = stored.outcome.unwrap_or_default();
+    Ok(json_response(&ReportAnswer {
+        machine: outcome.machine,
+        outcome: outcome.outcome,
+        state_changed: outcome.state_changed,
+        clock_ahead: outcome.clock_ahead,
+        rotation_owed_since: outcome.rotation_owed_since_ms.map(|ms| Timestamp(ms).to_string()),
+        index: stored.index,
+    }))
+}

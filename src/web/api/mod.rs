@@ -1,0 +1,218 @@
+//! The JSON API under `/api/v1`. Its answers and errors have the fields that the command line prints as JSON.
+//!
+//! A caller shows a client certificate or a bearer token. Cookies do not count here.
+
+mod desk;
+mod devices;
+mod openapi;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Request};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tonic::Status;
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+use uuid::Uuid;
+
+use super::Web;
+use super::account::Account;
+use super::failure::{classify, failed};
+use super::incoming::Incoming;
+use super::oidc::OidcError;
+use crate::domain::ids::{Invalid, RequestId};
+use crate::domain::json;
+use crate::domain::policy::Operation;
+use crate::metadata::{APPROVAL_KEY, HINT_KEY, TraceId};
+use crate::rpc::Context;
+use crate::rpc::status::detail;
+use crate::text::Utf8;
+
+/// The header that makes a repeated request take effect once.
+const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+
+type ApiResult = Result<Response, ApiError>;
+
+pub(super) fn router() -> Router<Arc<Web>> {
+    let (router, document) = OpenApiRouter::new()
+        .routes(routes!(desk::me))
+        .routes(routes!(desk::find, devices::escrow))
+        .routes(routes!(desk::reveal))
+        .routes(routes!(desk::requests))
+        .routes(routes!(desk::approvals))
+        .routes(routes!(desk::decide))
+        .routes(routes!(devices::confirm))
+        .routes(routes!(devices::rotation))
+        .routes(routes!(devices::report))
+        .split_for_parts();
+    let document = Bytes::from(openapi::complete(&document).to_string());
+    let see = "see /api/v1/openapi.json";
+    router
+        .route("/api/v1/openapi.json", get(async move || json_bytes(document)))
+        .method_not_allowed_fallback(async move || {
+            ApiError(Status::unimplemented(format!("no such method: {see}")))
+        })
+        .route(
+            "/api/{*rest}",
+            any(async move || ApiError(Status::not_found(format!("no such route: {see}")))),
+        )
+}
+
+/// A request by an authenticated caller. The operation decides whether the caller may make it.
+struct ApiCall {
+    incoming: Incoming,
+    account: Account,
+}
+
+impl FromRequest<Arc<Web>> for ApiCall {
+    type Rejection = ApiError;
+
+    fn from_request(request: Request, web: &Arc<Web>) -> impl Future<Output = Result<Self, ApiError>> + Send {
+        futures_util::FutureExt::boxed(async {
+            let incoming = Incoming::read(web.clone(), request).await;
+            Ok(Self { account: authenticate(&incoming).await?, incoming })
+        })
+    }
+}
+
+async fn authenticate(incoming: &Incoming) -> Result<Account, Status> {
+    if incoming.is_from_another_site() {
+        return Err(Status::permission_denied("pages of other sites may not call this API"));
+    }
+    let missing =
+        || Status::unauthenticated("show a client certificate, or send Authorization: Bearer TOKEN");
+    let Some(authorization) = incoming.header("authorization") else {
+        return incoming.certified()?.cloned().map(Account::from).ok_or_else(missing);
+    };
+    let (_, token) = authorization
+        .split_once(' ')
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
+        .ok_or_else(missing)?;
+    let Web { context, provider: Some(provider), .. } = &*incoming.web else {
+        return Err(Status::unauthenticated("this node has no identity provider: show a client certificate"));
+    };
+    provider.bearer(token.trim(), &context.tls.identity().cluster).await.map_err(|error| match error {
+        OidcError::Down(_) => Status::unavailable(error.to_string()),
+        OidcError::Clock | OidcError::Refused(_) => Status::unauthenticated(error.to_string()),
+        OidcError::Name(_) | OidcError::NoRole(_) | OidcError::TooManyGroups => {
+            Status::permission_denied(error.to_string())
+        }
+    })
+}
+
+impl ApiCall {
+    fn context(&self) -> &Context {
+        &self.incoming.web.context
+    }
+
+    fn request<T>(&self, operation: Operation, message: T) -> tonic::Request<T> {
+        self.incoming.request(self.account.acting(operation), message)
+    }
+
+    /// The id of the request. An idempotency key counts for one caller, so two callers may choose the same one.
+    fn request_id(&self) -> String {
+        match self.incoming.head.headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty()) {
+            Some(key) => RequestId::derived(&[self.account.first.to_string().as_bytes(), key.as_bytes()]),
+            None => RequestId(Uuid::new_v4()),
+        }
+        .to_string()
+    }
+
+    /// The body as text. It may be a file that Windows PowerShell has written, in UTF-16.
+    fn text(&self) -> Result<zeroize::Zeroizing<String>, Invalid> {
+        let text = std::io::read_to_string(Utf8::new(&self.incoming.body.clone()?[..]));
+        text.map(Into::into).map_err(|_| Invalid::new("body", "JSON in UTF-8"))
+    }
+
+    fn body<T: DeserializeOwned>(&self) -> Result<T, Invalid> {
+        let text = self.text()?;
+        // serde would also take a list of the values.
+        if !text.trim_start().starts_with('{') {
+            return Err(Invalid::new("body", "a JSON object"));
+        }
+        json::read("", "body", &text)
+    }
+
+    /// The values of these parameters in the query. Any other is refused: a misspelt filter must not be ignored.
+    fn parameters<const N: usize>(&self, names: [&str; N]) -> Result<[Option<String>; N], Invalid> {
+        let mut values = [const { None }; N];
+        for (name, value) in self.incoming.query() {
+            let place =
+                names.iter().position(|known| *known == name).filter(|place| values[*place].is_none());
+            let place = place
+                .ok_or_else(|| Invalid::new("query", format!("only {}, each once", names.join(", "))))?;
+            values[place] = Some(value.trim().to_owned());
+        }
+        Ok(values)
+    }
+}
+
+/// The number in the parameter `name`; 0 if it is missing.
+fn number<T: std::str::FromStr + Default>(name: &str, value: Option<String>) -> Result<T, Invalid> {
+    value.map_or(Ok(T::default()), |text| text.parse().map_err(|_| Invalid::new(name, "a whole number")))
+}
+
+fn json_response(value: &impl Serialize) -> Response {
+    json_bytes(serde_json::to_vec(value).expect("names and numbers").into())
+}
+
+fn json_bytes(body: Bytes) -> Response {
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
+}
+
+struct ApiError(Status);
+
+impl<E: Into<Status>> From<E> for ApiError {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+/// The answer to a request that failed.
+#[derive(Serialize, ToSchema)]
+struct ErrorDocument {
+    #[schema(inline)]
+    error: ErrorObject,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ErrorObject {
+    /// invalid, denied, not-found, conflict, unavailable or failed.
+    code: &'static str,
+    /// What happened.
+    message: String,
+    /// What to do about it.
+    hint: Option<String>,
+    /// Finds the request in the logs of the nodes.
+    request_id: Option<String>,
+    /// The request that a second person must approve, if that is why a reveal was denied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approval: Option<String>,
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let approval = detail(&self.0, APPROVAL_KEY).map(str::to_owned);
+        let hint = match approval {
+            Some(_) => {
+                Some("once it is approved, send the same body again, with a new Idempotency-Key or none")
+            }
+            None => detail(&self.0, HINT_KEY),
+        };
+        let error = ErrorObject {
+            code: classify(&self.0).1,
+            message: self.0.message().to_owned(),
+            hint: hint.map(str::to_owned),
+            request_id: TraceId::current().map(|id| id.to_string()),
+            approval,
+        };
+        failed(json_response(&ErrorDocument { error }), &self.0)
+    }
+}

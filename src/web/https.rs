@@ -1,0 +1,69 @@
+//! A small HTTP client: one request on a connection of its own, with bounds on time and size. It follows no
+//! redirects and uses no proxy.
+
+use std::io;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::header::{HOST, USER_AGENT};
+use axum::http::{Response, request};
+use futures_util::future::BoxFuture;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_util::either::Either;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::config::provider_url;
+use crate::task::spawn;
+
+/// Longest time from the lookup of the host to the end of the answer.
+const TIMEOUT: Duration = Duration::from_secs(8);
+/// Largest body of an answer. A set of keys with their certificates has some ten kilobytes.
+const ANSWER_MAX_BYTES: usize = 1024 * 1024;
+
+/// Sends `request` with `body`, and returns the answer, whatever its status.
+///
+/// # Errors
+/// The URL is [not safe](provider_url), the server cannot be reached or trusted, or a bound is exceeded.
+pub fn send(
+    tls: &TlsConnector,
+    request: request::Builder,
+    body: String,
+) -> BoxFuture<'_, io::Result<Response<Bytes>>> {
+    Box::pin(async { tokio::time::timeout(TIMEOUT, exchange(tls, request, body)).await? })
+}
+
+async fn exchange(
+    tls: &TlsConnector,
+    request: request::Builder,
+    body: String,
+) -> io::Result<Response<Bytes>> {
+    let url = provider_url(&request.uri_ref().map(ToString::to_string).unwrap_or_default())
+        .map_err(io::Error::other)?;
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let stream = if url.scheme_str() == Some("https") {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        Either::Left(
+            tls.connect(name, TcpStream::connect((host, url.port_u16().unwrap_or(443))).await?).await?,
+        )
+    } else {
+        Either::Right(TcpStream::connect((host, url.port_u16().unwrap_or(80))).await?)
+    };
+    let request = request
+        .uri(url.path_and_query().map_or("/", |path| path.as_str()))
+        .header(HOST, url.authority().map_or("", |authority| authority.as_str()))
+        .header(USER_AGENT, concat!("strongroom/", env!("CARGO_PKG_VERSION")));
+    let (mut sender, connection) =
+        http1::handshake(TokioIo::new(Box::new(stream))).await.map_err(io::Error::other)?;
+    // An error of the connection also fails the request.
+    let _connection = AbortOnDropHandle::new(spawn(async { drop(connection.await) }));
+    let answer = sender.send_request(request.body(body).map_err(io::Error::other)?).await;
+    let (head, body) = answer.map_err(io::Error::other)?.into_parts();
+    Ok(Response::from_parts(
+        head,
+        to_bytes(Body::new(body), ANSWER_MAX_BYTES).await.map_err(io::Error::other)?,
+    ))
+}

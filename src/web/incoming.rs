@@ -1,0 +1,117 @@
+//! A request to the web port, read within bounds.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Bytes, to_bytes};
+use axum::extract::{FromRequestParts as _, RawPathParams, Request};
+use axum::http::request::Parts;
+use tonic::Status;
+
+use super::Web;
+use crate::domain::ids::{Identity, Invalid};
+use crate::domain::records::Source;
+use crate::rpc::API_MESSAGE_MAX_BYTES;
+use crate::rpc::guard::Caller;
+use crate::tls::PeerCertificate;
+
+/// Longest a client may take to send a body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The other end of a connection to the web port.
+#[derive(Clone)]
+pub struct WebConnection {
+    /// The certificate proved in the handshake, if the client showed one.
+    pub certificate: Option<PeerCertificate>,
+    /// The remote address.
+    pub address: SocketAddr,
+}
+
+/// A request with its whole body.
+pub(super) struct Incoming {
+    pub web: Arc<Web>,
+    pub head: Parts,
+    /// The `{id}` in the route; empty if there is none.
+    pub id: String,
+    /// The body, or why it could not be read.
+    pub body: Result<Bytes, Invalid>,
+    connection: WebConnection,
+}
+
+impl Incoming {
+    pub async fn read(web: Arc<Web>, request: Request) -> Self {
+        let (mut head, body) = request.into_parts();
+        let connection = head.extensions.remove().expect("the port adds it to every request");
+        let parameters = RawPathParams::from_request_parts(&mut head, &()).await.ok();
+        let id = parameters.iter().flatten().map(|(_, value)| value).collect();
+        let body = tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, API_MESSAGE_MAX_BYTES)).await;
+        let body = body.ok().and_then(Result::ok).ok_or_else(|| {
+            Invalid::new(
+                "body",
+                format!("at most {API_MESSAGE_MAX_BYTES} bytes, sent within {} s", BODY_TIMEOUT.as_secs()),
+            )
+        });
+        Self { web, head, id, body, connection }
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
+    }
+
+    pub fn cookie(&self, name: &str) -> Option<&str> {
+        // As bytes: a cookie of another program on this host need not be text.
+        let lines = self.head.headers.get_all("cookie").into_iter();
+        let cookies = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        cookies
+            .filter_map(|cookie| str::from_utf8(cookie).ok())
+            .find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
+    }
+
+    /// The names and values in the query of the URL.
+    pub fn query(&self) -> form_urlencoded::Parse<'_> {
+        form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes())
+    }
+
+    /// The scheme, host and port under which the client knows this node.
+    pub fn origin(&self) -> String {
+        format!("https://{}", self.header("host").unwrap_or(&self.web.settings.advertise))
+    }
+
+    /// Whether a page of another site made a browser send this. A browser adds its certificate to such a request
+    /// too.
+    pub fn is_from_another_site(&self) -> bool {
+        match self.header("sec-fetch-site") {
+            Some(site) => !matches!(site, "same-origin" | "none"),
+            None => self.header("origin").is_some_and(|origin| origin != self.origin()),
+        }
+    }
+
+    /// The identity in the client's certificate, if it showed one.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED` if the certificate has expired or been revoked since the handshake.
+    pub fn certified(&self) -> Result<Option<&Identity>, Status> {
+        let Some(certificate) = &self.connection.certificate else { return Ok(None) };
+        self.web
+            .context
+            .tls
+            .check(certificate)
+            .map_err(|error| Status::unauthenticated(error.to_string()))?;
+        Ok(Some(&certificate.identity))
+    }
+
+    /// The client as `identity`, which it has proved.
+    pub fn caller(&self, identity: &Identity) -> Caller {
+        let source =
+            Source { node: self.web.context.node.options().id, address: self.connection.address.to_string() };
+        Caller { identity: identity.clone(), source }
+    }
+
+    /// `message` as a request of `identity` to an operation of [`rpc`](crate::rpc).
+    pub fn request<T>(&self, identity: &Identity, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.extensions_mut().insert(self.caller(identity));
+        request
+    }
+}

@@ -1,0 +1,126 @@
+//! The web port: the portal for people, and the JSON API for programs.
+//!
+//! Both find out who calls, and then call the same operations as the gRPC services do. So roles, limits and
+//! audit records are decided in [`rpc`](crate::rpc), once for both ports.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `incoming` | reads a request, within bounds |
+//! | `account` | the roles of a caller |
+//! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
+//! | `pages` | the portal, made from `templates/` and `texts.toml`; sessions |
+//! | `api` | the JSON API and its OpenAPI document |
+//! | `failure` | errors as HTTP statuses |
+
+mod account;
+mod api;
+mod failure;
+pub mod https;
+mod incoming;
+mod oidc;
+mod pages;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::HeaderValue;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use tonic::Code;
+use tracing::Instrument as _;
+
+pub use self::incoming::WebConnection;
+use self::oidc::Provider;
+use crate::config::WebSettings;
+use crate::metadata::{REQUEST_ID_KEY, TraceId};
+use crate::rpc::Context;
+use crate::tls::{TlsError, WebCertificate, https_connector};
+
+/// The headers of every answer, unless it has its own.
+const HEADERS: [(&str, &str); 6] = [
+    ("cache-control", "no-store"),
+    (
+        "content-security-policy",
+        "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; form-action 'self'; \
+         base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+/// The settings of the web port, with the files that they name.
+pub struct WebSetup {
+    /// The certificate for browsers, if it is not the node's.
+    pub certificate: Option<Arc<WebCertificate>>,
+    settings: WebSettings,
+    provider: Option<Provider>,
+}
+
+impl WebSetup {
+    /// Reads the files. It does not call the identity provider: a node must start while that is down.
+    ///
+    /// # Errors
+    /// At least one file that cannot be used, each with its setting.
+    pub fn load(settings: &WebSettings) -> Result<Self, Vec<(&'static str, TlsError)>> {
+        let mut faults = Vec::new();
+        let certificate = settings.cert.as_ref().zip(settings.key.as_ref()).and_then(|(cert, key)| {
+            WebCertificate::load(cert, key).map_err(|error| faults.push(("web.cert", error))).ok()
+        });
+        let provider = settings.oidc.as_ref().and_then(|oidc| {
+            faults
+                .extend(oidc::client_secret(oidc).err().map(|error| ("web.oidc.client_secret_file", error)));
+            let tls =
+                https_connector(oidc.ca.as_deref()).map_err(|error| faults.push(("web.oidc.ca", error)));
+            Some(Provider::new(oidc.clone(), tls.ok()?))
+        });
+        if !faults.is_empty() {
+            return Err(faults);
+        }
+        Ok(Self { certificate: certificate.map(Arc::new), settings: settings.clone(), provider })
+    }
+}
+
+/// What every handler needs.
+struct Web {
+    context: Context,
+    settings: WebSettings,
+    provider: Option<Provider>,
+}
+
+/// The routes of the web port. Each request must carry a [`WebConnection`].
+pub fn router(context: Context, setup: WebSetup) -> Router {
+    let web = Arc::new(Web { context, settings: setup.settings, provider: setup.provider });
+    pages::router().merge(api::router()).layer(from_fn_with_state(web.clone(), observe)).with_state(web)
+}
+
+/// Gives a request its id, counts it, and adds the common headers. The URL stays out of the log: it may hold a
+/// sign-in code, or a key that somebody typed into the search field.
+async fn observe(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
+    let (began, id) = (Instant::now(), TraceId::draw());
+    let method = if request.uri().path().starts_with("/api/") { "api" } else { "page" };
+    let span = tracing::error_span!("request", request_id = %id, method);
+    let mut response = id.clone().scope(next.run(request).instrument(span)).await;
+    let code = response.extensions().get::<Code>().copied().unwrap_or(Code::Ok);
+    web.context.node.options().metrics.requests.method(method).answered(code as usize, began.elapsed());
+    for (name, value) in HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    with_header(response, REQUEST_ID_KEY, id.as_str())
+}
+
+/// `response` with one more header. Its value is ours, and has no control characters.
+fn with_header(mut response: Response, name: &'static str, value: &str) -> Response {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response.headers_mut().append(name, value);
+    }
+    response
+}
+
+/// Names and values as the query of a URL, or as the body of a form.
+fn form_encoded(fields: &[(&str, &str)]) -> String {
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
+}

@@ -1,0 +1,161 @@
+//! The provider's endpoints and signing keys: fetched when they are needed, and kept while it is down.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::http::{Request, StatusCode, request};
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::Jwk;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::time::{Instant, sleep_until};
+use tokio_rustls::TlsConnector;
+
+use super::OidcError;
+use crate::config::provider_url;
+use crate::domain::ids::Timestamp;
+use crate::error::chain;
+use crate::mutex::lock;
+use crate::rpc::now;
+use crate::web::https;
+
+/// A key that the provider has withdrawn is accepted for this long, or until the provider answers again.
+const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
+/// Shortest time between two fetches. Strangers can cause one, by a token with an unknown key.
+const FETCH_PAUSE: Duration = Duration::from_secs(1);
+
+/// What the provider publishes.
+pub(super) struct Published {
+    pub endpoints: ProviderEndpoints,
+    keys: Vec<(Option<String>, DecodingKey)>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct ProviderEndpoints {
+    issuer: String,
+    pub authorization_endpoint: String,
+    pub token_endpoint: String,
+    pub userinfo_endpoint: Option<String>,
+    jwks_uri: String,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+impl ProviderEndpoints {
+    pub fn takes_basic_authentication(&self) -> bool {
+        let methods = self.token_endpoint_auth_methods_supported.as_ref();
+        methods.is_none_or(|methods| methods.iter().any(|method| method == "client_secret_basic"))
+    }
+}
+
+type FetchOutcome = Result<Arc<Published>, OidcError>;
+
+pub(super) struct Discovery {
+    issuer: String,
+    tls: TlsConnector,
+    /// The last good answer, and the end of the last fetch.
+    known: Mutex<Option<(Arc<Published>, Instant)>>,
+    /// Held during a fetch: when the last one began, and its outcome unless it was cancelled.
+    last_fetch: tokio::sync::Mutex<Option<(Instant, Option<FetchOutcome>)>>,
+    down_since: Mutex<Option<Timestamp>>,
+}
+
+impl Discovery {
+    pub fn new(issuer: String, tls: TlsConnector) -> Self {
+        Self {
+            issuer,
+            tls,
+            known: Mutex::default(),
+            last_fetch: Default::default(),
+            down_since: Mutex::default(),
+        }
+    }
+
+    pub fn down_since(&self) -> Option<Timestamp> {
+        *lock(&self.down_since)
+    }
+
+    /// The key with `id`, or the only one. An unknown id causes a fetch: the provider may have rotated its keys.
+    pub async fn key(&self, id: Option<&str>) -> Result<Option<DecodingKey>, OidcError> {
+        let find = |published: Arc<Published>| match (id, &published.keys[..]) {
+            (None, [(_, only)]) => Some(only.clone()),
+            (_, keys) => keys.iter().find(|(known, _)| known.as_deref() == id).map(|(_, key)| key.clone()),
+        };
+        match find(self.current().await?) {
+            None => self.refresh().await.map(find),
+            found => Ok(found),
+        }
+    }
+
+    /// What the provider published recently, or before it went down.
+    pub async fn current(&self) -> FetchOutcome {
+        let known = lock(&self.known).clone();
+        match known {
+            Some((known, at)) if at.elapsed() < REFRESH_EVERY => Ok(known),
+            Some((known, _)) => Ok(self.refresh().await.unwrap_or(known)),
+            None => self.refresh().await,
+        }
+    }
+
+    /// The outcome of a fetch that began after this call. Callers that wait together share one.
+    pub async fn refresh(&self) -> FetchOutcome {
+        let asked = Instant::now();
+        let mut last = self.last_fetch.lock().await;
+        match &*last {
+            Some((began, Some(outcome))) if *began >= asked => return outcome.clone(),
+            Some((began, _)) => sleep_until(*began + FETCH_PAUSE).await,
+            None => {}
+        }
+        let (_, outcome) = last.insert((Instant::now(), None));
+        let outcome = outcome.insert(self.fetch().await).clone();
+        let mut known = lock(&self.known);
+        let newest = outcome.clone().ok().or_else(|| known.take().map(|(old, _)| old));
+        *known = newest.map(|newest| (newest, Instant::now()));
+        outcome
+    }
+
+    async fn fetch(&self) -> FetchOutcome {
+        let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
+        let unusable = |why: String| OidcError::Refused(format!("{url}: {why}"));
+        let endpoints: ProviderEndpoints =
+            serde_json::from_value(self.call(Request::get(&url), String::new()).await?)
+                .map_err(|error| unusable(error.to_string()))?;
+        if endpoints.issuer != self.issuer {
+            return Err(unusable(format!(
+                "the issuer is {:?}, and web.oidc.issuer differs",
+                endpoints.issuer
+            )));
+        }
+        provider_url(&endpoints.authorization_endpoint).map_err(|error| unusable(error.to_string()))?;
+        let set = self.call(Request::get(&endpoints.jwks_uri), String::new()).await?;
+        // One by one: a key of an unknown kind must not hide the others.
+        let keys = set["keys"].as_array().into_iter().flatten().filter(|key| key["use"] != "enc").filter_map(
+            |key| {
+                let key: Jwk = serde_json::from_value(key.clone()).ok()?;
+                Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?))
+            },
+        );
+        Ok(Arc::new(Published { endpoints, keys: keys.collect() }))
+    }
+
+    /// Calls the provider, and notes whether it answers.
+    pub async fn call(&self, request: request::Builder, body: String) -> Result<Value, OidcError> {
+        let url = request.uri_ref().map(ToString::to_string).unwrap_or_default();
+        let down = |why: String| {
+            lock(&self.down_since).get_or_insert_with(now);
+            OidcError::Down(format!("{url}: {why}"))
+        };
+        let answer = https::send(&self.tls, request.header("accept", "application/json"), body).await;
+        let answer = answer.map_err(|error| down(chain(&error)))?;
+        let status = answer.status();
+        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+            return Err(down(status.to_string()));
+        }
+        *lock(&self.down_since) = None;
+        let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+        if status.is_success() {
+            Ok(json)
+        } else {
+            Err(OidcError::Refused(format!("{url}: {status}, error {}", json["error"])))
+        }
+    }
+}

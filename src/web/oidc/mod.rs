@@ -1,0 +1,259 @@
+//! OpenID Connect: the authorisation code flow with PKCE for people, and bearer tokens for programs.
+//!
+//! The browser holds the state of a sign-in as a sealed cookie, so any node can finish what another began.
+
+mod claims;
+mod discovery;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use axum::http::Request;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::{Algorithm, Validation};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio_rustls::TlsConnector;
+use uuid::Uuid;
+use zeroize::Zeroizing;
+
+use self::discovery::Discovery;
+use super::account::Account;
+use super::form_encoded;
+use crate::config::OidcSettings;
+use crate::domain::ids::{ClusterName, Timestamp};
+use crate::rpc::now;
+use crate::seal::Token;
+use crate::text::Utf8;
+use crate::tls::{TlsError, read_private};
+
+/// How far the provider's clock may be from ours, in seconds.
+const CLOCK_LEEWAY_SECONDS: u64 = 120;
+/// Longest time that a person may spend at the provider, in seconds.
+pub(super) const SIGN_IN_MAX_SECONDS: u64 = 15 * 60;
+
+/// Why the provider's word gave no account.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum OidcError {
+    #[error("the identity provider does not answer: {0}")]
+    Down(String),
+    #[error("the token has expired or is not valid yet; if it is new, a clock is wrong")]
+    Clock,
+    #[error("{0}")]
+    Refused(String),
+    #[error("the name in the token cannot be used: {0}")]
+    Name(String),
+    #[error("{0} has no role: see web.oidc.roles and web.oidc.staff_domains")]
+    NoRole(String),
+    #[error(
+        "the provider left the groups out of the token because there are too many: use application roles"
+    )]
+    TooManyGroups,
+}
+
+/// A sign-in between the redirect to the provider and the return.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PendingSignIn {
+    pub state: Uuid,
+    nonce: Uuid,
+    verifier: String,
+    redirect_uri: String,
+    began: Timestamp,
+    /// The provider must ask for credentials if it last did longer ago.
+    max_age_seconds: u64,
+    /// The page that the person wanted.
+    pub next: String,
+}
+
+impl Token for PendingSignIn {
+    const PURPOSE: &'static str = "pending sign-in";
+}
+
+impl PendingSignIn {
+    pub fn new(redirect_uri: String, next: String, max_age_seconds: u64) -> Self {
+        let [state, nonce, one, other] = std::array::from_fn(|_| Uuid::new_v4());
+        Self {
+            state,
+            nonce,
+            verifier: format!("{one}{other}"),
+            redirect_uri,
+            began: now(),
+            max_age_seconds,
+            next,
+        }
+    }
+
+    /// Whether the provider's answer with `state` belongs to this sign-in, and comes in time.
+    pub fn is_answered_by(&self, state: &str) -> bool {
+        state == self.state.to_string() && now().0.abs_diff(self.began.0) < SIGN_IN_MAX_SECONDS * 1_000
+    }
+}
+
+/// The organisation's OpenID provider.
+pub(super) struct Provider {
+    settings: OidcSettings,
+    discovery: Discovery,
+}
+
+impl Provider {
+    pub fn new(settings: OidcSettings, tls: TlsConnector) -> Self {
+        Self { discovery: Discovery::new(settings.issuer.clone(), tls), settings }
+    }
+
+    /// Since when the provider has not answered this node.
+    pub fn down_since(&self) -> Option<Timestamp> {
+        self.discovery.down_since()
+    }
+
+    /// The URL at which the person signs in. The provider is called first, so that nobody is sent to a provider that is down.
+    pub async fn sign_in_url(&self, pending: &PendingSignIn) -> Result<String, OidcError> {
+        let endpoint = &self.discovery.refresh().await?.endpoints.authorization_endpoint;
+        let scopes = self.settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
+        // Some providers take an age of zero for none.
+        let prompt = if pending.max_age_seconds == 0 { "&prompt=login" } else { "" };
+        let query = form_encoded(&[
+            ("response_type", "code"),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", &pending.redirect_uri),
+            ("scope", &["openid"].into_iter().chain(scopes).collect::<Vec<_>>().join(" ")),
+            ("state", &pending.state.to_string()),
+            ("nonce", &pending.nonce.to_string()),
+            (
+                "code_challenge",
+                &BASE64URL_NOPAD.encode(digest(&SHA256, pending.verifier.as_bytes()).as_ref()),
+            ),
+            ("code_challenge_method", "S256"),
+            ("max_age", &pending.max_age_seconds.to_string()),
+        ]);
+        Ok(format!("{endpoint}{}{query}{prompt}", if endpoint.contains('?') { '&' } else { '?' }))
+    }
+
+    /// Exchanges the provider's `code` for the account of the person.
+    pub async fn sign_in(
+        &self,
+        pending: &PendingSignIn,
+        code: &str,
+        cluster: &ClusterName,
+    ) -> Result<Account, OidcError> {
+        let client = self.settings.client_id.as_str();
+        let tokens = self.redeem(pending, code).await?;
+        let mut claims = self.verify(tokens["id_token"].as_str().unwrap_or_default(), client).await?;
+        if claims["nonce"] != pending.nonce.to_string()
+            || claims.get("azp").is_some_and(|party| party != client)
+        {
+            return Err(OidcError::Refused("the ID token belongs to another sign-in".to_owned()));
+        }
+        let earliest =
+            (pending.began.0 / 1_000).saturating_sub(pending.max_age_seconds + CLOCK_LEEWAY_SECONDS);
+        if claims["auth_time"].as_u64().is_some_and(|at| at < earliest) {
+            return Err(OidcError::Refused(
+                "the provider did not ask for credentials again, or its clock is behind".to_owned(),
+            ));
+        }
+        self.add_user_info(&mut claims, tokens["access_token"].as_str().unwrap_or_default()).await?;
+        let account = claims::account(&self.settings, cluster, &claims)?;
+        tracing::info!(by = %account.first, subject = %claims["sub"], "the identity provider vouched for a person");
+        Ok(account)
+    }
+
+    /// The account of a program's access token.
+    pub async fn bearer(&self, token: &str, cluster: &ClusterName) -> Result<Account, OidcError> {
+        let off = || {
+            OidcError::Refused(
+                "this node takes no bearer tokens: web.oidc.api_audience is not set".to_owned(),
+            )
+        };
+        let claims = self.verify(token, self.settings.api_audience.as_ref().ok_or_else(off)?).await?;
+        claims::account(&self.settings, cluster, &claims)
+    }
+
+    async fn redeem(&self, pending: &PendingSignIn, code: &str) -> Result<Value, OidcError> {
+        let (endpoints, client) =
+            (&self.discovery.current().await?.endpoints, self.settings.client_id.as_str());
+        let secret = client_secret(&self.settings).map_err(|error| OidcError::Refused(error.to_string()))?;
+        let mut request = Request::post(&endpoints.token_endpoint)
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let mut fields = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &pending.redirect_uri),
+            ("code_verifier", &pending.verifier),
+        ];
+        match &secret {
+            Some(secret) if endpoints.takes_basic_authentication() => {
+                // RFC 6749 §2.3.1: both parts are encoded as in a form.
+                let pair = form_encoded(&[(client, secret)]).replacen('=', ":", 1);
+                request = request.header(AUTHORIZATION, format!("Basic {}", BASE64.encode(pair.as_bytes())));
+            }
+            Some(secret) => fields.extend([("client_id", client), ("client_secret", secret)]),
+            None => fields.push(("client_id", client)),
+        }
+        self.discovery.call(request, form_encoded(&fields)).await
+    }
+
+    /// Adds the claims that the provider keeps out of its ID tokens, as OpenID Connect Core §5.4 has it.
+    async fn add_user_info(&self, claims: &mut Value, access_token: &str) -> Result<(), OidcError> {
+        let Some(endpoint) = &self.discovery.current().await?.endpoints.userinfo_endpoint else {
+            return Ok(());
+        };
+        let lacks = |name: &str| claims::claim(claims, name).is_null();
+        // Many end users have no roles anywhere. They must not depend on a second host, such as Microsoft Graph.
+        let is_same_host = endpoint.split('/').nth(2) == self.settings.issuer.split('/').nth(2);
+        if !(lacks(&self.settings.name_claim) || (is_same_host && lacks(&self.settings.roles_claim))) {
+            return Ok(());
+        }
+        let request = Request::get(endpoint).header(AUTHORIZATION, format!("Bearer {access_token}"));
+        match self.discovery.call(request, String::new()).await {
+            Ok(Value::Object(mut more)) if more.get("sub") == claims.get("sub") => {
+                more.extend(claims.as_object().cloned().unwrap_or_default());
+                *claims = more.into();
+            }
+            // Going on would begin a session without some of its roles.
+            Err(down @ OidcError::Down(_)) => return Err(down),
+            other => tracing::warn!(error = ?other.err(), "the identity provider gave no user info"),
+        }
+        Ok(())
+    }
+
+    /// The claims of a token that the provider has signed for `audience`, and that is valid now.
+    async fn verify(&self, token: &str, audience: &str) -> Result<Value, OidcError> {
+        let refused = |why: &str| OidcError::Refused(format!("the token {why}"));
+        let header = jsonwebtoken::decode_header(token).map_err(|_| refused("is not a signed JWT"))?;
+        // The provider's keys are public, so they must never serve as shared secrets.
+        if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
+            return Err(refused("is not signed with a private key"));
+        }
+        let key = self.discovery.key(header.kid.as_deref()).await?;
+        let key = key.ok_or_else(|| refused("is signed with a key that the provider does not publish"))?;
+        let mut rules = Validation::new(header.alg);
+        (rules.leeway, rules.validate_nbf) = (CLOCK_LEEWAY_SECONDS, true);
+        rules.set_issuer(&[&self.settings.issuer]);
+        rules.set_audience(&[audience]);
+        rules.set_required_spec_claims(&["aud", "exp", "iss", "sub"]);
+        let token =
+            jsonwebtoken::decode::<Value>(token, &key, &rules).map_err(|error| match error.kind() {
+                ErrorKind::ExpiredSignature | ErrorKind::ImmatureSignature => OidcError::Clock,
+                ErrorKind::InvalidAudience => refused("is for another audience"),
+                ErrorKind::InvalidIssuer => refused("is from another issuer"),
+                ErrorKind::MissingRequiredClaim(claim) => refused(&format!("lacks the claim {claim}")),
+                _ => refused("does not verify"),
+            })?;
+        // A token from the future would be valid for longer than its provider meant.
+        if token.claims["iat"].as_u64().is_some_and(|issued| issued > now().0 / 1_000 + CLOCK_LEEWAY_SECONDS)
+        {
+            return Err(OidcError::Clock);
+        }
+        Ok(token.claims)
+    }
+}
+
+/// The portal's secret at the provider. It is read for each sign-in, so a new one needs no restart.
+pub(super) fn client_secret(settings: &OidcSettings) -> Result<Option<Zeroizing<String>>, TlsError> {
+    let Some(path) = &settings.client_secret_file else { return Ok(None) };
+    let text =
+        std::io::read_to_string(Utf8::new(&read_private(path)?[..])).map(Zeroizing::new).unwrap_or_default();
+    match text.trim() {
+        "" => Err(TlsError::Unusable { path: path.clone(), what: "holds no secret".to_owned() }),
+        secret => Ok(Some(Zeroizing::new(secret.to_owned()))),
+    }
+}

@@ -1,0 +1,172 @@
+//! Requests that need a second person: the page of the one who waits, and that of the one who decides. Both pages
+//! reload by themselves.
+
+use askama::Template;
+use axum::response::Response;
+use tonic::{Code, Status};
+
+use super::frame::{error_page_titled, render};
+use super::texts::Text;
+use super::visit::Visit;
+use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
+use crate::domain::command::Reveal;
+use crate::domain::ids::{Identity, Role};
+use crate::domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
+use crate::domain::lookup;
+use crate::domain::policy::document::Policy;
+use crate::proto::policy_service_server::PolicyService as _;
+use crate::proto::{DecideApprovalRequest, ListApprovalsRequest};
+use crate::rpc::desk::ListedRequest;
+use crate::web::failure::failed;
+use crate::web::with_header;
+
+/// The texts of both pages name this number.
+const RELOAD_SECONDS: u64 = 10;
+/// Most requests on a page that have ended.
+const ENDED_SHOWN_MAX: usize = 8;
+
+#[derive(Template)]
+#[template(path = "request.html", config = "src/web/askama.toml")]
+struct RequestPage<'a> {
+    v: &'a Visit,
+    listed: &'a ListedRequest,
+    steps: &'a ApprovalSteps,
+    approvers: Vec<Role>,
+}
+
+/// Shows how the visitor's own request stands.
+pub(super) async fn follow(v: &Visit) -> PageResult {
+    let own = v.signed_in()?.account.requests(&v.incoming).await?;
+    let mut own = own.iter().filter_map(|listed| Some((listed, listed.request.approval.as_ref()?)));
+    let found = own.find(|(_, steps)| steps.id.to_string() == v.incoming.id);
+    let Some((listed, steps)) = found else {
+        let unknown = Status::not_found("no such request");
+        return Ok(error_page_titled(v, &unknown, v.t("wait.unknown")));
+    };
+    let page = render(&RequestPage { v, listed, steps, approvers: policy(v)?.approval.approvers })?;
+    Ok(if listed.request.state == RequestState::Waiting { reloading(v, page) } else { page })
+}
+
+/// Repeats a request word for word, as an approval demands. The form has all of it, so the key can still be saved
+/// when the request is no longer listed.
+pub(super) async fn repeat(v: &Visit) -> PageResult {
+    let identity =
+        v.identity(if v.field("role") == Role::SelfService.as_str() { END_USER } else { ASKERS })?;
+    let (key_id, user) = (v.field("key").parse()?, v.field("user").parse().ok());
+    key::reveal(v, identity, Reveal { key_id, user, reason: v.field("reason").to_owned() }).await
+}
+
+#[derive(Template)]
+#[template(path = "approvals.html", config = "src/web/askama.toml")]
+struct ApprovalsPage<'a> {
+    v: &'a Visit,
+    /// Each request, with the reason why the visitor cannot decide it.
+    waiting: Vec<(ListedRequest, Option<Text>)>,
+    decided: Vec<ListedRequest>,
+    problem: Option<Text>,
+}
+
+pub(super) async fn list(v: &Visit) -> PageResult {
+    list_with(v, None).await
+}
+
+async fn list_with(v: &Visit, problem: Option<Text>) -> PageResult {
+    let (approver, policy) = (v.signed_in()?.account.approver(v.context())?, policy(v)?);
+    let all = v.context().approval_requests(v.incoming.request(approver, ())).await?;
+    let (waiting, mut decided): (Vec<_>, _) =
+        all.into_iter().partition(|listed| listed.request.state == RequestState::Waiting);
+    decided.truncate(ENDED_SHOWN_MAX);
+    // The oldest first, so that a new request never slips under the pointer.
+    let waiting = waiting.into_iter().rev().map(|listed| {
+        let person = listed.request.by.person();
+        let obstacle = if person == approver.person() { "approvals.own" } else { "approvals.not_yours" };
+        let needs_quorum = listed.request.approval.as_ref().is_some_and(|steps| !steps.degraded);
+        let outage = (needs_quorum && v.is_alone()).then_some("approvals.stuck");
+        (listed, policy.may_approve(approver, &person).err().map(|_| obstacle).or(outage).map(|key| v.t(key)))
+    });
+    Ok(reloading(v, render(&ApprovalsPage { v, waiting: waiting.collect(), decided, problem })?))
+}
+
+pub(super) async fn decide(v: &Visit) -> PageResult {
+    let (approval, decision) = (v.field("approval"), v.field("granted"));
+    let granted = decision.parse().map_err(|_| Status::invalid_argument("the form has no decision"))?;
+    let message = DecideApprovalRequest {
+        request_id: v.request_id(&[approval, decision]),
+        approval: approval.to_owned(),
+        granted,
+    };
+    let request = v.incoming.request(v.signed_in()?.account.approver(v.context())?, message);
+    let Err(error) = v.context().decide_approval(request).await else {
+        return Ok(redirect(if v.reloads() { "/approvals" } else { "/approvals?still=1" }));
+    };
+    let problem = match error.code() {
+        Code::AlreadyExists | Code::NotFound => "approvals.gone",
+        Code::PermissionDenied => "approvals.not_yours",
+        _ => return Err(error),
+    };
+    Ok(failed(list_with(v, Some(v.t(problem))).await?, &error))
+}
+
+/// How many requests wait for a decision that the visitor may make.
+pub(super) async fn count_to_decide(v: &Visit) -> Result<usize, Status> {
+    if v.identity(APPROVERS).is_err() {
+        return Ok(0);
+    }
+    let (approver, policy) = (v.signed_in()?.account.approver(v.context())?, policy(v)?);
+    let open =
+        v.context().list_approvals(v.incoming.request(approver, ListApprovalsRequest::default())).await?;
+    let waiting = open.get_ref().approvals.iter().filter(|approval| approval.granted_by.is_empty());
+    let askers = waiting.filter_map(|approval| approval.asked_by.parse::<Identity>().ok());
+    Ok(askers.filter(|asker| policy.may_approve(approver, &asker.person()).is_ok()).count())
+}
+
+/// The open requests of `identity`, then the last few others.
+pub(super) async fn recent(v: &Visit, identity: &Identity) -> Result<Vec<ListedRequest>, Status> {
+    let own = v.context().own_requests(v.incoming.request(identity, ())).await?;
+    let (open, ended): (Vec<_>, _) = own.into_iter().partition(|listed| listed.request.state.is_open());
+    Ok(open.into_iter().chain(ended.into_iter().take(ENDED_SHOWN_MAX)).collect())
+}
+
+fn policy(v: &Visit) -> Result<Policy, Status> {
+    Ok(lookup::policy(&v.context().node.view()?)?)
+}
+
+fn reloading(v: &Visit, page: Response) -> Response {
+    if v.reloads() {
+        with_header(page, "refresh", &format!("{RELOAD_SECONDS}; url={}", v.path()))
+    } else {
+        page
+    }
+}
+
+impl Visit {
+    /// A visitor can stop it: a screen reader begins anew with each reload.
+    fn reloads(&self) -> bool {
+        self.field("still").is_empty()
+    }
+
+    fn role(&self, role: &Role) -> Text {
+        match role {
+            Role::Helpdesk => self.t("role.helpdesk"),
+            Role::HelpdeskAdvanced => self.t("role.lead"),
+            Role::Officer => self.t("role.officer"),
+            Role::SelfService => self.t("role.user"),
+            other => Text::quote(other),
+        }
+    }
+
+    pub(super) fn state(&self, state: &RequestState) -> Text {
+        self.t(match state {
+            RequestState::Waiting => "recover.state_waiting",
+            RequestState::Approved => "recover.state_approved",
+            RequestState::Rejected | RequestState::Denied => "recover.state_denied",
+            RequestState::Expired => "recover.state_expired",
+            RequestState::Shown => "recover.state_shown",
+        })
+    }
+
+    /// The computer of a request, or its key id if there is no such key.
+    pub(super) fn computer(&self, request: &KeyRequest) -> String {
+        request.machine.clone().map_or_else(|| self.short(request.key_id), String::from)
+    }
+}

@@ -1,0 +1,139 @@
+//! The forms before a key is shown: for whom and why at the desk, which key and why for an end user.
+//!
+//! A form is sent to its own address. It comes back with its problems, or the key does.
+
+use askama::Template;
+use tonic::Status;
+
+use super::frame::render;
+use super::search::find;
+use super::texts::{Language, Text};
+use super::visit::Visit;
+use super::{DESK, END_USER, PageResult, approvals, key};
+use crate::domain::apply::check_reason;
+use crate::domain::command::Reveal;
+use crate::domain::ids::{KeyId, Role, UserName};
+use crate::domain::lookup;
+use crate::domain::policy::document::Reasons;
+use crate::domain::policy::must_name_user;
+use crate::domain::secrets::check_is_none;
+use crate::proto::{FindRequest, Key};
+use crate::rpc::desk::ListedRequest;
+use crate::web::failure::failed;
+use crate::web::form_encoded;
+
+/// The reasons of end users, if the policy lists none. They go on record in English.
+const END_USER_REASONS: [&str; 3] = ["self.why_pin", "self.why_update", "self.why_unknown"];
+
+#[derive(Template)]
+#[template(path = "ask.html", config = "src/web/askama.toml")]
+struct DeskForm<'a> {
+    v: &'a Visit,
+    key: Key,
+    needs_user: bool,
+    lacks_user: bool,
+    reason: ReasonField,
+    /// The query of the search that led here.
+    back: String,
+}
+
+pub(super) async fn at_the_desk(v: &Visit) -> PageResult {
+    let (identity, unknown) = (v.identity(DESK)?, || Status::not_found("no such key"));
+    let key_id: KeyId = v.incoming.id.parse().map_err(|_| unknown())?;
+    let reason = ReasonField::read(v, lookup::policy(&v.context().node.view()?)?.reasons, &[]);
+    let (user, needs_user) = (v.field("user").parse::<UserName>().ok(), must_name_user(identity.role));
+    let lacks_user = v.is_post() && user.is_none() && (needs_user || !v.field("user").is_empty());
+    if let Some(reason) = reason.given.clone().filter(|_| !lacks_user) {
+        return key::reveal(v, identity, Reveal { key_id, user, reason }).await;
+    }
+    let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
+    let key = find(v, identity, query).await?.keys.pop().ok_or_else(unknown)?;
+    form(v, &DeskForm { v, key, needs_user, lacks_user, reason, back: form_encoded(&[("q", v.echo("q"))]) })
+}
+
+#[derive(Template)]
+#[template(path = "self.html", config = "src/web/askama.toml")]
+struct EndUserForm<'a> {
+    v: &'a Visit,
+    user: String,
+    current: Vec<Key>,
+    older: Vec<Key>,
+    /// Whether the locked screens show the ids of all keys.
+    is_by_id: bool,
+    lacks_key: bool,
+    reason: ReasonField,
+    /// Requests that wait for a second person, or were approved.
+    open: Vec<ListedRequest>,
+}
+
+pub(super) async fn as_end_user(v: &Visit) -> PageResult {
+    let (identity, policy) = (v.identity(END_USER)?, lookup::policy(&v.context().node.view()?)?);
+    let reason = ReasonField::read(v, policy.reasons.clone(), &END_USER_REASONS);
+    let key_id = v.field("key").parse::<KeyId>().ok();
+    if let Some((key_id, reason)) = key_id.zip(reason.given.clone()).filter(|_| !v.field("notice").is_empty())
+    {
+        return key::reveal(v, identity, Reveal { key_id, user: identity.user(), reason }).await;
+    }
+    let mut keys = find(v, identity, FindRequest::default()).await?.keys;
+    keys.retain(|key| key.kind.parse().is_ok_and(|kind| policy.allows_kind(Role::SelfService, kind)));
+    let is_by_id = keys.iter().all(Key::has_id_on_screen);
+    let (older, current) = keys.into_iter().partition(Key::is_older);
+    let mut open = approvals::recent(v, identity).await?;
+    open.retain(|listed| listed.request.state.is_open());
+    let lacks_key = v.is_post() && key_id.is_none();
+    form(v, &EndUserForm { v, user: v.name(identity), current, older, is_by_id, lacks_key, reason, open })
+}
+
+fn form(v: &Visit, page: &dyn askama::DynTemplate) -> PageResult {
+    let page = render(page)?;
+    Ok(if v.is_post() { failed(page, &Status::invalid_argument("the form has problems")) } else { page })
+}
+
+/// The part of a form that asks why.
+struct ReasonField {
+    /// Each reason as it goes on record, and as it is shown.
+    choices: Vec<(String, Text)>,
+    takes_own_words: bool,
+    /// The reason, if the form was sent with one that the policy accepts.
+    given: Option<String>,
+    problem: Option<Text>,
+}
+
+impl ReasonField {
+    /// `defaults` are the texts to choose from if the policy lists no reasons.
+    fn read(v: &Visit, rules: Reasons, defaults: &[&'static str]) -> Self {
+        let mut choices: Vec<_> =
+            rules.listed.iter().map(|reason| (reason.clone(), Text::quote(reason))).collect();
+        if choices.is_empty() {
+            choices.extend(
+                defaults.iter().map(|key| (Language::ENGLISH.text(key).pattern.to_owned(), v.t(key))),
+            );
+            choices.retain(|(reason, _)| rules.admit(reason).is_ok());
+        }
+        let reason = match v.field("reason") {
+            // Pasted words may have tabs.
+            "" => v.field("words").split_whitespace().collect::<Vec<_>>().join(" "),
+            chosen => chosen.to_owned(),
+        };
+        let problem = if !v.is_post() {
+            None
+        } else if check_is_none("reason", &reason).is_err() {
+            Some(v.t("ask.reason_is_key"))
+        } else if rules.admit(&reason).is_ok() {
+            check_reason(&reason).err().map(|_| v.t("ask.reason_plain"))
+        } else if reason.is_empty() || !rules.free_text {
+            Some(v.t("ask.reason_missing"))
+        } else {
+            Some(v.t("ask.reason_short").with("count", rules.min_chars))
+        };
+        let given = (v.is_post() && problem.is_none()).then_some(reason);
+        Self { choices, takes_own_words: rules.free_text, given, problem }
+    }
+}
+
+impl Visit {
+    /// A field, to fill its input again. A recovery key in the wrong field is not repeated.
+    fn echo(&self, name: &str) -> &str {
+        Some(self.field(name)).filter(|text| check_is_none(name, text).is_ok()).unwrap_or_default()
+    }
+}

@@ -1,0 +1,115 @@
+//! The portal: pages that are made here, and work without scripts.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | [`visit`], [`session`] | who asks for a page |
+//! | [`frame`], [`texts`] | what all pages share, in the visitor's language |
+//! | [`sign_in`] | begins and ends sessions |
+//! | [`search`], [`ask`], [`key`] | the three steps to a key: find it, give a reason, read it |
+//! | [`approvals`] | both sides of a request that needs a second person |
+
+mod approvals;
+mod ask;
+mod frame;
+mod key;
+mod search;
+mod session;
+mod sign_in;
+mod texts;
+mod visit;
+
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::{MethodFilter, get, on};
+use futures_util::future::BoxFuture;
+use tonic::Status;
+
+use self::visit::Visit;
+use super::Web;
+use super::account::PERSONAL_ROLES;
+use super::incoming::Incoming;
+use crate::domain::ids::Role;
+
+const DESK: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk];
+const END_USER: &[Role] = &[Role::SelfService];
+const ASKERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::SelfService];
+const APPROVERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer];
+/// No session is needed.
+const ANYONE: &[Role] = &[];
+
+type PageResult = Result<Response, Status>;
+type PageHandler = for<'a> fn(&'a Visit) -> BoxFuture<'a, PageResult>;
+
+macro_rules! pages {
+    ($($method:ident $path:literal, $roles:expr, $handler:path;)+) => {
+        &[$((MethodFilter::$method, $path, $roles, |visit| Box::pin($handler(visit)))),+]
+    };
+}
+
+/// Every page, and the roles that it is for. The operations behind it check the role again.
+const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
+    GET "/", &PERSONAL_ROLES, home;
+    GET "/keys/{id}", DESK, ask::at_the_desk;
+    POST "/keys/{id}", DESK, ask::at_the_desk;
+    GET "/self", END_USER, ask::as_end_user;
+    POST "/self", END_USER, ask::as_end_user;
+    GET "/requests/{id}", ASKERS, approvals::follow;
+    POST "/requests/{id}", ASKERS, approvals::repeat;
+    GET "/approvals", APPROVERS, approvals::list;
+    POST "/approvals", APPROVERS, approvals::decide;
+    GET "/signin/certificate", ANYONE, sign_in::by_certificate;
+    GET "/signin/link", ANYONE, sign_in::by_link;
+    GET "/signin/oidc", ANYONE, sign_in::to_provider;
+    GET "/signin/callback", ANYONE, sign_in::from_provider;
+    POST "/signout", &PERSONAL_ROLES, sign_in::sign_out;
+};
+
+/// Path, type and content of each file that pages load.
+const ASSETS: [(&str, &str, &str); 3] = [
+    ("/strongroom.css", "text/css; charset=utf-8", include_str!("../assets/strongroom.css")),
+    ("/strongroom.js", "text/javascript; charset=utf-8", include_str!("../assets/strongroom.js")),
+    ("/strongroom.svg", "image/svg+xml", include_str!("../assets/strongroom.svg")),
+];
+
+pub(super) fn router() -> Router<Arc<Web>> {
+    // Now, so that the first visitor does not wait for it.
+    LazyLock::force(&texts::TEXTS);
+    let page = |roles, handler: PageHandler| {
+        move |State(web): State<Arc<Web>>, request: Request| async move {
+            Visit::serve(Incoming::read(web, request).await, roles, handler).await
+        }
+    };
+    let mut router =
+        Router::new().fallback(page(ANYONE, |_| Box::pin(async { Err(Status::not_found("no such page")) })));
+    for &(method, path, roles, handler) in PAGES {
+        router = router.route(path, on(method, page(roles, handler)));
+    }
+    for (path, kind, content) in ASSETS {
+        router = router.route(
+            path,
+            get(async move || ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=600")], content)),
+        );
+    }
+    router
+}
+
+/// The first page of the visitor's role.
+async fn home(visit: &Visit) -> PageResult {
+    match visit.pages().first() {
+        Some(("/", _)) => search::page(visit).await,
+        Some((path, _)) => Ok(redirect(path)),
+        None => Ok(frame::error_page_titled(
+            visit,
+            &Status::permission_denied("no page"),
+            visit.t("error.no_pages"),
+        )),
+    }
+}
+
+fn redirect(to: &str) -> Response {
+    Redirect::to(to).into_response()
+}

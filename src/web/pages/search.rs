@@ -1,0 +1,178 @@
+//! The search: one field that takes whatever the caller says.
+
+use std::collections::BTreeSet;
+
+use askama::Template;
+use tonic::Status;
+
+use super::frame::render;
+use super::texts::Text;
+use super::visit::Visit;
+use super::{DESK, PageResult, approvals, redirect};
+use crate::domain::ids::{Identity, LOCAL_DOMAIN, MachineId, Timestamp, UserName};
+use crate::domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use crate::domain::secrets::{SecretKind, check_is_none};
+use crate::proto::recovery_service_server::RecoveryService as _;
+use crate::proto::{FindRequest, FindResponse, Key};
+use crate::rpc::desk::ListedRequest;
+use crate::web::form_encoded;
+
+/// Most domains in which a user name without a domain is tried.
+const DOMAINS_MAX: usize = 16;
+
+#[derive(Template)]
+#[template(path = "search.html", config = "src/web/askama.toml")]
+struct SearchPage<'a> {
+    v: &'a Visit,
+    search: &'a str,
+    problem: Option<Text>,
+    computers: Vec<FoundComputer>,
+    /// How many keys are listed, if there are more.
+    cut_at: Option<usize>,
+    /// Whether a locked screen shows the id of any of them.
+    has_ids: bool,
+    recent: Vec<ListedRequest>,
+}
+
+struct FoundComputer {
+    name: String,
+    last_report: Option<Timestamp>,
+    current: Vec<KeyCandidate>,
+    older: Vec<KeyCandidate>,
+}
+
+/// A key that the caller may mean.
+struct KeyCandidate {
+    key: Key,
+    /// The address of the next step.
+    link: String,
+    /// The user by whom it was found, if any. A name without a domain may mean several people.
+    user: String,
+}
+
+pub(super) async fn page(v: &Visit) -> PageResult {
+    let (identity, search) = (v.identity(DESK)?, v.field("q"));
+    let mut page = SearchPage {
+        v,
+        search,
+        problem: None,
+        computers: Vec::new(),
+        cut_at: None,
+        has_ids: false,
+        recent: Vec::new(),
+    };
+    if check_is_none("q", search).is_err() {
+        (page.search, page.problem) = ("", Some(v.t("recover.is_key")));
+    }
+    if page.search.is_empty() {
+        page.recent = approvals::recent(v, identity).await?;
+        return render(&page);
+    }
+    let (mut candidates, mut is_cut, mut is_by_id) = (Vec::<KeyCandidate>::new(), false, false);
+    for reading in readings(v, search)? {
+        let found = find(v, identity, reading.clone()).await?;
+        is_cut |= found.truncated;
+        is_by_id |= !reading.key_id_prefix.is_empty() && !found.keys.is_empty();
+        // A search by id may have skipped the list, so the way back leads to the empty field.
+        let back = if reading.key_id_prefix.is_empty() { search } else { "" };
+        let query = form_encoded(&[("user", &reading.user), ("q", back)]);
+        for key in found.keys {
+            if candidates.iter().all(|known| known.key.key_id != key.key_id) {
+                candidates.push(KeyCandidate {
+                    link: format!("/keys/{}?{query}", key.key_id),
+                    key,
+                    user: reading.user.clone(),
+                });
+            }
+        }
+    }
+    match &candidates[..] {
+        [only] if is_by_id => return Ok(redirect(&only.link)),
+        [] if search.len() < KEY_ID_PREFIX_MIN_DIGITS
+            && search.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
+        {
+            page.problem = Some(v.t("recover.too_short"));
+        }
+        _ => {}
+    }
+    page.has_ids = candidates.iter().any(|candidate| candidate.key.has_id_on_screen());
+    page.cut_at = is_cut.then_some(candidates.len());
+    page.computers = by_computer(v, candidates).await?;
+    render(&page)
+}
+
+pub(super) async fn find(v: &Visit, identity: &Identity, query: FindRequest) -> Result<FindResponse, Status> {
+    Ok(v.context().find(v.incoming.request(identity, query)).await?.into_inner())
+}
+
+/// Everything that `search` can mean: `DEADBEEF` is a key id and the name of a computer, and `CORP\ADA` is a user
+/// and a computer.
+fn readings(v: &Visit, search: &str) -> Result<Vec<FindRequest>, Status> {
+    let policy = lookup::policy(&v.context().node.view()?)?;
+    let of_provider =
+        v.settings().oidc.iter().flat_map(|oidc| oidc.default_domain.iter().chain(&oidc.domains));
+    let domains: BTreeSet<&str> =
+        policy.domains.iter().map(|(_, domain)| domain).chain(of_provider).map(String::as_str).collect();
+    let domains = domains.into_iter().take(DOMAINS_MAX).chain([LOCAL_DOMAIN]);
+    let mut users: Vec<_> = domains.filter_map(|domain| UserName::typed(search, Some(domain)).ok()).collect();
+    users.dedup();
+
+    let none = FindRequest::default;
+    let by_id = search
+        .parse()
+        .map(|prefix: KeyIdPrefix| FindRequest { key_id_prefix: prefix.digits().into(), ..none() });
+    let by_machine =
+        MachineId::called(search).map(|machine| FindRequest { machine: machine.into(), ..none() });
+    let by_user = users.into_iter().map(|user| FindRequest { user: user.into(), ..none() });
+    Ok(by_id.into_iter().chain(by_user).chain(by_machine).collect())
+}
+
+async fn by_computer(v: &Visit, mut candidates: Vec<KeyCandidate>) -> Result<Vec<FoundComputer>, Status> {
+    let computers = v.context().read_state(move |view| {
+        let mut computers = Vec::new();
+        while let Some(name) = candidates.first().map(|first| first.key.machine.clone()) {
+            let own = candidates.extract_if(.., |candidate| candidate.key.machine == name);
+            let (older, mut current): (_, Vec<_>) = own.partition(|candidate| candidate.key.is_older());
+            current.sort_by_key(|candidate| candidate.key.is_unconfirmed());
+            let last_report = lookup::last_report(view, &name.clone().try_into()?)?.map(|report| report.at);
+            computers.push(FoundComputer { name, last_report, current, older });
+        }
+        Ok(computers)
+    });
+    Ok(computers.await?)
+}
+
+/// What the pages say about a key. The last report of its device counts more than its state.
+impl Key {
+    pub(super) fn is_older(&self) -> bool {
+        let is_gone = self.on_disk.map_or(self.state == "retired", |on_disk| !on_disk);
+        // The last report may be from before the device confirmed another key.
+        !self.replaced_by.is_empty() || (is_gone && !self.is_unconfirmed())
+    }
+
+    pub(super) fn is_unconfirmed(&self) -> bool {
+        self.state == "pending" && self.on_disk != Some(true)
+    }
+
+    /// Whether a locked screen shows its id.
+    pub(super) fn has_id_on_screen(&self) -> bool {
+        super::key::has_id_on_screen(&self.kind, &self.key_id)
+    }
+
+    pub(super) fn stored_at(&self) -> Timestamp {
+        Timestamp(self.made_at_ms.unwrap_or(self.escrowed_at_ms))
+    }
+
+    /// What it opens, and when.
+    pub(super) fn purpose(&self, v: &Visit) -> Text {
+        let text = match (self.kind.parse(), self.retired_at_ms) {
+            (Ok(SecretKind::TpmOwner), _) => v.t("found.tpm"),
+            (Ok(SecretKind::BitlockerPackage), _) => v.t("key.package"),
+            _ if self.is_unconfirmed() => v.t("found.pending"),
+            _ if !self.is_older() => v.t("found.current"),
+            (_, Some(at)) => v.t("found.replaced").date(Timestamp(at)),
+            (_, None) => v.t("found.former"),
+        };
+        text.with("disk", &self.volume)
+    }
+}
