@@ -1,0 +1,229 @@
+// The JSON API, its OpenAPI document, and the table of routes and roles.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import fs from "node:fs";
+import { after, before, test } from "node:test";
+import tls from "node:tls";
+import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
+
+const cluster = new Cluster();
+const AGENT = "agent-PC-0001";
+const { machine } = key(1);
+const DOCUMENT = { machine, at: new Date().toISOString(), policy: { enforcement: "enforced" }, volumes: [] };
+const reveal = (/** @type {number} */ n) => `/api/v1/keys/${key(n).key_id}/reveal`;
+const source = (/** @type {string} */ path) => fs.readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
+
+before(async () => {
+  await cluster.start(1);
+  await cluster.setPolicy({ approval: { machines: ["PC-0020"] } });
+  await cluster.escrow(key(1), key(20), { ...key(2), package: "AAH+/w==" });
+});
+after(() => cluster.stop());
+
+test("every route lets in exactly the roles in the table of docs/api.md", async () => {
+  const rows = [...source("docs/api.md").matchAll(/^\| `(GET|POST) (\S+)` \| ([^|]+) \|/gm)];
+  const { paths } = await cluster.ok(null, "/api/v1/openapi.json");
+  const routes = [
+    "GET /api/v1/openapi.json",
+    ...Object.entries(paths).flatMap(([path, methods]) =>
+      Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
+    ),
+    ...[...source("src/web/pages/mod.rs").matchAll(/^ {4}(GET|POST) "(.+?)"/gm)].map(
+      ([, method, path]) => `${method} ${path}`,
+    ),
+  ];
+  assert.deepEqual(rows.map(([, method, path]) => `${method} ${path}`).sort(), routes.sort());
+
+  const staff = ["helpdesk", "helpdesk-advanced", "officer", "auditor", "operator"];
+  /** @type {Record<string, string | null>} */
+  const profiles = {
+    ...Object.fromEntries(staff.map((role) => [role, role])),
+    "self-service": await cluster.issue("self-service", "CORP/user1"),
+    importer: "importer",
+    agent: AGENT,
+    node: await cluster.issue("node", "9"),
+    stranger: null,
+  };
+  for (const end of ["crt", "key"])
+    fs.renameSync(cluster.profile(`node-9/node.${end}`), cluster.profile(`node-9/client.${end}`));
+  /** @type {Record<string, string[]>} */
+  const groups = { anyone: Object.keys(profiles), people: [...staff, "self-service"] };
+  /** @type {Record<string, object>} */
+  const bodies = {
+    "/api/v1/keys": key(1),
+    "/api/v1/keys/{id}/reveal": { reason: "walk", user: key(1).user },
+    "/api/v1/keys/{id}/confirm": { machine },
+    "/api/v1/approvals/{id}": { granted: true },
+    "/api/v1/compliance": DOCUMENT,
+  };
+  for (const [, method, route, who] of rows) {
+    const allowed = [];
+    for (const [role, profile] of Object.entries(profiles)) {
+      const { cookie, text: page } = await cluster.call(profile, "/nothing");
+      const { key_id, user } = key(1);
+      const session = page.match(/name="session" value="(.*?)"/)?.[1] ?? "";
+      const form = new URLSearchParams({
+        session,
+        user,
+        reason: "walk",
+        key: key_id,
+        notice: "on",
+        approval: key_id,
+        granted: "true",
+      });
+      const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
+      const query = route === "/api/v1/keys" && !body ? `?machine=${machine}` : "";
+      const path = route.replace("{id}", route.includes("machines") ? machine : key_id) + query;
+      const { status, text } = await cluster.call(profile, path, { body, headers: { cookie } });
+      assert.ok([200, 303, 401, 403, 404].includes(status), `${method} ${route} as ${role}: ${text}`);
+      // A way of signing in is open to somebody whom it then asks to sign in.
+      const mustSignIn = (status === 401 || text.includes("<h1>Sign in")) && !route.startsWith("/signin/");
+      if (status !== 403 && !mustSignIn) allowed.push(role);
+      if (method === "GET" || status !== 200) assert.ok(!text.includes(key(1).secret), BROKEN);
+    }
+    assert.deepEqual(
+      allowed.sort(),
+      (groups[who] ?? who.split(", ")).toSorted(),
+      `${BROKEN}: ${method} ${route}: ${allowed}`,
+    );
+  }
+});
+
+test("a device escrows, hears what it owes, confirms and reports, also over TLS 1.2", async () => {
+  await cluster.ok("helpdesk-advanced", reveal(1), { body: { reason: "locked out" } });
+  const rotation = `/api/v1/machines/${machine}/rotation`;
+  assert.equal((await cluster.ok(AGENT, rotation, { tls: { maxVersion: "TLSv1.2" } })).keys[0].key_id, key(1).key_id);
+  const body = { ...key(11), machine, pending: true };
+  const receipt = await cluster.ok(AGENT, "/api/v1/keys", { body });
+  fs.writeFileSync(`${cluster.dir}/receipt.json`, JSON.stringify(receipt));
+  await cluster.cli(AGENT, "receipt", "verify", `${cluster.dir}/receipt.json`);
+  assert.equal((await cluster.ok(AGENT, "/api/v1/keys", { body })).index, receipt.index);
+  const { replaced, index } = await cluster.ok(AGENT, `/api/v1/keys/${body.key_id}/confirm`, { body: { machine } });
+  assert.deepEqual(replaced, [key(1).key_id]);
+  assert.equal((await cluster.ok(AGENT, `${rotation}?min_index=${index}`)).owed_since, null);
+  const byPowerShell = Buffer.from(
+    `\ufeff${JSON.stringify({ ...DOCUMENT, model: "X13", at: new Date() })}\r\n`,
+    "utf16le",
+  );
+  assert.equal((await cluster.ok(AGENT, "/api/v1/compliance", { body: byPowerShell })).outcome, "newest");
+});
+
+test("answers have the fields of the command line, and an idempotency key makes one record", async () => {
+  const printed = JSON.parse(await cluster.cli("auditor", "find", "--machine", "PC-0002", "--output", "json"));
+  for (const query of ["prefix=655FC902", "machine=pc-0002&user=", "user=CORP%5Cuser2"]) {
+    assert.deepEqual((await cluster.ok("auditor", `/api/v1/keys?${query}`)).keys, printed.keys);
+  }
+  const request = {
+    body: { reason: "locked out", user: key(2).user, package: true },
+    headers: { "idempotency-key": "ticket-7" },
+  };
+  const { json, headers } = await cluster.call("helpdesk", reveal(2), request);
+  assert.deepEqual([json.secret, json.package, headers["cache-control"]], [key(2).secret, "AAH+/w==", "no-store"]);
+  assert.equal((await cluster.ok("helpdesk", reveal(2), request)).audit_sequence, json.audit_sequence);
+  assert.equal((await cluster.call("helpdesk", reveal(1), request)).status, 409);
+  await cluster.ok("helpdesk-advanced", reveal(2), request);
+  assert.equal((await cluster.reveals(key(2))).length, 2, "one for each caller");
+});
+
+test("a reveal waits for a second person", async () => {
+  const [lead, body] = [await cluster.issue("helpdesk-advanced", "lead2"), { reason: "locked out" }];
+  const { approval } = (await cluster.call(lead, reveal(20), { body })).json.error;
+  const decide = (/** @type {string} */ profile) =>
+    cluster.call(profile, `/api/v1/approvals/${approval}`, { body: { granted: true } });
+  assert.equal((await cluster.ok("officer", "/api/v1/approvals")).requests[0].state, "waiting");
+  assert.notEqual((await decide(lead)).status, 200, BROKEN);
+  assert.equal((await decide("officer")).status, 200);
+  assert.equal((await cluster.ok(lead, reveal(20), { body })).secret, key(20).secret);
+  const [own, ...others] = (await cluster.ok(lead, "/api/v1/requests")).requests;
+  assert.deepEqual([own.state, own.approval.decided_by, others], ["shown", "spiffe://dev/officer/officer", []]);
+  assert.equal((await cluster.ok(lead, "/api/v1/me")).shown_today, 1);
+});
+
+test("errors name the field, and never repeat a secret", async () => {
+  const { secret } = key(2);
+  /** @type {[string, object | string | undefined, number, RegExp][]} */
+  const cases = [
+    [reveal(2), { reason: "x", usr: "y" }, 400, /^invalid usr: /],
+    [reveal(2), { reason: secret }, 400, /^invalid reason: /],
+    [reveal(2), { reason: "x", package: secret }, 400, /^invalid package: /],
+    [reveal(2), ["x", null], 400, /^invalid body: /],
+    [reveal(2), " ".repeat(256 * 1024 + 1), 400, /^invalid body: at most/],
+    [reveal(2), undefined, 405, /^invalid /],
+    [reveal(3), { reason: "x" }, 404, /^not-found /],
+    ["/api/v1/keys?machin=PC-0002", undefined, 400, /^invalid query: /],
+    ["/api/v2/keys", undefined, 404, /^not-found /],
+  ];
+  for (const [path, body, expected, words] of cases) {
+    const { status, json, text, headers } = await cluster.call("helpdesk-advanced", path, { body });
+    assert.deepEqual([status, json.error.request_id], [expected, headers["strongroom-request-id"]], text);
+    assert.match(`${json.error.code} ${json.error.message}`, words);
+    assert.ok(!text.includes(secret), BROKEN);
+  }
+});
+
+test("a page of another site cannot use a browser's certificate or session", async () => {
+  const before = await cluster.reveals(key(2));
+  const { cookie, text } = await cluster.call("helpdesk-advanced", "/");
+  const post = (/** @type {string} */ body, headers = {}) =>
+    cluster.call("helpdesk-advanced", `/keys/${key(2).key_id}`, { body, headers: { cookie, ...headers } });
+  for (const [name, value] of [
+    ["origin", "https://other.example"],
+    ["sec-fetch-site", "same-site"],
+  ]) {
+    const headers = { [name]: value };
+    assert.equal((await cluster.call("helpdesk-advanced", reveal(2), { body: { reason: "x" }, headers })).status, 403);
+    assert.equal(
+      (await post(`words=x&session=${text.match(/name="session" value="(.*?)"/)?.[1]}`, headers)).status,
+      400,
+    );
+  }
+  assert.equal((await post("words=x")).status, 400);
+  assert.deepEqual(await cluster.reveals(key(2)), before, BROKEN);
+});
+
+test("the OpenAPI document is valid, and a schema-driven tester finds nothing", async () => {
+  const file = `${cluster.dir}/openapi.json`;
+  fs.writeFileSync(file, (await cluster.call(null, "/api/v1/openapi.json")).text);
+  await run("openapi-spec-validator", [file]);
+  // Left out: a schema cannot say which secrets and names are valid, and the tester cannot drop its certificate.
+  const words =
+    "--exclude-checks positive_data_acceptance,ignored_auth --max-examples 15 --seed 1 --no-color --suppress-health-check all";
+  const devices = "^(escrow|confirm|rotation|report)$";
+  for (const [profile, filter] of [
+    ["importer", "include"],
+    [await cluster.issue("helpdesk-advanced", "tester"), "exclude"],
+  ]) {
+    const client = `${cluster.profile(profile)}/client`;
+    const target = [
+      "--url",
+      cluster.url(),
+      "--tls-verify",
+      cluster.ca,
+      "--request-cert",
+      `${client}.crt`,
+      "--request-cert-key",
+      `${client}.key`,
+    ];
+    const flags = [...target, ...words.split(" "), `--${filter}-operation-id-regex`, devices];
+    await run("schemathesis", ["run", file, ...flags], { cwd: cluster.dir }).catch(({ stdout, stderr }) =>
+      assert.fail(stdout + stderr),
+    );
+  }
+});
+
+test("a limit says when to come back", async () => {
+  await cluster.setPolicy({ limits: { cluster_per_hour: 1 } });
+  const { status, headers, json } = await cluster.call("helpdesk-advanced", reveal(2), { body: { reason: "x" } });
+  assert.deepEqual([status, json.error.code, headers["retry-after"] > 600], [429, "denied", true]);
+});
+
+test("strangers cannot take the connections that holders of certificates need", async () => {
+  await cluster.restart([1], { "limits.max_connections": "8" });
+  const target = { host: "127.0.0.1", port: Number(new URL(cluster.url()).port), ca: fs.readFileSync(cluster.ca) };
+  const strangers = Array.from({ length: 8 }, () => tls.connect(target));
+  await Promise.all(strangers.map((socket) => once(socket, "secureConnect")));
+  await eventually(() => assert.rejects(cluster.call(null, "/")));
+  await cluster.ok("helpdesk", "/api/v1/me");
+  for (const socket of strangers) socket.destroy();
+});

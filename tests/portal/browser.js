@@ -1,0 +1,115 @@
+// Headless Chromium, and the checks that every page must pass.
+
+import assert from "node:assert/strict";
+import { after, afterEach } from "node:test";
+import axe from "axe-core";
+import { chromium } from "playwright-core";
+import { run, SOON_MS } from "./cluster.js";
+
+/** @typedef {import("playwright-core").Page} Page */
+/** @typedef {import("playwright-core").BrowserContextOptions} Options */
+
+const browser = await chromium.launch({
+  executablePath: (await run("sh", ["-c", "command -v chromium"])).stdout.trim(),
+  // The browser reaches nothing but this machine.
+  args: [
+    "--disable-quic",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
+  ],
+});
+/** Errors of scripts, and violations of the content security policy.
+ * @type {string[]} */
+const complaints = [];
+
+afterEach(async () => {
+  for (const context of browser.contexts()) await context.close();
+  assert.deepEqual(complaints.splice(0), []);
+});
+after(() => browser.close());
+
+/** A browser of its own, at `url`.
+ * @param {string} url
+ * @param {Options} [options] */
+export async function open(url, options) {
+  const permissions = ["clipboard-read", "clipboard-write"];
+  const context = await browser.newContext({
+    ignoreHTTPSErrors: true,
+    baseURL: url,
+    permissions,
+    locale: "en-GB",
+    ...options,
+  });
+  context.setDefaultTimeout(SOON_MS);
+  const page = await context.newPage();
+  page.on("pageerror", (error) => complaints.push(error.message));
+  page.on("console", (line) => /Content Security Policy/.test(line.text()) && complaints.push(line.text()));
+  await page.goto(url);
+  return page;
+}
+
+/** A browser that is signed in as `profile`, by a link.
+ * @param {import("./cluster.js").Cluster} cluster
+ * @param {string} profile
+ * @param {Options & {at?: string}} options */
+export async function signedIn(cluster, profile, { at = cluster.url(), ...options } = {}) {
+  return open(`${at}/signin/link${new URL(await cluster.cli(profile, "portal")).search}`, options);
+}
+
+/** Presses a button or a link, and waits for the next page.
+ * @param {Page} page
+ * @param {string} name */
+export async function press(page, name) {
+  const control = page.getByRole("button", { name }).or(page.getByRole("link", { name }));
+  await Promise.all([page.waitForEvent("load"), control.first().click()]);
+}
+
+/** @param {Page} page
+ * @param {string} words */
+export async function search(page, words) {
+  await page.goto("/");
+  await page.getByRole("searchbox").fill(words);
+  await press(page, "Find");
+}
+
+/** Asks for a key at the desk, for the reason "Forgotten PIN" or in own words.
+ * @param {Page} page
+ * @param {{key_id: string, user: string}} key
+ * @param {string} [words] */
+export async function ask(page, { key_id, user }, words) {
+  await search(page, key_id.slice(0, 8));
+  await page.getByLabel("Caller’s user name").fill(user);
+  await page.getByLabel(words ? "Another reason" : "Forgotten PIN").check();
+  if (words) await page.getByLabel("In your own words").fill(words);
+  await press(page, "Show the key");
+}
+
+/** @param {Page} page
+ * @param {string[]} texts */
+export async function says(page, ...texts) {
+  const shown = await page.locator("body").innerText();
+  for (const text of texts) assert.ok(shown.includes(text), `the page does not say "${text}":\n${shown}`);
+}
+
+/** Checks the page on a phone and on a desk, light and dark: it fits, and the accessibility checker finds nothing.
+ * @param {Page} page
+ * @param {string} name */
+export async function inspect(page, name) {
+  const folder = process.env.STRONGROOM_SCREENSHOTS;
+  await page.evaluate(axe.source);
+  for (const width of [360, 1280]) {
+    for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
+      const state = `${name}-${width}-${colorScheme}`;
+      await page.setViewportSize({ width, height: 720 });
+      await page.emulateMedia({ colorScheme });
+      if (folder) await page.screenshot({ path: `${folder}/${state}.png`, fullPage: true, caret: "initial" });
+      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width, `${state} is too wide`);
+      /** @type {axe.Result[]} */
+      const findings = await page.evaluate("axe.run({preload: false}).then((result) => result.violations)");
+      assert.deepEqual(
+        findings.flatMap(({ help, nodes }) => nodes.map(({ html }) => `${state}: ${help}: ${html}`)),
+        [],
+      );
+    }
+  }
+}

@@ -1,0 +1,331 @@
+// The pages of the help desk, of end users and of the second person, in a cluster that is well.
+
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { after, before, test } from "node:test";
+import jsqr from "jsqr";
+import { PNG } from "pngjs";
+import { ask, inspect, open, press, says, search, signedIn } from "./browser.js";
+import { BROKEN, Cluster, eventually, key } from "./cluster.js";
+
+const cluster = new Cluster();
+const POLICY = {
+  reasons: { listed: ["Forgotten PIN", "BIOS or firmware changed", "New mainboard"], min_chars: 5 },
+  approval: { machines: ["PC-002?"] },
+  domains: { "corp.example": "CORP" },
+};
+const PACKAGE = Buffer.from([0, 1, 254, 255]);
+const mac = {
+  ...key(4),
+  machine: "MAC-4",
+  volume: "disk3s1",
+  kind: "filevault-recovery",
+  secret: "K7QM-2RTB-9XHW-4CEN-6JPD-3VYS",
+};
+const linux = {
+  ...key(5),
+  machine: "LNX-5",
+  volume: "/dev/nvme0n1p3",
+  kind: "luks-recovery",
+  secret: Array(8).fill("cbdefghi").join("-"),
+};
+
+before(async () => {
+  await cluster.start(1);
+  await cluster.restart([1], { "web.help_contact": "4400", "web.escalation_contact": "4410" });
+  await cluster.setPolicy(POLICY);
+  await cluster.escrow(
+    { ...key(1), package: PACKAGE.toString("base64") },
+    mac,
+    linux,
+    ...[2, 3, 6, 7, 20, 21].map(key),
+  );
+});
+after(() => cluster.stop());
+
+test("the link that dev prints signs in at once", async () => {
+  const page = await open(cluster.printed.match(/https:\S+/)?.[0] ?? "");
+  await says(page, "helpdesk-advanced", "You have not asked for a key", "Node 1 answered.");
+  await inspect(page, "start");
+});
+
+test("from eight digits to the copied key by keyboard, with one record for every form of it", async () => {
+  const page = await signedIn(cluster, "helpdesk");
+  await page.locator("#q:focus").pressSequentially("655F C901\n");
+  await page.locator("#user:focus").pressSequentially("user1@corp.example");
+  await inspect(page, "reason");
+  for (const pressed of ["Tab", "Space", "Tab", "Enter"]) await page.keyboard.press(pressed);
+  await page.getByRole("button", { name: "Copy" }).press("Enter");
+  await eventually(async () => assert.equal(await page.evaluate(() => navigator.clipboard.readText()), key(1).secret));
+  assert.deepEqual(await page.locator(".digits").allTextContents(), key(1).secret.split("-"));
+
+  for (const fold of await page.locator("summary").all()) await fold.click();
+  await inspect(page, "key");
+  const { data, width, height } = PNG.sync.read(await page.locator(".qr").screenshot({ caret: "initial" }));
+  assert.equal(jsqr.default(new Uint8ClampedArray(data), width, height)?.data, key(1).secret);
+  for (const [name, content] of Object.entries({
+    "Save as file": Buffer.from(key(1).secret),
+    "Save package": PACKAGE,
+  })) {
+    const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name }).click()]);
+    assert.deepEqual(fs.readFileSync(await download.path()), content);
+  }
+  await page.emulateMedia({ media: "print" });
+  assert.deepEqual([await page.isVisible(".key"), await page.isVisible(".qr")], [true, false]);
+  await page.emulateMedia({ media: "screen" });
+
+  await page.evaluate(() => document.getAnimations().map((animation) => animation.finish()));
+  await page.locator(".key").waitFor({ state: "detached" });
+  assert.ok(!(await page.content()).includes(key(1).secret));
+  await press(page, "Show it again");
+  await says(page, key(1).secret);
+  const records = await cluster.reveals(key(1));
+  assert.deepEqual(
+    records.map(({ actor, details }) => [actor, details.reason]),
+    [["spiffe://dev/helpdesk/helpdesk", "Forgotten PIN"]],
+  );
+  await ask(page, key(1));
+  assert.equal((await cluster.reveals(key(1))).length, 2, "a new form is a new request");
+});
+
+test("without scripts the key is shown, never cached, and left by itself", async () => {
+  const page = await signedIn(cluster, "helpdesk-advanced", { javaScriptEnabled: false });
+  const answer = page.waitForResponse((response) => response.request().method() === "POST");
+  await ask(page, { ...key(2), user: "" });
+  await says(page, key(2).secret);
+  const headers = (await answer).headers();
+  assert.deepEqual([headers["cache-control"], headers.refresh], ["no-store", "360; url=/"]);
+  assert.match(headers["content-security-policy"], /^default-src 'none'/);
+  await page.evaluate(() => document.getAnimations().map((animation) => animation.finish()));
+  assert.ok(!(await page.innerText("body")).includes(key(2).secret));
+});
+
+test("one field takes a computer or a user, and says which key opens the disk today", async () => {
+  const { machine, user } = key(3);
+  const volume = {
+    volume: "C:",
+    kind: "os",
+    protection: "on",
+    conversion: "encrypted",
+    method: "xts-aes-256",
+    protectors: ["recovery-password"],
+    recovery_keys: [key(3).key_id],
+  };
+  const body = { machine, at: new Date(), policy: { enforcement: "enforced" }, volumes: [volume] };
+  await cluster.ok("importer", "/api/v1/compliance", { body });
+  await cluster.escrow({ ...key(13), machine, user });
+  await cluster.ok("importer", `/api/v1/keys/${key(13).key_id}/confirm`, { body: { machine } });
+  await cluster.escrow({ ...key(14), machine, user, pending: true });
+  const page = await signedIn(cluster, "helpdesk");
+  for (const words of [" pc-0003 ", "PC-0003$", "User3", "user3@corp.example", user]) {
+    await search(page, words);
+    await says(page, "655FC90D\nOpens disk C: today", "655FC90E\nNewer key for disk C:", "Older keys (1)");
+    assert.equal(/user3/i.test(await page.content()), /user3/i.test(words), "the help desk is told no user");
+  }
+  await page.getByText("Older keys").click();
+  await inspect(page, "found");
+  await press(page, "Get this key 655FC903");
+  assert.equal(await page.inputValue("#user"), user);
+  await says(page, "Opened disk C: until");
+});
+
+test("wrong input gets the next step, and keeps what was typed unless it is a key", async () => {
+  const page = await signedIn(cluster, "helpdesk");
+  await search(page, "655FC");
+  await says(page, "Enter at least 8 characters");
+  await search(page, key(6).secret);
+  await says(page, "That is a recovery key");
+  assert.ok(!(await page.content()).includes(key(6).secret), BROKEN);
+  await search(page, "655FC984");
+  await says(page, "Nothing found for 655FC984", "Call 4410.");
+  await inspect(page, "none");
+
+  await ask(page, { ...key(6), user: "user6" }, "PIN");
+  await says(page, "Enter the user name with its domain", "at least 5 characters");
+  assert.deepEqual([await page.inputValue("#user"), await page.inputValue("#words")], ["user6", "PIN"]);
+  await inspect(page, "reason-error");
+  await ask(page, key(6), key(6).secret);
+  await says(page, "must not contain a recovery key");
+  assert.ok(!(await page.content()).includes(key(6).secret), BROKEN);
+  await cluster.escrow({ ...key(8), user: null });
+  await ask(page, key(8));
+  await says(page, "No user is recorded for this computer");
+  await ask(page, { ...key(6), user: "CORP\\user8" });
+  assert.ok(!(await page.content()).includes(key(6).secret), BROKEN);
+  await says(page, "CORP\\user8 is not recorded as one");
+  await inspect(page, "denied");
+  await press(page, "Change the request");
+  await page.fill("#user", key(6).user);
+  await press(page, "Show the key");
+  await says(page, key(6).secret);
+  assert.ok(!fs.readFileSync(cluster.nodes[0].log, "utf8").includes(key(6).secret), BROKEN);
+  assert.equal((await page.goto("/keys/nothing"))?.status(), 404);
+  await inspect(page, "missing");
+});
+
+test("keys of Macs and of Linux are spelled", async () => {
+  const page = await signedIn(cluster, "helpdesk");
+  for (const [spelled, secret] of Object.entries({ "Kilo 7 Quebec Mike": mac, "Charlie Bravo Delta Echo": linux })) {
+    await ask(page, secret);
+    await says(page, secret.secret, spelled);
+    await inspect(page, secret.kind);
+  }
+});
+
+test("end users get keys of their own computers only, after the notice", async () => {
+  const profile = await cluster.issue("self-service", "CORP/user7");
+  const page = await signedIn(cluster, profile);
+  assert.equal(await page.locator("[name=key]").count(), 1, BROKEN);
+  await inspect(page, "self");
+  await page.getByLabel("655FC907").check();
+  await page.getByLabel("Forgotten PIN").check();
+  await page.locator("main form").evaluate((form) => form.setAttribute("novalidate", ""));
+  await press(page, "Show my key");
+  await says(page, "Please agree to this first.");
+  await page.getByLabel("I keep this key to myself").check();
+  await press(page, "Show my key");
+  assert.deepEqual(await page.locator(".digits").allTextContents(), key(7).secret.split("-"));
+  await inspect(page, "self-key");
+
+  await page.locator("[name=key]").evaluate((field, id) => field.setAttribute("value", id), key(2).key_id);
+  await page.evaluate(() => document.getAnimations().map((animation) => animation.finish()));
+  await press(page, "Show it again");
+  assert.equal(await page.locator(".digits").count(), 0, BROKEN);
+  await says(page, "None of your computers has a key with this ID.");
+  assert.doesNotMatch((await cluster.call(profile, "/api/v1/requests")).text, /PC-0002/);
+  await says(
+    await signedIn(cluster, await cluster.issue("self-service", "LAB/user7")),
+    "No computer is recorded for LAB\\user7",
+  );
+});
+
+test("both sides of an approval see the news by themselves, and it is good once", async () => {
+  const [desk, officer] = [
+    await signedIn(cluster, await cluster.issue("helpdesk", "desk2")),
+    await signedIn(cluster, "officer"),
+  ];
+  await ask(desk, key(2));
+  await ask(desk, key(20), "The dock was replaced");
+  await press(desk, "Stop updating");
+  await says(desk, "A second person must approve");
+  await inspect(desk, "waiting");
+  await press(desk, "Update automatically");
+  await officer.getByText("The dock was replaced").waitFor();
+  await press(officer, "Stop updating");
+  await says(officer, "desk2 (Help desk)", "last 24 hours: 1", "CORP\\user20, a user of this computer");
+  await inspect(officer, "approvals");
+  await press(officer, "Approve PC-0020");
+  await says(officer, "Decided by officer");
+  await desk.getByText("Approved by officer").waitFor();
+  await inspect(desk, "approved");
+  await press(desk, "Show the key");
+  await says(desk, key(20).secret);
+
+  await desk.reload();
+  await says(desk, key(20).secret);
+  // As if the approval had expired.
+  await desk.locator("[name=until]").evaluate((field) => field.setAttribute("value", "1"));
+  await desk.evaluate(() => document.getAnimations().map((animation) => animation.finish()));
+  await press(desk, "Show it again");
+  await press(desk, "Stop updating");
+  assert.equal(await desk.locator(".key").count(), 0, BROKEN);
+  await officer.reload();
+  const late = await signedIn(cluster, "helpdesk-advanced");
+  await late.goto("/approvals?still=1");
+  await press(officer, "Deny PC-0020");
+  await press(late, "Approve PC-0020");
+  await says(late, "no longer waiting");
+  await inspect(late, "decided");
+  assert.equal((await late.goto(desk.url()))?.status(), 404, "it is the request of somebody else");
+  await desk.goto("/");
+  assert.deepEqual(await desk.locator(".list .end").allInnerTexts(), ["Denied", "Key shown", "Key shown"]);
+  await inspect(desk, "recent");
+  await press(desk, "Denied");
+  await says(desk, "officer denied the request");
+});
+
+test("an end user waits for the second person too", async () => {
+  const page = await signedIn(cluster, await cluster.issue("self-service", "CORP/user21"));
+  for (const label of ["PC-0021", "Forgotten PIN", "I keep this key"]) await page.getByLabel(label).check();
+  await press(page, "Show my key");
+  await cluster.ok("officer", `/api/v1/approvals/${page.url().split("/").pop()}`, { body: { granted: true } });
+  await page.goto("/");
+  await press(page, "Approved: get the key");
+  await press(page, "Show the key");
+  await says(page, "Type this key into PC-0021");
+});
+
+test("markup, formulas and control characters stay text, and nobody decides an own request", async () => {
+  const odd = `=1+1"><img/src=x>{time}'`;
+  const stored = { ...key(23), volume: odd, user: "CORP\\<img>", kind: "generic", secret: `</code>${odd}` };
+  await cluster.escrow(stored);
+  const page = await signedIn(cluster, "helpdesk-advanced");
+  /** @param {string[]} texts */
+  const staysText = async (...texts) => {
+    await says(page, odd, ...texts);
+    assert.equal(await page.locator("img").count(), 0, BROKEN);
+  };
+  for (const words of [odd, stored.machine]) {
+    await search(page, words);
+    await staysText();
+  }
+  await ask(page, stored, "bell \u0007");
+  await staysText("plain text");
+  await ask(page, stored, `${odd}\u202e${"x".repeat(150)}`);
+  await staysText(`${odd}\ufffd`, stored.user);
+  const id = page.url().split("/").pop();
+  await page.goto("/approvals?still=1");
+  await staysText(`${odd}\ufffd`, "This is your own request");
+  await inspect(page, "odd-approvals");
+  await cluster.ok("officer", `/api/v1/approvals/${id}`, { body: { granted: true } });
+  await page.goto("/");
+  await staysText();
+  await press(page, "Approved: get the key");
+  await press(page, "Show the key");
+  await staysText(stored.secret);
+  await inspect(page, "odd-key");
+});
+
+test("the browser chooses the language", async () => {
+  const titles = {
+    "de-AT": "Schlüssel abrufen",
+    fr: "Récupérer une clé",
+    "es-MX": "Recuperar una clave",
+    ja: "回復キーの取得",
+  };
+  for (const [locale, title] of Object.entries(titles)) {
+    const page = await signedIn(cluster, "helpdesk-advanced", { locale });
+    assert.equal(await page.getAttribute("html", "lang"), locale.slice(0, 2));
+    await page.goto(`/keys/${key(2).key_id}`);
+    await page.getByLabel("Forgotten PIN").check();
+    await Promise.all([page.waitForEvent("load"), page.click(".primary")]);
+    await says(page, title, key(2).secret);
+    await inspect(page, `key-${locale}`);
+    for (const path of ["/", "/nothing"]) {
+      const { text } = await cluster.call(null, path, { headers: { "accept-language": locale } });
+      assert.doesNotMatch(text, /Sign in|does not exist/);
+    }
+  }
+});
+
+test("a policy without reasons asks for words, and its limits and kinds are explained", async () => {
+  await cluster.setPolicy({ limits: { person_per_hour: 1 }, kinds: { helpdesk: ["bitlocker-password"] } });
+  const page = await signedIn(cluster, await cluster.issue("helpdesk", "desk3"));
+  for (const [text, { user }] of Object.entries({
+    "cannot show this kind": mac,
+    [key(2).secret]: key(2),
+    "A limit on requests": key(6),
+  })) {
+    await search(page, user);
+    await press(page, "Get this key");
+    await page.getByLabel("Reason").fill("locked out");
+    await press(page, "Show the key");
+    await says(page, text);
+  }
+  const own = await signedIn(cluster, await cluster.issue("self-service", "CORP/user5"));
+  for (const label of ["LNX-5", "I forgot my PIN", "I keep this key"]) await own.getByLabel(label).check();
+  await press(own, "Show my key");
+  await inspect(own, "self-luks");
+  await press(own, "My computer is unlocked");
+  await says(own, "You are signed out.");
+});

@@ -1,0 +1,183 @@
+// Single sign-on, bearer tokens and certificates.
+
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { after, before, test } from "node:test";
+import { inspect, open, press, says } from "./browser.js";
+import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
+import { AUDIENCE, CLIENT_SECRET, IdentityProvider } from "./provider.js";
+
+const cluster = new Cluster();
+const provider = new IdentityProvider(cluster);
+const DESK = { preferred_username: "User1@corp.example", roles: ["Leads", "Staff"] };
+const SSO = "Continue with your work account";
+
+before(async () => {
+  await cluster.start(2);
+  await provider.start();
+  // As Notepad saves it.
+  fs.writeFileSync(`${cluster.dir}/secret`, `\ufeff${CLIENT_SECRET}\r\n`, { mode: 0o600 });
+  await cluster.restart([1, 2], {
+    "web.sign_in_links": "false",
+    "web.oidc.issuer": provider.issuer,
+    "web.oidc.ca": cluster.ca,
+    "web.oidc.client_id": "portal",
+    "web.oidc.client_secret_file": `${cluster.dir}/secret`,
+    "web.oidc.domains": "corp.example",
+    "web.oidc.api_audience": AUDIENCE,
+    "web.oidc.roles.helpdesk_advanced": "Leads",
+    "web.oidc.roles.self_service": '["Staff", "Guests"]',
+    "web.oidc.roles.agent": "Devices",
+  });
+  await cluster.setPolicy({ domains: { "corp.example": "CORP" } });
+  await cluster.escrow(key(1));
+});
+after(() => cluster.stop());
+
+/** @param {object} person */
+async function signIn(person, path = "/") {
+  provider.person = person;
+  const page = await open(cluster.url() + path);
+  await press(page, SSO);
+  return page;
+}
+
+/** @param {Record<string, string>} headers */
+const statusOf = async (headers) => (await cluster.call(null, "/api/v1/me", { headers })).status;
+
+test("single sign-on leads to the page that was wanted, as one person in all roles", async () => {
+  await inspect(await open(cluster.url()), "sign-in");
+  const page = await signIn(DESK, `/keys/${key(1).key_id}`);
+  await page.getByLabel("Reason").fill("locked out");
+  await press(page, "Show the key");
+  assert.equal((await cluster.reveals(key(1)))[0].actor, "spiffe://dev/helpdesk-advanced/user1");
+  await press(page, "My computers");
+  await says(page, "PC-0001");
+  await inspect(page, "three-roles");
+  const logins = provider.logins;
+  await press(page, "Sign out");
+  await press(page, SSO);
+  assert.equal(provider.logins, logins + 1, "the provider asks again who it is");
+  await says(page, "Sign out");
+});
+
+test("after a session has expired, the provider asks again who it is", async () => {
+  const page = await signIn(DESK);
+  const logins = provider.logins;
+  // A new data key ends all sessions.
+  await cluster.cli("officer", "keyring", "rotate");
+  await eventually(() => page.reload().then(() => says(page, "Your session has ended.")));
+  await press(page, SSO);
+  assert.equal(provider.logins, logins + 1);
+});
+
+test("another node finishes a sign-in, but only for the browser that began it", async () => {
+  provider.person = DESK;
+  const [own, other] = [await cluster.call(null, "/signin/oidc"), await cluster.call(null, "/signin/oidc")];
+  const stranger = await open(own.headers.location);
+  await says(stranger, "Signing in did not work.");
+  const finish = (/** @type {string} */ cookie) =>
+    cluster.call(null, `/signin/callback${new URL(stranger.url()).search}`, { node: 2, headers: { cookie } });
+  assert.equal((await finish(other.cookie)).status, 401, BROKEN);
+  assert.equal((await finish(own.cookie)).status, 303);
+  assert.equal((await finish(own.cookie)).status, 401, "a code is good once");
+});
+
+test("an account that gets no session is told why", async () => {
+  const overage = {
+    _claim_names: { roles: "one" },
+    _claim_sources: { one: { endpoint: `${provider.issuer}/groups` } },
+  };
+  await says(await signIn({ ...DESK, roles: ["Sales"] }), "has no access to Strongroom yet");
+  await says(await signIn({ ...DESK, roles: ["Leads", "Devices"] }), "has no access to Strongroom yet");
+  await says(await signIn({ ...DESK, preferred_username: "user1@other.example" }), "cannot use the name");
+  await says(await signIn({ preferred_username: DESK.preferred_username, ...overage }), "too many groups");
+});
+
+test("a bearer token counts for its audience and its role, and that of a device never reveals", async () => {
+  const [tickets, device] = [await provider.bearer("tickets"), await provider.bearer("PC-0001")];
+  const [path, body] = [`/api/v1/keys/${key(1).key_id}/reveal`, { reason: "ticket 7" }];
+  assert.equal((await cluster.ok(null, path, { body, headers: tickets })).secret, key(1).secret);
+  assert.equal((await cluster.call(null, path, { body, headers: device })).status, 403, BROKEN);
+  await cluster.ok(null, "/api/v1/keys", { body: key(1), headers: device });
+  assert.equal((await cluster.call(null, "/api/v1/keys", { body: key(2), headers: device })).status, 403);
+  assert.equal(await statusOf(await provider.bearer("tickets", "urn:other")), 401, BROKEN);
+  const [head, claims] = tickets.authorization.split(".");
+  const unsigned = Buffer.from('{"alg":"none"}').toString("base64url");
+  for (const authorization of [
+    `${head}.${claims}.${device.authorization.split(".")[2]}`,
+    `Bearer ${unsigned}.${claims}.`,
+    "Basic eDp5",
+  ]) {
+    assert.equal(await statusOf({ authorization }), 401, BROKEN);
+  }
+});
+
+test("new keys of the provider work at once, and withdrawn ones no longer", async () => {
+  const old = await provider.bearer("tickets");
+  provider.rotateKeys({ claimsInIdToken: false });
+  assert.deepEqual([await statusOf(await provider.bearer("tickets")), await statusOf(old)], [200, 401]);
+  await says(await signIn(DESK), "Sign out");
+});
+
+test("a provider whose clock is a little wrong is believed, and one that is far off is named", async () => {
+  for (const minutes of [60, -60, 1, -1, 0]) {
+    provider.aheadMs = minutes * 60_000;
+    await says(
+      await signIn(DESK),
+      Math.abs(minutes) > 1 ? "The clocks of single sign-on and Strongroom differ" : "Sign out",
+    );
+  }
+});
+
+test("while the provider is gone, sessions, tokens and certificates work", async () => {
+  const [signedIn, token] = [await signIn(DESK), await provider.bearer("tickets")];
+  provider.stop();
+  const page = await signIn(DESK);
+  await says(page, "Single sign-on has not answered since");
+  await inspect(page, "sign-in-down");
+  await press(page, "Use a certificate");
+  await says(page, "showed no personal certificate");
+  await signedIn.reload();
+  await says(signedIn, "Sign out");
+  assert.equal(await statusOf(token), 200);
+
+  const [certPath, keyPath] = ["crt", "key"].map((end) => `${cluster.profile("helpdesk")}/client.${end}`);
+  const holder = await open(cluster.url(), { clientCertificates: [{ origin: cluster.url(), certPath, keyPath }] });
+  await press(holder, "Sign out");
+  await press(holder, "Use a certificate");
+  await says(holder, "Key ID, computer or user");
+  await provider.resume();
+  await press(page, "Try single sign-on again");
+  await says(page, "Sign out");
+});
+
+test("the session of a certificate needs that certificate, and ends when it is revoked", async () => {
+  const profile = await cluster.issue("officer", "leaver");
+  const headers = { cookie: (await cluster.call(profile, "/")).cookie };
+  await cluster.ok(profile, "/approvals", { headers, node: 2 });
+  for (const other of [null, "officer"])
+    assert.equal((await cluster.call(other, "/approvals", { headers })).status, 401, BROKEN);
+  await assert.rejects(cluster.cli(profile, "portal"), /gives out no sign-in links/);
+  await cluster.cli("operator", "cert", "revoke", "--dir", `${cluster.dir}/ca`, "--file", cluster.profile(profile));
+  await eventually(() => assert.rejects(cluster.ok(profile, "/approvals", { headers })));
+});
+
+test("a web certificate of another CA is served, and replaced without a restart", async () => {
+  const [cert, keyFile] = [`${cluster.dir}/web.crt`, `${cluster.dir}/web.key`];
+  const renew = async () => {
+    const words = "req -x509 -newkey rsa:2048 -nodes -subj /CN=portal -addext subjectAltName=IP:127.0.0.1".split(" ");
+    await run("openssl", [...words, "-out", cert, "-keyout", keyFile]);
+    return { node: 2, tls: { ca: fs.readFileSync(cert) } };
+  };
+  cluster.ca = cert;
+  await renew();
+  await cluster.restart([2], { "web.cert": cert, "web.key": keyFile });
+  const renewed = await renew();
+  await eventually(() => cluster.ok("helpdesk", "/api/v1/me", renewed));
+  fs.writeFileSync(cert, "half a file");
+  await eventually(() =>
+    assert.match(fs.readFileSync(cluster.nodes[1].log, "utf8"), /old web certificate stays in use/),
+  );
+  await cluster.ok("helpdesk", "/api/v1/me", renewed);
+});
