@@ -18,9 +18,10 @@ use super::records::{
     KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord,
     ReconciledEntry, ResealRecord, RevealTally, SessionGeneration,
 };
-use super::rows::{Heads, ONLY_ROW, number_key};
+use super::rows::{Heads, ONLY_ROW, UserMachine, number_key};
 use super::state::{Rows, StateError};
 use super::tally::Slots;
+use super::typed::lower;
 
 pub use find::{
     FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_DEFAULT, FIND_LIMIT_MAX, FIND_ROWS_MAX, FoundKey, FoundKeys,
@@ -51,6 +52,19 @@ pub fn origin<S: Rows>(rows: &S, id: KeyId) -> Result<Option<KeyOrigin>, StateEr
 /// The machine with this id.
 pub fn machine<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
     rows.row(&id.row_key())
+}
+
+/// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
+pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, StateError> {
+    let (mut domains, mut after) = (Vec::new(), None);
+    while domains.len() < limit
+        && let Some(UserMachine { user, .. }) = rows.rows(&[], after.as_deref(), 1)?.pop()
+    {
+        // No name has the byte 0xff, so this comes after every user of the domain.
+        after = Some([lower(user.domain()).as_bytes(), b"\\\xff"].concat());
+        domains.push(user.domain().to_owned());
+    }
+    Ok(domains)
 }
 
 /// The cluster, once it is initialised.

@@ -117,7 +117,7 @@ test("one field takes a computer or a user, and says which key opens the disk to
   await cluster.ok("importer", `/api/v1/keys/${key(13).key_id}/confirm`, { body: { machine } });
   await cluster.escrow({ ...key(14), machine, user, pending: true });
   const page = await signedIn(cluster, "helpdesk");
-  for (const words of [" pc-0003 ", "PC-0003$", "User3", "user3@corp.example", user]) {
+  for (const words of [" pc-0003 ", "PC-0003$", '"PC-0003"', "ＰＣ－０００３", "User3", "user3@corp.example", user]) {
     await search(page, words);
     await says(page, "655FC90D\nOpens disk C: today", "655FC90E\nNewer key for disk C:", "Older keys (1)");
     assert.equal(/user3/i.test(await page.content()), /user3/i.test(words), "the help desk is told no user");
@@ -127,6 +127,13 @@ test("one field takes a computer or a user, and says which key opens the disk to
   await press(page, "Get this key 655FC903");
   assert.equal(await page.inputValue("#user"), user);
   await says(page, "Opened disk C: until");
+});
+
+test("a name without a domain finds everybody of that name, and tells them apart", async () => {
+  await cluster.escrow({ ...key(15), user: "LAB\\user2" }, { ...key(16), user: "LAB2\\user2" });
+  const page = await signedIn(cluster, "helpdesk");
+  await search(page, "user2");
+  await says(page, "CORP\\user2", "LAB\\user2", "LAB2\\user2");
 });
 
 test("wrong input gets the next step, and keeps what was typed unless it is a key", async () => {

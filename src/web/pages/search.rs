@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use askama::Template;
 use tonic::Status;
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::frame::render;
 use super::texts::Text;
 use super::visit::Visit;
 use super::{DESK, PageResult, approvals, redirect};
-use crate::domain::ids::{Identity, LOCAL_DOMAIN, MachineId, Timestamp, UserName};
+use crate::domain::ids::{Identity, MachineId, Timestamp, UserName};
 use crate::domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use crate::domain::secrets::{SecretKind, check_is_none};
 use crate::proto::recovery_service_server::RecoveryService as _;
@@ -69,7 +70,9 @@ pub(super) async fn page(v: &Visit) -> PageResult {
         return render(&page);
     }
     let (mut candidates, mut is_cut, mut is_by_id) = (Vec::<KeyCandidate>::new(), false, false);
-    for reading in readings(v, search)? {
+    let domains = domains(v).await?;
+    let readings: Vec<_> = spellings(search).iter().flat_map(|text| readings(text, &domains)).collect();
+    for reading in readings {
         let found = find(v, identity, reading.clone()).await?;
         is_cut |= found.truncated;
         is_by_id |= !reading.key_id_prefix.is_empty() && !found.keys.is_empty();
@@ -107,16 +110,11 @@ pub(super) async fn find(v: &Visit, identity: &Identity, query: FindRequest) -> 
 
 /// Everything that `search` can mean: `DEADBEEF` is a key id and the name of a computer, and `CORP\ADA` is a user
 /// and a computer.
-fn readings(v: &Visit, search: &str) -> Result<Vec<FindRequest>, Status> {
-    let policy = lookup::policy(&v.context().node.view()?)?;
-    let of_provider =
-        v.settings().oidc.iter().flat_map(|oidc| oidc.default_domain.iter().chain(&oidc.domains));
-    let domains: BTreeSet<&str> =
-        policy.domains.iter().map(|(_, domain)| domain).chain(of_provider).map(String::as_str).collect();
-    let domains = domains.into_iter().take(DOMAINS_MAX).chain([LOCAL_DOMAIN]);
-    let mut users: Vec<_> = domains.filter_map(|domain| UserName::typed(search, Some(domain)).ok()).collect();
-    users.dedup();
-
+fn readings(search: &str, domains: &[String]) -> Vec<FindRequest> {
+    let users: Vec<UserName> = match search.parse() {
+        Ok(user) => vec![user],
+        Err(_) => domains.iter().filter_map(|domain| UserName::typed(search, Some(domain)).ok()).collect(),
+    };
     let none = FindRequest::default;
     let by_id = search
         .parse()
@@ -124,7 +122,23 @@ fn readings(v: &Visit, search: &str) -> Result<Vec<FindRequest>, Status> {
     let by_machine =
         MachineId::called(search).map(|machine| FindRequest { machine: machine.into(), ..none() });
     let by_user = users.into_iter().map(|user| FindRequest { user: user.into(), ..none() });
-    Ok(by_id.into_iter().chain(by_user).chain(by_machine).collect())
+    by_id.into_iter().chain(by_user).chain(by_machine).collect()
+}
+
+/// The domains in which a user name without one is tried: those of the policy, then those of recorded users.
+async fn domains(v: &Visit) -> Result<Vec<String>, Status> {
+    let domains = v.context().read_state(|view| {
+        let policy = lookup::policy(view)?;
+        let named: BTreeSet<String> = policy.domains.iter().map(|(_, domain)| domain.clone()).collect();
+        Ok(named.into_iter().chain(lookup::user_domains(view, DOMAINS_MAX)?).take(DOMAINS_MAX).collect())
+    });
+    Ok(domains.await?)
+}
+
+/// `search` as it was typed, and without quotation marks and the wide letters of a Japanese keyboard.
+fn spellings(search: &str) -> BTreeSet<String> {
+    let narrow: String = search.trim_matches(['"', '\'', '“', '”', '„']).nfkc().collect();
+    BTreeSet::from([search.to_owned(), narrow.replace('¥', r"\")])
 }
 
 async fn by_computer(v: &Visit, mut candidates: Vec<KeyCandidate>) -> Result<Vec<FoundComputer>, Status> {
