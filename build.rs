@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use prost_types::FileDescriptorSet;
 use tonic_prost_build::Builder;
 
-const SERVICES: [&str; 8] = [
+const SERVICES: [&str; 9] = [
     "strongroom/v1/audit.proto",
     "strongroom/v1/cluster.proto",
     "strongroom/v1/compliance.proto",
+    "strongroom/v1/enrolment.proto",
     "strongroom/v1/escrow.proto",
     "strongroom/v1/peer.proto",
     "strongroom/v1/policy.proto",
@@ -17,8 +18,9 @@ const SERVICES: [&str; 8] = [
 ];
 
 /// Messages that carry plaintext: what shows them is written by hand, in `src/proto.rs`.
-const SECRET_MESSAGES: [&str; 4] = [
+const SECRET_MESSAGES: [&str; 5] = [
     ".strongroom.v1.CustodyRequest",
+    ".strongroom.v1.EnrolRequest",
     ".strongroom.v1.EscrowRequest",
     ".strongroom.v1.RecoverResponse",
     ".strongroom.v1.SignInLinkResponse",
@@ -26,11 +28,13 @@ const SECRET_MESSAGES: [&str; 4] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 19] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 21] = [
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("ConfirmKeyResponse", &[]),
     ("CustodyAnswer", &[("node", r#"rename = "id""#)]),
     ("CustodyResponse", &[]),
+    ("EnrolledDevice", &[]),
+    ("EnrolmentKeyFacts", &[("machine", TEXT_OR_NULL)]),
     ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
     ("FindResponse", &[]),
     ("Freshness", &[]),

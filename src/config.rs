@@ -6,6 +6,7 @@
 //! All problems are reported at once, each with its field and the source of its value, so that one round of
 //! corrections is enough. Unknown fields are errors: a misspelt limit must not silently become the default.
 
+mod agent;
 mod layers;
 mod load;
 mod read;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;

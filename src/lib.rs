@@ -9,6 +9,7 @@
 //! | `main.rs` | flags to command to exit code; the only exit point |
 //! | [`cli`] | one file per command; prints, asks nothing, holds no domain logic |
 //! | [`local_cluster`] | a cluster of processes on this machine: for `dev`, `demo`, tests and benches |
+//! | [`agent`] | the side of a Linux device: encrypts, takes over, rotates and proves LUKS2 volumes |
 //! | [`import`] | keys and machines out of other systems' files; pure |
 //! | [`client`] | the caller's library: endpoints, nearest node, failover, retries |
 //! | [`server`] | builds a node from its configuration, serves it, drains it |
@@ -19,7 +20,7 @@
 //! | [`store`] | the only room that names sled and raft-log: log, machine, snapshots, formats |
 //! | [`seal`] | the keyring, sealing and opening of secrets, receipts, checkpoints of the audit trail |
 //! | [`tls`] | identities, certificates, reload, the built-in CA |
-//! | [`config`] | the configuration of a node: files, environment, defaults |
+//! | [`config`] | the configuration of a node or an agent: files, environment, defaults |
 //! | [`metrics`] | counters and histograms |
 //! | [`proto`] | the messages and services, generated from `proto/` |
 //! | [`domain`] | the pure domain: no async, no I/O, no clock, no randomness |
@@ -34,6 +35,7 @@
 //! | a report | `rpc/report` → [`store::export`] → [`store::spool`] → [`domain::reports`] → `cli/report` |
 //! | an import | [`import`] → `client/escrow_many.rs` → `rpc/escrow_many.rs`, then as one write for many keys; machines go by `client/machines.rs` → `rpc/machines.rs` |
 
+pub mod agent;
 pub mod cli;
 pub mod client;
 pub mod config;

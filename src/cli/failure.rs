@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use serde::Serialize;
 
 use super::output::OutputFormat;
+use crate::agent::{AgentError, AgentErrorKind};
 use crate::client::ClientError;
 use crate::domain::ids::Invalid;
 use crate::error::chain;
@@ -114,6 +115,18 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
+    }
+}
+
+impl From<AgentError> for Failure {
+    fn from(error: AgentError) -> Self {
+        let exit = match error.kind {
+            AgentErrorKind::Away => Exit::Unavailable,
+            AgentErrorKind::Denied | AgentErrorKind::NeedsPerson => Exit::Denied,
+            AgentErrorKind::Failed => Exit::Failed,
+            AgentErrorKind::Invalid => Exit::Invalid,
+        };
+        Self::new(exit, error.message)
     }
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Every failure is a `Failure`. `failure.rs` turns it into an exit code.
 
+mod agent;
 mod approval;
 mod args;
 mod audit;
@@ -13,6 +14,7 @@ mod custody;
 mod demo;
 mod dev;
 mod disk;
+mod enrolment;
 mod escrow;
 mod expiry;
 mod failure;
@@ -139,6 +141,8 @@ impl FromStr for Endpoints {
 
 #[derive(Debug, Subcommand)]
 enum RootCommand {
+    /// Keep the recovery keys of this Linux device in escrow.
+    Agent(agent::AgentCommand),
     /// List, grant and reject reveals that need a second person.
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
@@ -162,6 +166,9 @@ enum RootCommand {
     Demo(demo::DemoCommand),
     /// Run a local cluster until Ctrl-C.
     Dev(dev::DevCommand),
+    /// Make and revoke the keys with which devices get their certificates.
+    #[command(subcommand)]
+    Enrolment(enrolment::EnrolmentCommand),
     /// Escrow a recovery key; the secret comes from standard input or a file.
     Escrow(escrow::EscrowCommand),
     /// Look keys up; never shows a secret.
@@ -234,6 +241,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
     // Boxed to shorten the build: see `crate::task`.
     let wait = |work: LocalBoxFuture<'_, Result<(), Failure>>| runtime.block_on(work);
     match command {
+        RootCommand::Agent(agent) => wait(Box::pin(agent.run(&global, printer))),
         RootCommand::Approval(approval) => wait(Box::pin(approval.run(&global, printer))),
         RootCommand::Audit(audit) => wait(Box::pin(audit.run(&global, printer))),
         RootCommand::Bench(bench) => wait(Box::pin(bench.run(&global, printer))),
@@ -243,6 +251,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Custody(custody) => wait(Box::pin(custody.run(&global, printer))),
         RootCommand::Demo(demo) => wait(Box::pin(demo.run(printer))),
         RootCommand::Dev(dev) => wait(Box::pin(dev.run(printer))),
+        RootCommand::Enrolment(enrolment) => wait(Box::pin(enrolment.run(&global, printer))),
         RootCommand::Escrow(escrow) => wait(Box::pin(escrow.run(&global, printer))),
         RootCommand::Find(find) => wait(Box::pin(find.run(&global, printer))),
         RootCommand::Health(health) => health.run(printer),

@@ -13,6 +13,7 @@ use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::proto::audit_service_client::AuditServiceClient;
 use crate::proto::cluster_service_client::ClusterServiceClient;
 use crate::proto::compliance_service_client::ComplianceServiceClient;
+use crate::proto::enrolment_service_client::EnrolmentServiceClient;
 use crate::proto::escrow_service_client::EscrowServiceClient;
 use crate::proto::policy_service_client::PolicyServiceClient;
 use crate::proto::portal_service_client::PortalServiceClient;
@@ -92,6 +93,13 @@ unary! {
         request_exemption(RequestExemptionRequest) -> RequestExemptionResponse;
         set_compliance_policy(SetCompliancePolicyRequest) -> SetCompliancePolicyResponse;
         show_compliance_policy(ShowCompliancePolicyRequest) -> ShowCompliancePolicyResponse;
+    }
+    EnrolmentServiceClient {
+        create_enrolment_key(CreateEnrolmentKeyRequest) -> CreateEnrolmentKeyResponse;
+        enrol(EnrolRequest) -> DeviceCertificate;
+        list_devices(ListDevicesRequest) -> ListDevicesResponse;
+        list_enrolment_keys(ListEnrolmentKeysRequest) -> ListEnrolmentKeysResponse;
+        revoke_enrolment(RevokeEnrolmentRequest) -> RevokeEnrolmentResponse;
     }
     EscrowServiceClient {
         confirm_key(ConfirmKeyRequest) -> ConfirmKeyResponse;

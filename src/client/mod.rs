@@ -19,6 +19,7 @@ mod call;
 mod compliance;
 mod connection;
 mod endpoint;
+mod enrolment;
 mod error;
 mod escrow_many;
 mod machines;

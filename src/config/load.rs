@@ -111,7 +111,7 @@ fn flattened(prefix: &str, table: toml::Table) -> Vec<(String, toml::Value)> {
 }
 
 /// The error for a text that is not TOML, with its position.
-fn syntax(text: &str, error: &toml::de::Error) -> ConfigError {
+pub(super) fn syntax(text: &str, error: &toml::de::Error) -> ConfigError {
     let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
     let (line, column) =
         (before.matches('\n').count() + 1, before.chars().rev().take_while(|c| *c != '\n').count() + 1);

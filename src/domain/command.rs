@@ -5,6 +5,7 @@ mod reply;
 use serde::{Deserialize, Serialize};
 
 use super::compliance::{ExemptionRuling, MachineReport};
+use super::enrolment::EnrolmentAction;
 use super::features::FeatureLevel;
 use super::ids::{
     ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName, VolumeId,
@@ -100,6 +101,8 @@ pub enum Action {
     /// End the caller's sessions of the portal, up to and including those of this
     /// [generation](super::records::SessionGeneration).
     SignOut(u64),
+    /// Make or revoke an enrolment key, or enrol or revoke a device.
+    Enrolment(EnrolmentAction),
 }
 
 impl Action {
@@ -109,6 +112,8 @@ impl Action {
         matches!(
             self,
             Self::Escrow(_)
+                | Self::ConfirmKey(_)
+                | Self::Enrolment(EnrolmentAction::Enrol { .. })
                 | Self::EscrowMany(_)
                 | Self::EscrowPending(_)
                 | Self::ImportKeys(_)
@@ -147,6 +152,7 @@ impl Action {
             Self::ImportKeys(_) => "import-keys",
             Self::Review(_) => "review",
             Self::SignOut(_) => "sign-out",
+            Self::Enrolment(_) => "enrolment",
         }
     }
 }

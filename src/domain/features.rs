@@ -48,13 +48,16 @@ impl FeatureLevel {
     pub const SPOKEN_NAMES: Self = Self(8);
     /// Signing out of the portal ends a session at every node.
     pub const SESSIONS: Self = Self(9);
+    /// Devices get their certificates from the cluster.
+    pub const ENROLMENT: Self = Self(10);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self(9);
+    pub const SUPPORTED: Self = Self(10);
 
     /// The lowest level that allows `command`.
     pub fn required_by(command: &Command) -> Self {
         match &command.action {
             Action::SignOut(_) => Self::SESSIONS,
+Action::Enrolment(_) => Self::ENROLMENT,
             // Releases without end users cannot even decode a command from one.
             _ if command.by.role == Role::SelfService => Self::DESK,
             Action::SetPolicy(set) if set.policy.contains(DOMAINS) => Self::NAMES,

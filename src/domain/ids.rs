@@ -154,6 +154,10 @@ uuid_id!(
     ClusterId
 );
 uuid_id!(
+    /// The id of an enrolment key: a hash of its secret.
+    EnrolmentKeyId
+);
+uuid_id!(
     /// One request of one caller. Retries carry the same id.
     RequestId
 );

@@ -22,6 +22,7 @@
 //! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`journal`] | decisions of a node without a quorum |
 //! | [`rotation`] | which keys must be replaced, and which wait to be confirmed |
+//! | [`enrolment`] | enrolment keys, and the devices that have their certificates from the cluster |
 //! | [`names`] | which machine a name means |
 //! | [`inventory`] | what imports say about machines |
 //! | [`compliance`] | reports of devices about their volumes, and how they compare with the policy |
@@ -39,6 +40,7 @@ pub mod compliance;
 pub mod deposit;
 mod digest;
 pub mod disclosure;
+pub mod enrolment;
 pub mod features;
 pub mod ids;
 pub mod inventory;

@@ -28,6 +28,8 @@ pub enum Operation {
     Find,
     /// Make the first entry of a new cluster. No RPC: a node does it itself, when told to.
     Initialize,
+    /// Make and revoke enrolment keys, and revoke enrolled devices.
+    ManageEnrolment,
     /// Allow the commands of a newer release. No RPC: the leader does it once every member can apply them.
     RaiseFeatureLevel,
     /// Put on record what a node decided without a quorum. No RPC: nodes do it by themselves.
@@ -71,6 +73,7 @@ named!(Operation:
     EscrowMany = "import keys and machines",
     Find = "look keys up",
     Initialize = "initialise a cluster",
+    ManageEnrolment = "manage enrolment",
     RaiseFeatureLevel = "raise the feature level",
     ReadAudit = "read the audit trail",
     ReadCompliance = "read compliance",
@@ -121,6 +124,7 @@ pub fn allows(role: Role, operation: Operation) -> bool {
                 | Custody
                 | DecideExemption
                 | Find
+                | ManageEnrolment
                 | ReadCompliance
                 | RotateKeyring
                 | Salvage
@@ -159,18 +163,18 @@ mod tests {
     fn each_role_may_do_exactly_what_the_table_says() {
         // One column for each operation, in the order of `Operation::ALL`.
         let table = [
-            // approve change custody decide-exemption escrow escrow-many find init raise read-audit
+            // approve change custody decide-exemption escrow escrow-many find init enrolment raise read-audit
             // read-compliance reconcile recover recover-cluster report-compliance report-compliance-many
             // request-exemption reseal rotate salvage set-compliance-policy set-policy show-policy status
-            (Role::Agent, "....x.........x........x"),
-            (Role::Auditor, "..x...x..xx...........xx"),
-            (Role::Helpdesk, "..x...x...x.x...x.....xx"),
-            (Role::HelpdeskAdvanced, "x.x...x...x.x...x.....xx"),
-            (Role::Importer, "....xx........xx.......x"),
-            (Role::Node, ".......xx..x.x...x.x...."),
-            (Role::Officer, "x.xx..x...x.......xxxxxx"),
-            (Role::Operator, ".xx...xx..x.....x.x...xx"),
-            (Role::SelfService, "......x.....x..........x"),
+            (Role::Agent, "....x..........x........x"),
+            (Role::Auditor, "..x...x...xx...........xx"),
+            (Role::Helpdesk, "..x...x....x.x...x.....xx"),
+            (Role::HelpdeskAdvanced, "x.x...x....x.x...x.....xx"),
+            (Role::Importer, "....xx.........xx.......x"),
+            (Role::Node, ".......x.x..x.x...x.x...."),
+            (Role::Officer, "x.xx..x.x..x.......xxxxxx"),
+            (Role::Operator, ".xx...xx...x.....x.x...xx"),
+            (Role::SelfService, "......x......x..........x"),
         ];
         assert_eq!(table.map(|(role, _)| role), Role::ALL);
         for (role, row) in table {

@@ -10,6 +10,7 @@ use super::command::Reply;
 use super::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact, Moment,
 };
+use super::enrolment::{DeviceRecord, EnrolmentKeyRecord};
 use super::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 use super::inventory::InventoryRecord;
 use super::journal::JournalPlace;
@@ -113,6 +114,8 @@ row!(CompliancePolicyRecord, CompliancePolicy, |_| ONLY_ROW.to_vec());
 row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key());
 row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
 row!(DepartedNode, DepartedNode, |node| number_key(node.id));
+row!(DeviceRecord, Device, |device| Self::row_key(&device.machine));
+row!(EnrolmentKeyRecord, EnrolmentKey, |key| key.id.0.as_bytes().to_vec());
 row!(Exemption, Exemption, |exemption| exemption.machine.row_key());
 row!(ExemptionTally, ExemptionTally, |tally| DenialTally::row_key(&tally.person));
 row!(FeatureLevelRecord, FeatureLevel, |_| ONLY_ROW.to_vec());

@@ -88,6 +88,10 @@ pub enum Table {
     Review = 33,
     /// Person: the generation of their sessions of the portal.
     SessionGeneration = 34,
+    /// Id (16 bytes): enrolment keys.
+    EnrolmentKey = 35,
+    /// Folded host name, zero byte, folded domain: enrolled devices.
+    Device = 36,
 }
 
 /// A type of row.

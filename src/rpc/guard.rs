@@ -99,11 +99,10 @@ impl Context {
     ) -> Result<(Caller, Option<Status>), Status> {
         let caller = match request.extensions().get::<Caller>() {
             Some(caller) => caller.clone(),
-            None => {
-                let identity = self.certificate(request)?.identity.clone();
-                let address = connection(request)?.address.to_string();
-                Caller { identity, source: Source { node: self.node.options().id, address } }
-            }
+            None => Caller {
+                identity: self.certificate(request)?.identity.clone(),
+                source: self.source(request)?,
+            },
         };
         if self.is_draining() {
             return Err(stopping());
@@ -319,10 +318,16 @@ impl Context {
         Ok(PeerCaller { id, certificate })
     }
 
+    /// This node, and the address that `request` came from.
+    pub(super) fn source<T>(&self, request: &Request<T>) -> Result<Source, Status> {
+        Ok(Source { node: self.node.options().id, address: connection(request)?.address.to_string() })
+    }
+
     /// The certificate behind `request`, if it is still valid.
     fn certificate<'a, T>(&self, request: &'a Request<T>) -> Result<&'a PeerCertificate, Status> {
         let certificate = &connection(request)?.certificate;
         check_certificate(&self.tls, certificate)?;
+        self.check_enrolled(certificate)?;
         Ok(certificate)
     }
 }

@@ -8,6 +8,7 @@ pub mod compliance;
 pub mod custody;
 pub mod desk;
 mod disclosure;
+mod enrolment;
 pub mod escrow;
 mod escrow_many;
 pub mod guard;
@@ -26,6 +27,7 @@ pub mod sessions;
 pub mod status;
 pub mod wire;
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -39,6 +41,7 @@ pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
 use crate::store::view::View;
 use crate::tls::Tls;
+use crate::tls::ca::DeviceAuthority;
 pub use serving::NodeStreams;
 
 /// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and room for names.
@@ -61,6 +64,8 @@ pub struct Context {
     pub streams: NodeStreams,
     /// Sign-in links and sign-outs of the portal.
     pub sessions: sessions::Sessions,
+    /// The CA of enrolled devices, once this node has the keyring.
+    pub devices: Arc<OnceLock<DeviceAuthority>>,
 }
 
 impl Context {

@@ -1,4 +1,4 @@
-//! Fingerprints of secrets, proofs of custody, and the mark of a keyring.
+//! Fingerprints of secrets, proofs of custody, the mark of a keyring, and the seed of the CA of devices.
 //!
 //! All are HMAC-SHA-256 under the keyring's fingerprint key. Each input begins with its own label, which a
 //! zero byte ends, so no value of one kind is ever valid as another. Without the keyring nobody can compute
@@ -8,9 +8,11 @@
 //! fingerprint = HMAC("strongroom/fingerprint/v1\0" secret)
 //! proof       = HMAC("strongroom/custody/v1\0" nonce length (8) nonce node (8) key id (16) secret)
 //! mark        = HMAC("strongroom/keyring/v1\0" realm (16))
+//! seed        = HMAC("strongroom/devices/v1\0" realm (16))
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
+use zeroize::Zeroizing;
 
 use super::json::parse_hash;
 use super::keyring::Keyring;
@@ -21,6 +23,7 @@ use crate::secret::Secret;
 const FINGERPRINT_LABEL: &[u8] = b"strongroom/fingerprint/v1\0";
 const CUSTODY_LABEL: &[u8] = b"strongroom/custody/v1\0";
 const MARK_LABEL: &[u8] = b"strongroom/keyring/v1\0";
+const DEVICES_LABEL: &[u8] = b"strongroom/devices/v1\0";
 
 /// Parses a fingerprint: 64 hexadecimal digits.
 pub fn parse_fingerprint(text: &str) -> Option<Fingerprint> {
@@ -37,6 +40,11 @@ impl Keyring {
     /// the marks are equal.
     pub fn mark(&self) -> [u8; 32] {
         self.keyed_hash(&[MARK_LABEL, self.realm.as_bytes()])
+    }
+
+    /// The private key of the [CA of enrolled devices](crate::tls::ca::DeviceAuthority).
+    pub fn device_authority_seed(&self) -> Zeroizing<[u8; 32]> {
+        self.keyed_hash(&[DEVICES_LABEL, self.realm.as_bytes()]).into()
     }
 
     /// Proves that `node` opened the secret of `key_id` after it learned `nonce`. Only a holder of the same

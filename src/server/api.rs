@@ -17,6 +17,7 @@ use crate::proto::DESCRIPTORS;
 use crate::proto::audit_service_server::AuditServiceServer;
 use crate::proto::cluster_service_server::ClusterServiceServer;
 use crate::proto::compliance_service_server::ComplianceServiceServer;
+use crate::proto::enrolment_service_server::EnrolmentServiceServer;
 use crate::proto::escrow_service_server::EscrowServiceServer;
 use crate::proto::peer::peer_service_server::PeerServiceServer;
 use crate::proto::policy_service_server::PolicyServiceServer;
@@ -30,11 +31,12 @@ use crate::rpc::{API_MESSAGE_MAX_BYTES, Context};
 /// could block all other clients by leaving its requests unfinished.
 const IN_FLIGHT_PER_AGENT_MAX: usize = 16;
 /// The services that gRPC health reports on. The empty name is the node as a whole.
-const HEALTH_NAMES: [&str; 8] = [
+const HEALTH_NAMES: [&str; 9] = [
     "",
     <AuditServiceServer<Context> as NamedService>::NAME,
     <ClusterServiceServer<Context> as NamedService>::NAME,
     <ComplianceServiceServer<Context> as NamedService>::NAME,
+    <EnrolmentServiceServer<Context> as NamedService>::NAME,
     <EscrowServiceServer<Context> as NamedService>::NAME,
     <PolicyServiceServer<Context> as NamedService>::NAME,
     <PortalServiceServer<Context> as NamedService>::NAME,
@@ -83,6 +85,7 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (Router, Health)
     let routes = Routes::new(service!(AuditServiceServer))
         .add_service(service!(ClusterServiceServer))
         .add_service(service!(ComplianceServiceServer))
+        .add_service(service!(EnrolmentServiceServer))
         .add_service(service!(EscrowServiceServer))
         .add_service(service!(PolicyServiceServer))
         .add_service(service!(PortalServiceServer))

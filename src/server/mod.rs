@@ -14,6 +14,7 @@ mod slots;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -261,6 +262,7 @@ impl Server {
             guesses: Guesses::default(),
             streams: NodeStreams::default(),
             sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
+            devices: Arc::default(),
         };
         Ok(Self { context, api, peer, admin, web, limits: config.limits.clone() })
     }
@@ -288,6 +290,7 @@ impl Server {
         let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
         // A node that was removed while it was down must not reveal the keys it still has.
         removed::ask_whether_removed(&context.node).await;
+        spawn(context.draining.clone().run_until_cancelled_owned(context.clone().accept_devices()));
         let (api_router, health) = api::api(&context, bound(limits.max_in_flight)).await;
         let clients = PortLimits::of(bound(limits.max_connections));
         let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, api_router);

@@ -95,7 +95,7 @@ fn check_neighbours(directory: &Path, before: &TrustAnchors, after: &TrustAnchor
     Ok(())
 }
 
-fn pem_of(certificate: &CertificateDer<'_>) -> String {
+pub(super) fn pem_of(certificate: &CertificateDer<'_>) -> String {
     let base64 = data_encoding::BASE64.encode(certificate);
     let mut pem = "-----BEGIN CERTIFICATE-----\n".to_owned();
     for start in (0..base64.len()).step_by(PEM_LINE) {

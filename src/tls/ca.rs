@@ -10,6 +10,7 @@
 //! A CA is valid for ten years, a certificate for 90 days, that of a node for a year. Nodes are renewed by
 //! hand, and if all certificates of a cluster expire in one forgotten week, nobody can recover a key.
 
+pub(super) mod devices;
 pub mod index;
 mod params;
 
@@ -27,9 +28,10 @@ use super::trust::TrustAnchors;
 use super::{files, unix_now};
 use crate::domain::ids::{ClusterName, Identity, Invalid, Role};
 use crate::secret::Secret;
+pub use devices::{DeviceAuthority, RequestedKey};
 use index::{IndexRecord, LockedIndex};
-pub(super) use params::cluster_of;
-use params::{authority_params, date, generate_key, leaf_params, random_serial};
+use params::{authority_params, date, leaf_params, random_serial};
+pub(super) use params::{cluster_of, generate_key};
 
 /// The CA's certificate, in its directory and in every profile.
 pub const CA_CERTIFICATE_FILE: &str = "ca.crt";

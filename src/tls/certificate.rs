@@ -32,7 +32,7 @@ pub struct CertificateFacts {
     /// Whether it may issue certificates.
     pub is_authority: bool,
     /// The public key, DER (SubjectPublicKeyInfo).
-    public_key: Vec<u8>,
+    pub(super) public_key: Vec<u8>,
 }
 
 impl CertificateFacts {

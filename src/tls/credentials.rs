@@ -25,10 +25,10 @@ pub(super) const SIGNATURE_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NIST
 
 /// The contents of the files.
 pub(super) struct Files {
-    ca: Vec<u8>,
-    certificate: Vec<u8>,
-    key: Zeroizing<Vec<u8>>,
-    revocation_lists: Option<Vec<u8>>,
+    pub(super) ca: Vec<u8>,
+    pub(super) certificate: Vec<u8>,
+    pub(super) key: Zeroizing<Vec<u8>>,
+    pub(super) revocation_lists: Option<Vec<u8>>,
 }
 
 /// Credentials that belong together.
@@ -108,6 +108,10 @@ impl Credentials {
             trust = trust.keeping_lists_of(&previous.trust);
         }
         let trust = Arc::new(trust);
+        // An enrolled device has its CA in its chain, and not in the bundle.
+        if let [_, issuer] = certified.cert.as_slice() {
+            trust.accept_devices_of(issuer);
+        }
 
         let unchanged = previous.filter(|previous| previous.certified.cert == certified.cert);
         let (own, own_fault) = match (verify_own(&trust, &certified), unchanged) {

@@ -11,6 +11,7 @@ mod bundle;
 pub mod ca;
 mod certificate;
 mod credentials;
+mod enrolment;
 mod error;
 mod expiry;
 mod files;
@@ -43,6 +44,7 @@ use verifier::{Expected, PeerVerifier, client_config};
 
 pub use bundle::{BundleChange, change_bundle};
 pub use certificate::CertificateFacts;
+pub use enrolment::{DeviceKey, EnrolmentKey};
 pub use error::{CertificateFault, TlsError};
 pub use expiry::{
     AUTHORITY_EXPIRY_URGENT, AUTHORITY_EXPIRY_WARNING, CertificateExpiry, CertificateKind, EXPIRY_URGENT,
@@ -150,7 +152,12 @@ impl Tls {
     /// Reads and checks all files: the key is private and matches the certificate; the certificate carries an
     /// identity, is valid now, is not revoked and leads to a trusted CA.
     pub fn load(paths: TlsPaths) -> Result<Self, TlsError> {
-        let credentials = Credentials::build(&paths, &Files::read(&paths)?, None)?;
+        let files = Files::read(&paths)?;
+        Self::of_files(paths, &files)
+    }
+
+    fn of_files(paths: TlsPaths, files: &Files) -> Result<Self, TlsError> {
+        let credentials = Credentials::build(&paths, files, None)?;
         let current = ArcSwap::from_pointee(credentials);
         let (reloading, failure) = (Mutex::default(), Mutex::default());
         let shared = Arc::new(SharedCredentials { paths, current, reloading, failure });
@@ -165,6 +172,16 @@ impl Tls {
     /// The identity of this process.
     pub fn identity(&self) -> Identity {
         self.shared.current.load().own.identity.clone()
+    }
+
+    /// The CAs that this process trusts now.
+    pub fn trust(&self) -> Arc<TrustAnchors> {
+        self.shared.current.load().trust.clone()
+    }
+
+    /// Whether the cluster issued the own certificate, and so renews it.
+    pub fn is_enrolled(&self) -> bool {
+        self.shared.current.load().own.device_key.is_some()
     }
 
     /// The last second (Unix) in which the own certificate and those above it are valid.

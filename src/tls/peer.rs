@@ -11,6 +11,7 @@ use super::error::{CertificateFault, TlsError};
 use super::trust::TrustAnchors;
 use super::unix_now;
 use super::verifier::PeerVerifier;
+use crate::domain::enrolment::PublicKeyHash;
 use crate::domain::ids::{ClusterName, Identity};
 
 /// The certificate of the other end. Clones share what was last judged of it.
@@ -22,6 +23,9 @@ pub struct PeerCertificate {
     pub serial: String,
     /// Its last valid second (Unix).
     pub not_after: u64,
+    /// Its public key, if the cluster issued it. The certificate then counts only if the state has this key and
+    /// `not_after` has not passed.
+    pub device_key: Option<PublicKeyHash>,
     /// The generation of our credentials that the connection was made with.
     pub(super) connected_under: u64,
     judged: Arc<JudgedChain>,
@@ -53,6 +57,7 @@ impl PeerCertificate {
             identity: verified.identity,
             serial: verified.serial,
             not_after: verified.not_after,
+            device_key: verified.device_key,
             connected_under: generation,
             judged: Arc::new(judged),
         })

@@ -14,7 +14,7 @@
 //!   certificate valid again.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
@@ -22,16 +22,19 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
+use super::ca::devices::{is_device_authority, public_key_hash};
 use super::certificate::{CertificateFacts, leaf_facts};
 use super::error::{CertificateFault, TlsError};
 use super::files;
 use super::revocation::{Parsed, Retained, RevocationList, intermediates};
-use crate::domain::ids::Identity;
+use crate::domain::enrolment::PublicKeyHash;
+use crate::domain::ids::{Identity, Role};
 
 /// Most CAs in a bundle.
 pub const AUTHORITIES_MAX: usize = 64;
 
 /// The trusted CAs with their revocation lists.
+#[derive(Default)]
 pub struct TrustAnchors {
     authorities: Vec<TrustedCa>,
     anchors: Vec<TrustAnchor<'static>>,
@@ -41,6 +44,8 @@ pub struct TrustAnchors {
     retained: Vec<Retained>,
     /// Unknown issuers of lists in the file.
     foreign: Vec<String>,
+    /// The CA of enrolled devices, once it is known. All generations of credentials share it.
+    devices: Arc<OnceLock<Self>>,
 }
 
 /// A CA of the bundle. Its trust anchor is kept apart, because webpki drops the validity of an anchor.
@@ -58,6 +63,8 @@ pub(super) struct Verified {
     pub(super) not_after: u64,
     /// The last second (Unix) in which the whole path, CA included, is valid.
     pub(super) expires_at: u64,
+    /// The public key, if the CA of enrolled devices issued the certificate.
+    pub(super) device_key: Option<PublicKeyHash>,
 }
 
 /// When a statement was signed, as far as is known. In Unix seconds.
@@ -93,16 +100,14 @@ impl TrustAnchors {
     /// As [`TrustAnchors::from_pem_file`], but from the content; `path` is for errors.
     pub(super) fn from_pem(path: &Path, pem: &[u8]) -> Result<Self, TlsError> {
         let unusable = |what: String| TlsError::Unusable { path: path.to_owned(), what };
-        let mut trust = Self {
-            authorities: Vec::new(),
-            anchors: Vec::new(),
-            revocation_lists: Vec::new(),
-            retained: Vec::new(),
-            foreign: Vec::new(),
-        };
+        let mut trust = Self::default();
         for certificate in CertificateDer::pem_slice_iter(pem) {
             let certificate = certificate.map_err(|error| unusable(format!("not PEM: {error}")))?;
             trust.add(certificate).map_err(unusable)?;
+        }
+        // In a bundle it could vouch for any role, and every node has its key.
+        if trust.authorities().any(is_device_authority) {
+            return Err(unusable("holds the CA of enrolled devices, which belongs in no bundle".to_owned()));
         }
         match trust.anchors.len() {
             0 => Err(unusable("holds no CA certificate (PEM, BEGIN CERTIFICATE)".to_owned())),
@@ -153,8 +158,9 @@ impl TrustAnchors {
     }
 
     /// Keeps the lists of `previous` in force, unless their CA is no longer trusted or the file has a newer
-    /// one.
+    /// one. Keeps its CA of devices too.
     pub(super) fn keeping_lists_of(mut self, previous: &Self) -> Self {
+        self.devices = previous.devices.clone();
         for list in &previous.revocation_lists {
             let in_file = self.revocation_lists.iter().find(|other| other.has_scope_of(list));
             let replaced = in_file.is_some_and(|other| other.age_order(list).is_ge());
@@ -170,6 +176,24 @@ impl TrustAnchors {
             }
         }
         self
+    }
+
+    /// Accepts agents with certificates of `authority`, if that is the first CA of enrolled devices to be given.
+    pub(super) fn accept_devices_of(&self, authority: &CertificateDer<'static>) {
+        let mut devices = Self::default();
+        if devices.add(authority.clone()).is_ok() && devices.authorities().all(is_device_authority) {
+            self.devices.get_or_init(|| devices);
+        }
+    }
+
+    /// Whether `chain` is that of an agent, from the CA of enrolled devices. Its validity is left to the guard:
+    /// a laptop that lay in a drawer for a year must be able to connect and renew.
+    fn is_of_device(&self, chain: &[CertificateDer<'_>], leaf: &CertificateFacts, purpose: Purpose) -> bool {
+        leaf.identity.as_ref().is_ok_and(|identity| identity.role == Role::Agent)
+            && self
+                .devices
+                .get()
+                .is_some_and(|devices| devices.verify_path(&chain[..1], purpose, leaf.not_before).is_ok())
     }
 
     /// Whether a CA is in the bundle.
@@ -234,14 +258,23 @@ impl TrustAnchors {
         now: u64,
     ) -> Result<Verified, CertificateFault> {
         let facts = leaf_facts(chain)?;
-        let path_end = self.verify_path(chain, purpose, now).map_err(|error| fault(error, &facts, now))?;
+        let device_key =
+            self.is_of_device(chain, &facts, purpose).then(|| public_key_hash(&facts.public_key));
+        let expires_at = match device_key {
+            Some(_) => u64::MAX,
+            None => self
+                .verify_path(chain, purpose, now)
+                .map_err(|error| fault(error, &facts, now))?
+                .min(facts.not_after),
+        };
         let identity = facts.identity.map_err(|invalid| CertificateFault::NoIdentity(invalid.expected))?;
         Ok(Verified {
             identity,
             serial: facts.serial,
             not_before: facts.not_before,
             not_after: facts.not_after,
-            expires_at: path_end.min(facts.not_after),
+            expires_at,
+            device_key,
         })
     }
 
@@ -320,7 +353,8 @@ impl TrustAnchors {
 
     /// The names of the anchors. A server sends them as a hint to its clients.
     pub(super) fn subjects(&self) -> Vec<rustls::DistinguishedName> {
-        self.anchors.iter().map(|anchor| rustls::DistinguishedName::in_sequence(&anchor.subject)).collect()
+        let anchors = [self].into_iter().chain(self.devices.get()).flat_map(|trust| &trust.anchors);
+        anchors.map(|anchor| rustls::DistinguishedName::in_sequence(&anchor.subject)).collect()
     }
 
     /// Whether `certificate` is one of the CAs.
@@ -329,7 +363,7 @@ impl TrustAnchors {
     }
 
     /// The CAs' certificates, DER, in the order of the bundle.
-    pub(super) fn certificates(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+    pub fn certificates(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         self.authorities.iter().map(|authority| &authority.certificate)
     }
 

@@ -90,7 +90,8 @@ impl Incoming {
     /// The identity in the client's certificate, if it showed one.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED` if the certificate has expired or been revoked since the handshake.
+    /// `UNAUTHENTICATED` if the certificate has expired or been revoked since the handshake;
+    /// `PERMISSION_DENIED` if it is that of a device which is not enrolled any more.
     pub fn certified(&self) -> Result<Option<&Identity>, Status> {
         let Some(certificate) = &self.connection.certificate else { return Ok(None) };
         self.web
@@ -98,14 +99,18 @@ impl Incoming {
             .tls
             .check(certificate)
             .map_err(|error| Status::unauthenticated(error.to_string()))?;
+        self.web.context.check_enrolled(certificate)?;
         Ok(Some(&certificate.identity))
     }
 
     /// The client as `identity`, which it has proved.
     pub fn caller(&self, identity: &Identity) -> Caller {
-        let source =
-            Source { node: self.web.context.node.options().id, address: self.connection.address.to_string() };
-        Caller { identity: identity.clone(), source }
+        Caller { identity: identity.clone(), source: self.source() }
+    }
+
+    /// This node, and the address of the client.
+    pub fn source(&self) -> Source {
+        Source { node: self.web.context.node.options().id, address: self.connection.address.to_string() }
     }
 
     /// `message` as a request of `identity` to an operation of [`rpc`](crate::rpc).

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::common::{program, without_settings};
 
 /// Pages under `docs/`, in the order in which their commands are run: later ones use the nodes and files of earlier ones.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 15] = [
     "install",
     "settings",
     "access",
@@ -16,6 +16,8 @@ const PAGES: [&str; 13] = [
     "members",
     "audit",
     "compliance",
+    "enrolment",
+    "agent",
     "certificates",
     "monitoring",
     "recovery",

@@ -21,6 +21,7 @@ async fn the_demo_succeeds_and_leaves_no_secret_behind() {
         fs::read_dir(dir.path()).expect("readable").next().expect("it was kept").expect("readable").path();
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{stdout}\n{stderr}");
+    assert!(stdout.contains("opened disk.img"), "a survivor's key opens a real volume: {stdout}");
 
     // What was printed and written while the demo ran, before anything else touches it.
     let mut traces = vec![
@@ -86,13 +87,13 @@ fn forms(secret: &[u8]) -> Vec<Vec<u8>> {
     forms
 }
 
-/// Every file below `dir`.
+/// Every file below `dir` but the volume, which is large. The tests of the agent search volumes.
 fn collect(dir: &Path, traces: &mut Vec<(String, Vec<u8>)>) {
     for entry in fs::read_dir(dir).expect("readable").map(|entry| entry.expect("readable")) {
         let path = entry.path();
         if entry.file_type().expect("a type").is_dir() {
             collect(&path, traces);
-        } else {
+        } else if !path.ends_with("disk.img") {
             traces.push((path.display().to_string(), fs::read(&path).expect("readable")));
         }
     }

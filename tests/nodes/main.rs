@@ -6,6 +6,7 @@
 mod common;
 
 mod access;
+mod agent;
 mod audit;
 mod by_hand;
 mod cases;

@@ -49,8 +49,13 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     fs.renameSync(cluster.profile(`node-9/node.${end}`), cluster.profile(`node-9/client.${end}`));
   /** @type {Record<string, string[]>} */
   const groups = { anyone: Object.keys(profiles), people: [...staff, "self-service"] };
+  const enrolment = `${cluster.dir}/walk.key`;
+  await cluster.cli("officer", "enrolment", "create", "--out", enrolment);
+  const newRequest = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=walk -keyout".split(" ");
+  const { stdout: request } = await run("openssl", [...newRequest, `${enrolment}.pem`]);
   /** @type {Record<string, object>} */
   const bodies = {
+    "/api/v1/enrolments": { machine: "WALK-1", request, enrolment_key: fs.readFileSync(enrolment, "utf8") },
     "/api/v1/keys": key(1),
     "/api/v1/keys/{id}/reveal": { reason: "walk", user: key(1).user },
     "/api/v1/keys/{id}/confirm": { machine },

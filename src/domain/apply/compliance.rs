@@ -18,7 +18,8 @@ use crate::domain::compliance::{
     ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
     MachineReport, Merged, ReportMerger,
 };
-use crate::domain::ids::{Invalid, MachineId};
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{Invalid, MachineId, Role};
 use crate::domain::lookup;
 use crate::domain::names::{domain_by, speaks_for};
 use crate::domain::policy::Operation;
@@ -46,6 +47,13 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reports: &[MachineReport])
         let (places, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
         // Looked up one by one: a machine that the batch has just created may also have the next name.
         let machine = machine::addressed(turn, name, domain)?;
+        // Or a device could name another domain in its first report, and put its users on a namesake there.
+        if turn.by().role == Role::Agent
+            && machine.parts().1.is_empty()
+            && turn.has_level(FeatureLevel::ENROLMENT)?
+        {
+            machine::note_domain(turn, &machine, domain)?;
+        }
         let reports = reports.into_iter().map(|report| MachineReport { machine: machine.clone(), ..report });
         for (place, outcome) in places.into_iter().zip(store(turn, &machine, reports.collect())?) {
             outcomes[place] = Some(outcome);

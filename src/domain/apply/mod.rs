@@ -15,6 +15,7 @@
 mod approval;
 mod compliance;
 mod denials;
+mod enrolment;
 mod escrow;
 mod escrow_many;
 mod exemption;
@@ -147,6 +148,7 @@ impl<'a, S: State> Turn<'a, S> {
             Action::ImportKeys(keys) => escrow_many::apply_imported(self, keys),
             Action::Review(machines) => review::apply(self, machines),
             Action::SignOut(generation) => sign_out::apply(self, *generation),
+            Action::Enrolment(action) => enrolment::apply(self, action),
         }
     }
 

@@ -160,6 +160,7 @@ fn digest(command: &Command) -> [u8; 32] {
         // Not remembered: repeating it changes nothing.
         Action::Review(_) => canonical.number(27),
         Action::SignOut(_) => canonical.number(28),
+        Action::Enrolment(_) => canonical.number(29),
     };
     canonical.sha256()
 }

@@ -3,8 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::domain::compliance::ExemptionRuling;
+use crate::domain::enrolment::EnrolmentScope;
 use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName};
+use crate::domain::ids::{
+    ClusterId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName,
+};
 use crate::domain::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
 use crate::domain::records::{LogPosition, Source};
 
@@ -289,5 +292,41 @@ pub enum AuditEvent {
         machine: MachineId,
         /// The id of the other one.
         name: MachineId,
+    },
+    /// An officer made an enrolment key.
+    EnrolmentKeyCreated {
+        /// The key.
+        enrolment_key: EnrolmentKeyId,
+        /// The names that it may enrol.
+        scope: EnrolmentScope,
+        /// How many devices it may enrol.
+        devices: u32,
+        /// Its end.
+        expires_at: Timestamp,
+    },
+    /// An officer revoked an enrolment key.
+    EnrolmentKeyRevoked {
+        /// The key.
+        enrolment_key: EnrolmentKeyId,
+        /// Whether the devices that it enrolled lost their access too.
+        with_devices: bool,
+    },
+    /// A device asked to be enrolled.
+    DeviceEnrolled {
+        /// The name that it asked for.
+        machine: MachineId,
+        /// SHA-256 of its public key, hexadecimal.
+        public_key: String,
+        /// The enrolment key that it showed.
+        enrolment_key: EnrolmentKeyId,
+        /// The officer who made that key.
+        key_created_by: Identity,
+        /// Why it was not enrolled; `None` if it was.
+        denied: Option<String>,
+    },
+    /// A device was revoked, or replaced by the one in the next enrolment.
+    DeviceRevoked {
+        /// Its name.
+        machine: MachineId,
     },
 }

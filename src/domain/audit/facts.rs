@@ -1,6 +1,7 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
 use crate::domain::compliance::ExemptionRuling;
+use crate::domain::enrolment::EnrolmentScope;
 use crate::domain::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
 use crate::domain::named::named;
 use crate::domain::records::{AuditEvent, Source};
@@ -123,9 +124,13 @@ impl<'a> Facts<'a> {
             AuditEvent::RevealRepeated { key_id, .. } => {
                 Self { source: AnsweredBy::Degraded, ..Self::about(None, Some(*key_id), None) }
             }
-            AuditEvent::ExemptionRequested { machine, .. } | AuditEvent::MachinesJoined { machine, .. } => {
-                Self::about(Some(machine), None, None)
+            AuditEvent::DeviceEnrolled { machine, denied, .. } => {
+                Self::about(Some(machine), None, None).denied_if(denied.is_some())
             }
+            AuditEvent::DeviceRevoked { machine }
+            | AuditEvent::EnrolmentKeyCreated { scope: EnrolmentScope::Machine(machine), .. }
+            | AuditEvent::ExemptionRequested { machine, .. }
+            | AuditEvent::MachinesJoined { machine, .. } => Self::about(Some(machine), None, None),
             AuditEvent::ExemptionDecided { machine, decision, .. } => {
                 Self::about(Some(machine), None, None).denied_if(*decision == ExemptionRuling::Reject)
             }
@@ -134,6 +139,8 @@ impl<'a> Facts<'a> {
             | AuditEvent::ClusterRecovered { .. }
             | AuditEvent::CompliancePolicySet { .. }
             | AuditEvent::DataKeysDropped { .. }
+            | AuditEvent::EnrolmentKeyCreated { .. }
+            | AuditEvent::EnrolmentKeyRevoked { .. }
             | AuditEvent::FeatureLevelRaised { .. }
             | AuditEvent::KeyringRotated { .. }
             | AuditEvent::NodeAdmitted { .. }

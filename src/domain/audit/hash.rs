@@ -2,6 +2,7 @@
 
 use super::event::{AuditEvent, AuditRecord};
 use crate::domain::digest::Canonical;
+use crate::domain::enrolment::EnrolmentScope;
 use crate::domain::journal::JournalPlace;
 
 /// Names what is hashed and the version of its layout. A changed layout gets a new version; records hashed
@@ -147,6 +148,28 @@ fn hash_event(event: &AuditEvent, canonical: Canonical) -> Canonical {
         AuditEvent::MachinesJoined { machine, name } => {
             canonical.number(35).text(machine.as_str()).text(name.as_str())
         }
+        AuditEvent::EnrolmentKeyCreated { enrolment_key, scope, devices, expires_at } => {
+            let canonical =
+                canonical.number(36).uuid(enrolment_key.0).number(u64::from(*devices)).number(expires_at.0);
+            match scope {
+                EnrolmentScope::NewMachines => canonical.number(0),
+                EnrolmentScope::KnownMachines => canonical.number(1),
+                EnrolmentScope::Machine(machine) => canonical.number(2).text(machine.as_str()),
+            }
+        }
+        AuditEvent::EnrolmentKeyRevoked { enrolment_key, with_devices } => {
+            canonical.number(37).uuid(enrolment_key.0).number(u64::from(*with_devices))
+        }
+        AuditEvent::DeviceEnrolled { machine, public_key, enrolment_key, key_created_by, denied } => {
+            canonical
+                .number(38)
+                .text(machine.as_str())
+                .text(public_key)
+                .uuid(enrolment_key.0)
+                .text(&key_created_by.to_string())
+                .optional_text(denied.as_ref())
+        }
+        AuditEvent::DeviceRevoked { machine } => canonical.number(39).text(machine.as_str()),
     }
 }
 

@@ -102,7 +102,12 @@ fn alterations(value: &Value) -> Vec<Value> {
         Value::Number(number) => vec![json!(number.as_u64().unwrap() + 1)],
         Value::String(text) => {
             let shorter = &text[..text.char_indices().last().map_or(0, |(last, _)| last)];
-            vec![json!(format!("{text}1")), json!(format!("{shorter}1")), json!("revoke")]
+            vec![
+                json!(format!("{text}1")),
+                json!(format!("{shorter}1")),
+                json!("revoke"),
+                json!("known-machines"),
+            ]
         }
         Value::Array(values) => {
             let with = |place: usize, other| {

@@ -82,6 +82,8 @@ pub enum Reply {
     Reviewed,
     /// The sessions have ended, now or since an earlier entry.
     SignedOut,
+    /// The command of enrolment has taken effect, now or since an earlier entry.
+    EnrolmentChanged,
 }
 
 /// The outcome for one salvaged key.

@@ -128,6 +128,16 @@ pub struct DeviceError {
     pub text: String,
 }
 
+/// The codes of our own agents. They are HRESULTs of the range that Windows leaves to others.
+impl DeviceError {
+    /// The key in escrow does not open a volume. The report does not list it there.
+    pub const KEY_DOES_NOT_OPEN: u32 = 0xA053_0001;
+    /// Only a person can authorise a new key.
+    pub const NEEDS_PERSON: u32 = 0xA053_0002;
+    /// Any other failure.
+    pub const AGENT_FAILED: u32 = 0xA053_0003;
+}
+
 /// The report on one volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,6 +3,7 @@
 //!
 //! Findings do not depend on exemptions: an exempt machine can lose its data, too.
 
+use super::facts::DeviceError;
 use super::verdict::{Evidence, is_longer_than};
 use super::words::FindingKind;
 use crate::domain::ids::{KeyId, Timestamp, VolumeId};
@@ -24,6 +25,7 @@ pub struct Finding {
 pub fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let volumes = evidence.state().map_or(&[][..], |state| &state.volumes);
+    let failed_test = evidence.state().and_then(|state| state.error) == Some(DeviceError::KEY_DOES_NOT_OPEN);
     for volume in volumes.iter().filter(|volume| volume.is_encrypted()) {
         let about = |kind, key_id| Finding { kind, volume: Some(volume.volume.clone()), key_id, since: None };
         if !evidence.is_recoverable(volume) {
@@ -33,6 +35,9 @@ pub fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
         let in_use = evidence.keys.iter().filter(|key| key.in_use && key.volume == volume.volume);
         for key in in_use.filter(|key| !on_it.contains(&key.id)) {
             findings.push(about(FindingKind::RecoveryKeyMismatch, Some(key.id)));
+            if failed_test && !evidence.is_recoverable(volume) {
+                findings.push(about(FindingKind::RecoveryKeyDoesNotOpen, Some(key.id)));
+            }
         }
     }
     let machine = |kind, since| Finding { kind, volume: None, key_id: None, since: Some(since) };

@@ -345,6 +345,8 @@ words! {
     RotationOverdue = "rotation-overdue",
     /// There was no contact with the machine for long.
     MachineSilent = "machine-silent",
+    /// The key in escrow does not open the disk: the agent has tested it, and could not replace it.
+    RecoveryKeyDoesNotOpen = "recovery-key-does-not-open",
 }
 
 #[cfg(test)]

@@ -50,6 +50,7 @@
 //! another cluster. `HEX` is repeated until an id is full.
 
 mod compliance;
+mod enrolment;
 mod reports;
 mod salvage;
 
@@ -109,6 +110,7 @@ scripts!(
     compliance_policy,
     compliance_verdict,
     denials,
+    enrolment,
     escrow,
     escrow_many,
     exemption,
@@ -178,6 +180,10 @@ impl goldenscript::Runner for Script {
                 self.apply(&mut args, "importer/imp", |args| compliance::put(args, told))?
             }
             "import" => self.apply(&mut args, "importer/imp", compliance::import)?,
+            "enrolment-key" => self.apply(&mut args, "officer/olga", enrolment::create)?,
+            "enrol" => self.apply(&mut args, "agent/holder", enrolment::enrol)?,
+            "revoke" => self.apply(&mut args, "officer/olga", enrolment::revoke)?,
+            "enrolled" => enrolment::enrolled(&self.state, &mut args)?,
             "count" => self.count(),
             "decide" => self.apply(&mut args, "officer/olga", decide)?,
             "dump" => self.dump(&mut args)?,
@@ -574,6 +580,7 @@ fn describe(reply: &Reply) -> String {
         Reply::Salvaged(outcomes) => salvage::describe(outcomes),
         Reply::Reviewed => "reviewed".to_owned(),
         Reply::SignedOut => "signed out".to_owned(),
+        Reply::EnrolmentChanged => "done".to_owned(),
         Reply::ClusterRecovered => "recovered".to_owned(),
         Reply::FeatureLevel(level) => format!("feature level {level}"),
         Reply::Initialized => "initialized".to_owned(),

@@ -24,8 +24,11 @@ use crate::domain::command::{
     UploadOutcome,
 };
 use crate::domain::compliance::Merged;
+use crate::domain::enrolment::{DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope};
 use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp};
+use crate::domain::ids::{
+    ClusterId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp,
+};
 use crate::domain::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
 };
@@ -332,6 +335,7 @@ fn commands_keep_decoding() {
             made_at: Some(Timestamp(7)),
         }]),
         Action::SignOut(7),
+        Action::Enrolment(EnrolmentAction::RevokeDevice { machine: machine() }),
         Action::Review(vec![ReviewedMachine {
             machine: "pc-1".parse().unwrap(),
             into: Some(machine()),
@@ -340,6 +344,26 @@ fn commands_keep_decoding() {
     ];
     let names: Vec<_> = actions.iter().map(|action| format!("command {}", action.kind())).collect();
     check_every(names.iter().map(String::as_str).zip(actions).collect(), command);
+}
+
+const ENROLMENT_KEY: EnrolmentKeyId = EnrolmentKeyId(Uuid::from_u128(0x24));
+
+#[test]
+fn commands_of_enrolment_keep_decoding() {
+    let id = ENROLMENT_KEY;
+    let actions = vec![
+        (
+            "enrolment create-key",
+            EnrolmentAction::CreateKey { id, scope: EnrolmentScope::NewMachines, devices: 300, days: 7 },
+        ),
+        ("enrolment revoke-key", EnrolmentAction::RevokeKey { id, with_devices: true }),
+        (
+            "enrolment enrol",
+            EnrolmentAction::Enrol { enrolment_key: id, machine: machine(), public_key: [5; 32] },
+        ),
+        ("enrolment revoke-device", EnrolmentAction::RevokeDevice { machine: machine() }),
+    ];
+    check_every(actions, |action| action);
 }
 
 /// Checks rows, and collects their tables.
@@ -436,6 +460,29 @@ fn rows_of_every_table_keep_decoding() {
     let name = MachineName { host: "pc-0001".to_owned(), is_told: true, machine: approval.machine.clone() };
     rows.check("row machine-name", &name);
     rows.check("row session-generation", &SessionGeneration { person: "d01".to_owned(), current: 7 });
+    rows.check(
+        "row enrolment-key",
+        &EnrolmentKeyRecord {
+            id: ENROLMENT_KEY,
+            scope: EnrolmentScope::KnownMachines,
+            devices: 300,
+            enrolled: 2,
+            created_by: approval.asked_by.clone(),
+            expires_at: Timestamp(7),
+            is_revoked: true,
+            revokes_devices: false,
+        },
+    );
+    rows.check(
+        "row device",
+        &DeviceRecord {
+            machine: "PC-1.Corp.example".parse().unwrap(),
+            public_key: [5; 32],
+            enrolment_key: ENROLMENT_KEY,
+            enrolled_at: Timestamp(7),
+            is_revoked: true,
+        },
+    );
     rows.check("row review", &ReviewRecord { done_at: Timestamp(7) });
     let missing: Vec<_> = variants_of::<Table>().difference(&rows.0).cloned().collect();
     assert!(missing.is_empty(), "tables without a vector: {missing:?}");
@@ -578,6 +625,30 @@ fn audit_records_keep_decoding() {
             "row audit machines-joined",
             AuditEvent::MachinesJoined { machine: machine(), name: "pc-1".parse().unwrap() },
         ),
+        (
+            "row audit enrolment-key-created",
+            AuditEvent::EnrolmentKeyCreated {
+                enrolment_key: ENROLMENT_KEY,
+                scope: EnrolmentScope::Machine(machine()),
+                devices: 1,
+                expires_at: Timestamp(7),
+            },
+        ),
+        (
+            "row audit enrolment-key-revoked",
+            AuditEvent::EnrolmentKeyRevoked { enrolment_key: ENROLMENT_KEY, with_devices: true },
+        ),
+        (
+            "row audit device-enrolled",
+            AuditEvent::DeviceEnrolled {
+                machine: machine(),
+                public_key: "05".to_owned(),
+                enrolment_key: ENROLMENT_KEY,
+                key_created_by: "spiffe://acme/officer/olga".parse().unwrap(),
+                denied: Some("no".to_owned()),
+            },
+        ),
+        ("row audit device-revoked", AuditEvent::DeviceRevoked { machine: machine() }),
     ];
     check_every(events, audit_record);
 }
@@ -656,6 +727,7 @@ fn remembered_replies_keep_decoding() {
         ("reply salvaged", Reply::Salvaged(salvaged)),
         ("reply reviewed", Reply::Reviewed),
         ("reply signed-out", Reply::SignedOut),
+        ("reply enrolment-changed", Reply::EnrolmentChanged),
     ];
     check_every(replies, request_row);
     let refusals = vec![

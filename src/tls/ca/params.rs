@@ -14,7 +14,7 @@ use crate::tls::error::TlsError;
 /// RFC 5280 §4.1.2.2: at most 20 bytes; positive.
 pub(super) const SERIAL_BYTES: usize = 20;
 
-pub(super) fn generate_key() -> Result<KeyPair, TlsError> {
+pub(in crate::tls) fn generate_key() -> Result<KeyPair, TlsError> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(TlsError::Generate)
 }
 
@@ -87,7 +87,7 @@ pub(super) fn leaf_params(record: &IndexRecord, serial: &[u8]) -> Result<Certifi
     Ok(params)
 }
 
-fn ia5(text: String) -> Result<rcgen::string::Ia5String, TlsError> {
+pub(super) fn ia5(text: String) -> Result<rcgen::string::Ia5String, TlsError> {
     text.try_into().map_err(TlsError::Generate)
 }
 

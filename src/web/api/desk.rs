@@ -120,7 +120,7 @@ struct RevealAnswer<'a> {
     request_body = RevealBody,
     responses((status = OK, description = "The key.", body = RevealAnswer<'_>)))]
 pub(super) async fn reveal(call: ApiCall) -> ApiResult {
-    let RevealBody { reason, user, package } = call.body()?;
+    let RevealBody { reason, user, package } = call.incoming.json()?;
     let (request_id, key_id, user) = (call.request_id(), call.incoming.id.clone(), user.unwrap_or_default());
     let request =
         call.request(Operation::Recover, RecoverRequest { request_id, key_id, reason, user, package });
@@ -239,7 +239,7 @@ struct DecisionAnswer<'a> {
     request_body = DecisionBody,
     responses((status = OK, description = "The decision is on record.", body = DecisionAnswer<'_>)))]
 pub(super) async fn decide(call: ApiCall) -> ApiResult {
-    let DecisionBody { granted } = call.body()?;
+    let DecisionBody { granted } = call.incoming.json()?;
     let message =
         DecideApprovalRequest { request_id: call.request_id(), approval: call.incoming.id.clone(), granted };
     let request = call.incoming.request(call.account.approver(call.context())?, message);

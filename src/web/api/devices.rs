@@ -1,21 +1,63 @@
-//! The operations of devices: escrow a key, rotate it, and report compliance.
+//! The operations of devices: enrol, escrow a key, rotate it, and report compliance.
 
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 use utoipa::ToSchema;
 
-use super::{ApiCall, ApiResult, json_response, number};
+use super::{ApiCall, ApiResult, Incoming, Web, json_response, number};
 use crate::domain::ids::{Invalid, Timestamp};
 use crate::domain::policy::Operation;
 use crate::proto::compliance_service_server::ComplianceService as _;
 use crate::proto::escrow_service_server::EscrowService as _;
 use crate::proto::{
-    ConfirmKeyRequest, ConfirmKeyResponse, EscrowRequest, PutComplianceRequest, RotationRequest,
-    RotationResponse,
+    ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, PutComplianceRequest,
+    RotationRequest, RotationResponse,
 };
 use crate::seal::receipt::{EscrowStatement, Receipt};
 use crate::secret::Secret;
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct EnrolBody {
+    /// The name of the device.
+    #[schema(min_length = 1, max_length = 63, example = "PC-0001")]
+    machine: String,
+    /// PKCS#10 for an ECDSA P-256 key, as PEM or base64. Only its public key counts.
+    #[schema(min_length = 1)]
+    request: String,
+    /// The text of an enrolment key. A renewal needs none.
+    enrolment_key: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct EnrolAnswer {
+    /// The certificate of the device, then that of its issuer: DER in base64.
+    certificates: Vec<String>,
+    /// The CAs of the nodes: DER in base64.
+    authorities: Vec<String>,
+}
+
+/// Enrol a device, or renew its certificate
+///
+/// Needs neither a certificate nor a token. Repeating it with the same key pair is safe.
+#[utoipa::path(post, path = "/api/v1/enrolments", request_body = EnrolBody, security(()),
+    responses((status = OK, description = "The device is enrolled.", body = EnrolAnswer)))]
+pub(super) async fn enrol(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
+    let incoming = Incoming::read(web, request).await;
+    let EnrolBody { machine, request, enrolment_key } = incoming.json()?;
+    // In PEM, the label stands between two runs of hyphens, and the content follows.
+    let base64: String = request.split("-----").nth(2).unwrap_or(&request).split_whitespace().collect();
+    let request = BASE64.decode(base64.as_bytes()).map_err(|_| Invalid::new("request", "PEM or base64"))?;
+    let message = EnrolRequest { machine, request, enrolment_key: enrolment_key.unwrap_or_default() };
+    let issued = incoming.web.context.enrol_device(incoming.source(), message).await?;
+    let [certificates, authorities] = [issued.certificates, issued.authorities]
+        .map(|list| list.iter().map(|der| BASE64.encode(der)).collect());
+    Ok(json_response(&EnrolAnswer { certificates, authorities }))
+}
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -62,7 +104,8 @@ struct ReceiptSchema {
 #[utoipa::path(post, path = "/api/v1/keys", request_body = EscrowBody,
     responses((status = OK, description = "The key is stored.", body = ReceiptSchema)))]
 pub(super) async fn escrow(call: ApiCall) -> ApiResult {
-    let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } = call.body()?;
+    let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } =
+        call.incoming.json()?;
     let (secret, package) = (Secret::from(secret), Secret::from(package.unwrap_or_default()));
     let message = EscrowRequest {
         package: BASE64.decode(package.expose()).map_err(|_| Invalid::new("package", "base64"))?,
@@ -96,7 +139,7 @@ struct ConfirmBody {
     request_body = ConfirmBody,
     responses((status = OK, description = "The key is the one in use.", body = ConfirmKeyResponse)))]
 pub(super) async fn confirm(call: ApiCall) -> ApiResult {
-    let ConfirmBody { machine } = call.body()?;
+    let ConfirmBody { machine } = call.incoming.json()?;
     let message =
         ConfirmKeyRequest { request_id: call.request_id(), machine, key_id: call.incoming.id.clone() };
     Ok(json_response(call.context().confirm_key(call.request(Operation::Escrow, message)).await?.get_ref()))
@@ -136,7 +179,7 @@ struct ReportAnswer {
     request_body(content = ref("#/components/schemas/ComplianceDocument"), content_type = "application/json"),
     responses((status = OK, description = "The document is stored.", body = ReportAnswer)))]
 pub(super) async fn report(call: ApiCall) -> ApiResult {
-    let message = PutComplianceRequest { document: call.text()?.to_string() };
+    let message = PutComplianceRequest { document: call.incoming.text()?.to_string() };
     let stored = call.context().put(call.request(Operation::ReportCompliance, message)).await?.into_inner();
     let outcome = stored.outcome.unwrap_or_default();
     Ok(json_response(&ReportAnswer {

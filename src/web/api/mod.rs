@@ -48,6 +48,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(desk::requests))
         .routes(routes!(desk::approvals))
         .routes(routes!(desk::decide))
+        .routes(routes!(devices::enrol))
         .routes(routes!(devices::confirm))
         .routes(routes!(devices::rotation))
         .routes(routes!(devices::report))
@@ -125,21 +126,6 @@ impl ApiCall {
         .to_string()
     }
 
-    /// The body as text. It may be a file that Windows PowerShell has written, in UTF-16.
-    fn text(&self) -> Result<zeroize::Zeroizing<String>, Invalid> {
-        let text = std::io::read_to_string(Utf8::new(&self.incoming.body.clone()?[..]));
-        text.map(Into::into).map_err(|_| Invalid::new("body", "JSON in UTF-8"))
-    }
-
-    fn body<T: DeserializeOwned>(&self) -> Result<T, Invalid> {
-        let text = self.text()?;
-        // serde would also take a list of the values.
-        if !text.trim_start().starts_with('{') {
-            return Err(Invalid::new("body", "a JSON object"));
-        }
-        json::read("", "body", &text)
-    }
-
     /// The values of these parameters in the query. Any other is refused: a misspelt filter must not be ignored.
     fn parameters<const N: usize>(&self, names: [&str; N]) -> Result<[Option<String>; N], Invalid> {
         let mut values = [const { None }; N];
@@ -151,6 +137,23 @@ impl ApiCall {
             values[place] = Some(value.trim().to_owned());
         }
         Ok(values)
+    }
+}
+
+impl Incoming {
+    /// The body as text. It may be a file that Windows PowerShell has written, in UTF-16.
+    fn text(&self) -> Result<zeroize::Zeroizing<String>, Invalid> {
+        let text = std::io::read_to_string(Utf8::new(&self.body.clone()?[..]));
+        text.map(Into::into).map_err(|_| Invalid::new("body", "JSON in UTF-8"))
+    }
+
+    fn json<T: DeserializeOwned>(&self) -> Result<T, Invalid> {
+        let text = self.text()?;
+        // serde would also take a list of the values.
+        if !text.trim_start().starts_with('{') {
+            return Err(Invalid::new("body", "a JSON object"));
+        }
+        json::read("", "body", &text)
     }
 }
 

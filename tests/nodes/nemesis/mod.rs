@@ -57,7 +57,7 @@ mod namespaces;
 mod plan;
 mod power_cut;
 mod record;
-mod shim;
+pub mod shim;
 mod trial;
 mod wires;
 

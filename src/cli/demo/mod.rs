@@ -3,6 +3,8 @@
 //! Each step prints what it proved. The first step that fails ends the demo. Secrets are random, compared and
 //! never shown.
 
+mod device;
+
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,11 +14,13 @@ use hyper::Request;
 use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
 
+use self::device::DemoDevice;
 use super::dev::{own_program, watch};
 use super::output::{OutputFormat, line, wrapped};
 use super::sample;
 use super::server::stop_signals;
 use super::{Failure, Printer};
+use crate::agent::has_cryptsetup;
 use crate::client::{ClientError, Deposit};
 use crate::domain::ids::{Invalid, NodeId, UserName};
 use crate::domain::secrets::SecretKind;
@@ -138,7 +142,18 @@ async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<Demo, Failure> {
     record.step("trust", Ok(trusted.to_owned()))?;
     let mut demo = Demo { cluster, keys: Vec::new() };
 
+    let mut device = has_cryptsetup().await.then(|| DemoDevice::new(&demo.cluster)).transpose()?;
+    match &device {
+        Some(device) => record.step("wait", device.wait().await)?,
+        None => record.step(
+            "skipped",
+            Ok("install cryptsetup 2.6 or later to see a disk encrypted and unlocked".to_owned()),
+        )?,
+    }
     record.step("form", demo.form().await)?;
+    if let Some(device) = &mut device {
+        record.step("encrypt", device.encrypt().await)?;
+    }
     for (number, machine) in MACHINES.into_iter().enumerate() {
         let node = NODES[number % NODES.len()];
         record.step("escrow", demo.escrow(&[node], machine).await)?;
@@ -154,6 +169,9 @@ async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<Demo, Failure> {
     record.step("failover", demo.fail_over(&survivors, killed).await)?;
     for node in &survivors {
         record.step("recover", demo.recover_all(*node).await)?;
+    }
+    if let Some(device) = &device {
+        record.step("unlock", device.unlock(&demo.cluster, survivors[0]).await)?;
     }
 
     record.step("restart", demo.restart(leader).await)?;

@@ -1,0 +1,88 @@
+# BitLocker and the facts of the machine, through WMI. The BitLocker cmdlets are not used, because they print a new
+# recovery password as a warning.
+
+# The words of the compliance document, indexed by the numbers of Win32_EncryptableVolume.
+$Conversions = 'decrypted', 'encrypted', 'encrypting', 'decrypting', 'encryption-paused', 'decryption-paused'
+$Ciphers = 'none', 'aes-128-diffuser', 'aes-256-diffuser', 'aes-128', 'aes-256', 'hardware',
+    'xts-aes-128', 'xts-aes-256'
+$Protectors = 'other', 'tpm', 'startup-key', 'recovery-password', 'tpm-pin', 'tpm-startup-key',
+    'tpm-pin-startup-key', 'public-key', 'password', 'network-unlock', 'account'
+
+function Get-Word($Words, $Number, $Otherwise = 'unknown') {
+    if ($null -ne $Number -and $Number -lt $Words.Count) { $Words[$Number] } else { $Otherwise }
+}
+
+# A data volume is named by its GUID, since letters move. The cluster would take a bare GUID for an imported name.
+function Get-FixedVolume {
+    $space = 'root\CIMV2\Security\MicrosoftVolumeEncryption'
+    foreach ($cim in Get-CimInstance -Namespace $space -ClassName Win32_EncryptableVolume | Sort-Object VolumeType) {
+        if ($cim.VolumeType -gt 1) { continue }
+        $isOs = $cim.VolumeType -eq 0
+        $name = if ($isOs) { $cim.DriveLetter } else { 'data-' + ($cim.DeviceID -replace '^.*\{|\}.*$') }
+        @{ Cim = $cim; IsOs = $isOs; Name = $name; Device = if ($cim.DriveLetter) { $cim.DriveLetter } else { $name } }
+    }
+}
+
+function Invoke-Volume($Volume, $Method, $Arguments = @{}, [switch]$MayFail) {
+    $result = Invoke-CimMethod -InputObject $Volume.Cim -MethodName $Method -Arguments $Arguments
+    $code = [long]$result.ReturnValue -band [uint32]::MaxValue
+    if (-not $code) { return $result }
+    if (-not $MayFail) { throw (New-Failure ('{0} failed with 0x{1:X8}' -f $Method, $code) 'Code' $code) }
+}
+
+function Select-Protector($Id) { @{ VolumeKeyProtectorID = "{$Id}".ToUpperInvariant() } }
+
+function Get-ProtectorId($Volume, $Type) {
+    $found = Invoke-Volume $Volume GetKeyProtectors @{ KeyProtectorType = [uint32]$Protectors.IndexOf($Type) }
+    foreach ($id in $found.VolumeKeyProtectorID) { "$([guid]$id)" }
+}
+
+# This fails on a volume that is prepared already. Any other cause shows when the first protector is added.
+function Initialize-Metadata($Volume) {
+    $software = @{ DiscoveryVolumeType = '<default>'; ForceEncryptionType = [uint32]1 }
+    $null = Invoke-Volume $Volume PrepareVolume $software -MayFail
+}
+
+# Without such a protector, Windows would ask for the recovery password at every start.
+function Add-UnlockProtector($Volume, $Facts) {
+    if ($Volume.IsOs) {
+        if ($Facts.protectors -match '^(tpm|startup-key|password)') { return }
+        $null = Invoke-Volume $Volume ProtectKeyWithTPM
+    } elseif (-not $Facts.auto_unlock -and -not ($Facts.protectors -match '^(password|account|public-key)')) {
+        # On a volume that is encrypted already, such a key is the owner's choice.
+        if ('startup-key' -in $Facts.protectors -and $Facts.conversion -ne 'decrypted') { return }
+        if ('startup-key' -notin $Facts.protectors) { $null = Invoke-Volume $Volume ProtectKeyWithExternalKey }
+        $null = Invoke-Volume $Volume EnableAutoUnlock (Select-Protector @(Get-ProtectorId $Volume 'startup-key')[0])
+    }
+}
+
+function Get-VolumeReport($Volume) {
+    $protection = Get-Word ('off', 'on') (Invoke-Volume $Volume GetProtectionStatus -MayFail).ProtectionStatus
+    $report = @{
+        volume = $Volume.Name; label = $Volume.Device; protection = $protection; conversion = 'unknown'
+        kind   = if ($Volume.IsOs) { 'os' } else { 'fixed' }
+    }
+    if ($protection -eq 'unknown') { return $report }
+    $status = Invoke-Volume $Volume GetConversionStatus @{ PrecisionFactor = [uint32]0 }
+    $report.conversion = Get-Word $Conversions $status.ConversionStatus
+    $report + @{
+        percent       = $status.EncryptionPercentage
+        method        = Get-Word $Ciphers (Invoke-Volume $Volume GetEncryptionMethod -MayFail).EncryptionMethod
+        protectors    = @(foreach ($type in $Protectors -ne 'other') { if (Get-ProtectorId $Volume $type) { $type } })
+        auto_unlock   = [bool](Invoke-Volume $Volume IsAutoUnlockEnabled -MayFail).IsAutoUnlockEnabled
+        recovery_keys = @(Get-ProtectorId $Volume 'recovery-password')
+    }
+}
+
+function Get-MachineReport {
+    $computer = Get-CimInstance -ClassName Win32_ComputerSystem
+    $types = 'unknown', 'desktop', 'portable', 'desktop', 'server', 'server', 'desktop', 'server'
+    @{
+        name   = "$($computer.Name)"; make = "$($computer.Manufacturer)"; model = "$($computer.Model)"
+        domain = if ($computer.PartOfDomain) { $computer.Domain } else { '' }
+        type   = Get-Word $types $computer.PCSystemType
+        os     = "Windows $((Get-CimInstance -ClassName Win32_OperatingSystem).Version)"
+        # Only the user at the console, because a reported user may fetch the keys by self-service.
+        users  = @(@("$($computer.UserName)") -match '^[^\\\s]{1,64}\\[^\\\s]{1,64}$')
+    }
+}

@@ -1,0 +1,155 @@
+//! The calls of `cryptsetup`. Keys reach it as files in memory, never as arguments.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::process::Command;
+use uuid::Uuid;
+
+use super::error::AgentErrorKind::Failed;
+use super::error::{AgentError, at};
+use super::header::{LuksHeader, iterations_of};
+use super::key_files::KeyFile;
+use super::plain::{RESERVED_BYTES, is_in_use};
+use super::program::{self, checked, run, run_within, stdout};
+use super::state::StateDir;
+use crate::domain::ids::KeyId;
+
+/// The exit code for a key that opens nothing.
+const WRONG_KEY: i32 = 2;
+
+/// `cryptsetup` for one device.
+pub(super) struct Cryptsetup<'a> {
+    pub device: PathBuf,
+    pub dir: &'a StateDir,
+}
+
+/// Something that opens a volume, and so authorises a new key.
+pub(super) enum Unlocker {
+    Key(KeyFile),
+    /// The number of a token that needs no person.
+    Token(u8),
+}
+
+/// Whether a `cryptsetup` is installed that can do all that the agent asks: 2.6 or later.
+pub async fn has_cryptsetup() -> bool {
+    let said = stdout(program::command("cryptsetup").arg("--version")).await.unwrap_or_default();
+    String::from_utf8_lossy(&said)
+        .split([' ', '.'])
+        .filter_map(|number| number.parse::<u32>().ok())
+        .ge([2, 6])
+}
+
+impl Cryptsetup<'_> {
+    pub async fn header(&self) -> Result<LuksHeader, AgentError> {
+        let json = stdout(&mut self.command("luksDump --dump-json-metadata")?).await?;
+        serde_json::from_slice(&json)
+            .map_err(|error| Failed.because(format!("the LUKS header is not understood: {error}")))
+    }
+
+    /// Whether `key` opens `slot`, or else any slot. Nothing is mapped.
+    pub async fn opens(&self, key: &KeyFile, slot: Option<u8>) -> Result<bool, AgentError> {
+        // Without the flag, a TPM would open the volume, and any key would pass.
+        let mut command = self.command("open --test-passphrase --disable-external-tokens")?;
+        command.arg("--key-file").arg(&key.path).args(slot.map(|slot| format!("--key-slot={slot}")));
+        let output = run(&mut command).await?;
+        if output.status.code() == Some(WRONG_KEY) {
+            Ok(false)
+        } else {
+            checked(output, &command).map(|_| true)
+        }
+    }
+
+    pub async fn token_opens(&self, token: u8) -> Result<bool, AgentError> {
+        Ok(run(&mut self.command(&format!("open --test-passphrase --token-only --token-id={token}"))?)
+            .await?
+            .status
+            .success())
+    }
+
+    /// Adds `key`: one of ours in the given slot, or else a user's, with the usual slow hash.
+    pub async fn add_key(
+        &self,
+        by: &Unlocker,
+        key: &KeyFile,
+        ours: Option<(KeyId, u8)>,
+    ) -> Result<(), AgentError> {
+        let mut command =
+            self.command(&format!("luksAddKey {}", ours.map(slot_flags).unwrap_or_default()))?;
+        match by {
+            Unlocker::Key(old) => command.arg("--key-file").arg(&old.path),
+            Unlocker::Token(token) => command.arg(format!("--token-id={token}")),
+        };
+        stdout(command.arg(&key.path)).await.map(drop)
+    }
+
+    /// Removes `slot`. With `remaining`, `cryptsetup` first checks that this key opens another slot. Without, it
+    /// would remove even the last one: the caller must just have proved another.
+    pub async fn remove_slot(&self, slot: u8, remaining: Option<&KeyFile>) -> Result<(), AgentError> {
+        let mut command = self.command("luksKillSlot")?;
+        if let Some(key) = remaining {
+            command.arg("--key-file").arg(&key.path);
+        }
+        stdout(command.arg(slot.to_string())).await.map(drop)
+    }
+
+    pub async fn add_token(&self, json: &KeyFile) -> Result<(), AgentError> {
+        stdout(self.command("token import")?.arg("--json-file").arg(&json.path)).await.map(drop)
+    }
+
+    pub async fn remove_token(&self, token: u8) -> Result<(), AgentError> {
+        stdout(&mut self.command(&format!("token remove --token-id={token}"))?).await.map(drop)
+    }
+
+    /// Makes the header in the [draft](Self::draft_header), moves the first data to the end of the device, and
+    /// copies the header into their place. The device must not be in use.
+    pub async fn start_encryption(
+        &self,
+        volume: Uuid,
+        key: &KeyFile,
+        ours: (KeyId, u8),
+    ) -> Result<(), AgentError> {
+        let mut command = self.command(&format!(
+            "reencrypt --encrypt --init-only --force-offline-reencrypt --type=luks2 --cipher=aes-xts-plain64 \
+             --key-size=512 --uuid={volume} --reduce-device-size={RESERVED_BYTES} {}",
+            slot_flags(ours)
+        ))?;
+        stdout(command.arg("--key-file").arg(&key.path)).await.map(drop)
+    }
+
+    /// The file in which `cryptsetup` makes the header of a new volume.
+    pub fn draft_header(&self, volume: Uuid) -> PathBuf {
+        self.dir.path.join(format!("LUKS2-temp-{volume}.new"))
+    }
+
+    /// Encrypts the rest of the device, however long that takes.
+    pub async fn finish_encryption(&self, key: &KeyFile) -> Result<(), AgentError> {
+        // Completes the piece that was being written at a crash, which may be the last.
+        stdout(self.command("repair")?.arg("--key-file").arg(&key.path)).await?;
+        if !self.header().await?.is_converting() {
+            return Ok(());
+        }
+        let mut command = self.command("reencrypt --resume-only")?;
+        // Somebody may have opened the half-encrypted volume. `cryptsetup` then finds the mapping and works online.
+        command
+            .arg("--key-file")
+            .arg(&key.path)
+            .args((!is_in_use(&self.device)?).then_some("--force-offline-reencrypt"));
+        checked(run_within(Duration::MAX, &mut command).await?, &command).map(drop)
+    }
+
+    fn command(&self, words: &str) -> Result<Command, AgentError> {
+        let mut command = program::command("cryptsetup");
+        // With the lock as its input, a `cryptsetup` that outlives a killed agent keeps the next agent waiting.
+        command.stdin(self.dir.lock.try_clone().map_err(at(&self.dir.path))?).current_dir(&self.dir.path);
+        command.args(words.split_whitespace()).arg("--batch-mode").arg(&self.device);
+        Ok(command)
+    }
+}
+
+fn slot_flags((key_id, slot): (KeyId, u8)) -> String {
+    format!(
+        "--key-slot={slot} --pbkdf=pbkdf2 --hash=sha512 --pbkdf-force-iterations={}",
+        iterations_of(key_id)
+    )
+}

@@ -1,0 +1,86 @@
+//! Why the agent did not finish something, by who has to act.
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::ClientError;
+use crate::domain::ids::Invalid;
+use crate::tls::{CertificateFault, TlsError};
+
+/// A problem of the agent. Its text has no secret: it is stored, logged and reported.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct AgentError {
+    /// Who has to act.
+    pub kind: AgentErrorKind,
+    /// What happened, and what to do about it.
+    pub message: String,
+}
+
+/// Who has to act.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AgentErrorKind {
+    /// Nobody: no node or no quorum answered, and the agent tries again.
+    Away,
+    /// An administrator: a certificate or the request was refused. A wrong clock has this effect too.
+    Denied,
+    /// The user: nothing else can authorise the change.
+    NeedsPerson,
+    /// The caller: a setting or the device does not suit.
+    Invalid,
+    /// An administrator: a program or a disk failed.
+    Failed,
+}
+
+impl AgentErrorKind {
+    pub(super) fn because(self, message: impl ToString) -> AgentError {
+        AgentError { kind: self, message: message.to_string() }
+    }
+}
+
+/// Attaches the path to an I/O error.
+pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
+    move |error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => {
+            AgentErrorKind::Invalid.because(format!("{}: {error}", path.display()))
+        }
+        io::ErrorKind::PermissionDenied => {
+            AgentErrorKind::Invalid.because(format!("{}: {error}; run this as root", path.display()))
+        }
+        _ => AgentErrorKind::Failed.because(format!("{}: {error}", path.display())),
+    }
+}
+
+impl From<ClientError> for AgentError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Temporary(_) | ClientError::Unavailable { .. } => AgentErrorKind::Away,
+            ClientError::Denied(_) | ClientError::Refused { .. } => AgentErrorKind::Denied,
+            ClientError::Endpoints { .. } | ClientError::Invalid(_) => AgentErrorKind::Invalid,
+            _ => AgentErrorKind::Failed,
+        }
+        .because(error)
+    }
+}
+
+impl From<TlsError> for AgentError {
+    fn from(error: TlsError) -> Self {
+        match error {
+            TlsError::File { path, source } => at(&path)(source),
+            TlsError::Own { fault: CertificateFault::Expired { .. }, .. } => {
+                AgentErrorKind::Denied.because(format!("{error}: check the clock, or have it renewed"))
+            }
+            TlsError::Own { .. } => AgentErrorKind::Denied.because(error),
+            _ => AgentErrorKind::Invalid.because(error),
+        }
+    }
+}
+
+impl From<Invalid> for AgentError {
+    fn from(invalid: Invalid) -> Self {
+        AgentErrorKind::Invalid.because(invalid)
+    }
+}

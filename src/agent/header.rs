@@ -1,0 +1,187 @@
+//! The header of a LUKS2 volume, as the LUKS2 On-Disk Format Specification describes it.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::Path;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use super::error::AgentErrorKind::Invalid;
+use super::error::{AgentError, at};
+use crate::domain::compliance::words::{Cipher, Protector};
+use crate::domain::ids::KeyId;
+
+const MAGIC: &[u8] = b"LUKS\xba\xbe";
+/// The place of the UUID in the binary header.
+const UUID_BYTES: std::ops::Range<usize> = 168..204;
+/// The most that LUKS2 has.
+const SLOTS_MAX: u8 = 32;
+/// Most bytes of a key slot that are hashed. One of ours has 252 KiB.
+const SLOT_MAX_BYTES: u64 = 4 * 1024 * 1024;
+
+/// The JSON part of a header.
+#[derive(Deserialize)]
+pub(super) struct LuksHeader {
+    keyslots: BTreeMap<u8, Value>,
+    pub tokens: BTreeMap<u8, LuksToken>,
+    segments: BTreeMap<u8, Value>,
+    digests: BTreeMap<u8, Value>,
+}
+
+/// A note in the header on how some slots are opened.
+#[derive(Serialize, Deserialize)]
+pub(super) struct LuksToken {
+    #[serde(rename = "type")]
+    pub kind: String,
+    keyslots: Vec<String>,
+    #[serde(rename = "tpm2-pin", default, skip_serializing)]
+    pub needs_pin: bool,
+    /// The id in escrow, if an agent made the key. `cryptsetup token export` shows it to a locked-out user.
+    #[serde(rename = "strongroom-key-id")]
+    pub key_id: Option<KeyId>,
+    /// The cluster and the machine of that agent.
+    #[serde(rename = "strongroom-owner")]
+    pub owner: Option<String>,
+}
+
+impl LuksToken {
+    /// The token of one of our keys. systemd lists its slot as `recovery`.
+    pub fn recovery(slot: u8, key_id: KeyId, owner: Option<String>) -> Self {
+        Self {
+            kind: "systemd-recovery".to_owned(),
+            keyslots: vec![slot.to_string()],
+            needs_pin: false,
+            key_id: Some(key_id),
+            owner,
+        }
+    }
+
+    pub fn slots(&self) -> impl Iterator<Item = u8> {
+        self.keyslots.iter().filter_map(|slot| slot.parse().ok())
+    }
+}
+
+/// The UUID of the LUKS2 volume on `device`; `None` if it holds no LUKS.
+pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
+    let binary = read_part(device, 0, UUID_BYTES.end as u64).map_err(at(device))?;
+    match binary.strip_prefix(MAGIC) {
+        None => Ok(None),
+        Some([0, 1, ..]) => Err(Invalid.because(format!(
+            "{} has LUKS1: `cryptsetup convert --type luks2` converts it",
+            device.display()
+        ))),
+        Some(_) => match binary.get(UUID_BYTES).map(Uuid::try_parse_ascii) {
+            Some(Ok(uuid)) => Ok(Some(uuid)),
+            _ => Err(Invalid.because(format!("the LUKS header of {} is damaged", device.display()))),
+        },
+    }
+}
+
+/// The rounds of PBKDF2 for one of our keys. 256 random bits need no slow hash, so the number is free to mark
+/// the slot as that of this key. A token cannot do that alone: it is written after the slot, and it stays when
+/// a user changes the slot to a passphrase of their own.
+pub(super) fn iterations_of(key_id: KeyId) -> u64 {
+    1_001 + key_id.0.as_u64_pair().1 % 16_384
+}
+
+impl LuksHeader {
+    /// Whether `slot` was made for this key.
+    pub fn is_slot_of(&self, slot: u8, key_id: KeyId) -> bool {
+        let kdf = self.keyslots.get(&slot).map(|slot| &slot["kdf"]);
+        kdf.is_some_and(|kdf| kdf["hash"] == "sha512" && kdf["iterations"] == iterations_of(key_id))
+    }
+
+    pub fn free_slot(&self) -> Option<u8> {
+        (0..SLOTS_MAX).find(|slot| !self.keyslots.contains_key(slot))
+    }
+
+    /// Whether the volume is being encrypted, decrypted or re-encrypted.
+    pub fn is_converting(&self) -> bool {
+        self.keyslots.values().any(|slot| slot["type"] == "reencrypt")
+    }
+
+    pub fn has_token(&self, kind: &str) -> bool {
+        self.tokens.values().any(|token| token.kind.starts_with(kind))
+    }
+
+    /// A digest of everything that decides which key opens `slot`, and what it then unlocks: the parameters and
+    /// the bytes of the slot, and the digest of the volume key. `None` if the slot unlocks no data.
+    pub fn slot_digest(&self, device: &Path, slot: u8) -> Result<Option<String>, AgentError> {
+        let is_bound = |digest: &&Value| {
+            digest["keyslots"].as_array().is_some_and(|slots| slots.contains(&slot.to_string().into()))
+                && !digest["segments"][0].is_null()
+        };
+        let (Some(slot), Some(volume_key)) = (self.keyslots.get(&slot), self.digests.values().find(is_bound))
+        else {
+            return Ok(None);
+        };
+        // At priority 0, a prompt for the passphrase never tries the slot.
+        let parameters = json!([
+            slot["kdf"],
+            slot["af"],
+            slot["area"],
+            slot["key_size"],
+            slot["priority"] == 0,
+            volume_key["digest"]
+        ]);
+        let [offset, size] = ["offset", "size"]
+            .map(|name| slot["area"][name].as_str().and_then(|text| text.parse().ok()).unwrap_or(0));
+        let bytes = read_part(device, offset, SLOT_MAX_BYTES.min(size)).map_err(at(device))?;
+        Ok(Some(sha256(&[parameters.to_string().into_bytes(), bytes].concat())))
+    }
+
+    pub fn cipher(&self) -> Cipher {
+        let name =
+            self.segments.values().find_map(|segment| segment["encryption"].as_str()).unwrap_or_default();
+        let key_bytes = self
+            .keyslots
+            .values()
+            .find(|slot| slot["type"] == "luks2")
+            .and_then(|slot| slot["key_size"].as_u64());
+        match (name.get(..7), key_bytes) {
+            (Some("aes-xts"), Some(64)) => Cipher::XtsAes256,
+            (Some("aes-xts"), Some(32)) => Cipher::XtsAes128,
+            (Some("aes-cbc"), Some(32)) => Cipher::Aes256,
+            (Some("aes-cbc"), Some(16)) => Cipher::Aes128,
+            _ => Cipher::Other,
+        }
+    }
+
+    /// The kind of each slot.
+    pub fn protectors(&self) -> Vec<Protector> {
+        let protector = |slot: u8| {
+            let token = self.tokens.values().find(|token| token.slots().any(|named| named == slot));
+            match token.map(|token| (token.kind.as_str(), token.needs_pin)) {
+                None => Protector::Password,
+                Some(("systemd-recovery" | "ubuntu-fde-recovery", _)) => Protector::RecoveryPassword,
+                Some(("systemd-tpm2", true)) => Protector::TpmPin,
+                Some(("systemd-tpm2" | "ubuntu-fde", _)) => Protector::Tpm,
+                Some(("systemd-fido2", _)) => Protector::Fido2,
+                Some(("systemd-pkcs11", _)) => Protector::PublicKey,
+                Some(_) => Protector::Other,
+            }
+        };
+        self.keyslots
+            .iter()
+            .filter(|(_, slot)| slot["type"] == "luks2")
+            .map(|(slot, _)| protector(*slot))
+            .collect()
+    }
+}
+
+/// Up to `length` bytes of `device`, from `offset` on.
+pub(super) fn read_part(device: &Path, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(device)?, Vec::new());
+    file.seek(SeekFrom::Start(offset))?;
+    file.take(length).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// In hexadecimal.
+pub(super) fn sha256(bytes: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(digest(&SHA256, bytes).as_ref())
+}

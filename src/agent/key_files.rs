@@ -1,0 +1,105 @@
+//! Secrets as files on a memory file system, where `cryptsetup` reads them. A recovery key stays until it is
+//! replaced or the machine restarts, so an agent that was killed goes on with the same key.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::Write as _;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::process::geteuid;
+
+use super::error::AgentErrorKind::{Failed, Invalid};
+use super::error::{AgentError, at};
+use crate::domain::ids::KeyId;
+use crate::domain::secrets::luks;
+use crate::private_file;
+use crate::secret::Secret;
+
+/// The magic numbers of tmpfs and ramfs, from `statfs(2)`.
+const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// A private directory in memory.
+pub(super) struct KeyFiles(PathBuf);
+
+/// A file that `cryptsetup` can read.
+pub(super) struct KeyFile {
+    pub path: PathBuf,
+    /// Keeps a file without a name alive.
+    _open: Option<File>,
+}
+
+impl From<PathBuf> for KeyFile {
+    fn from(path: PathBuf) -> Self {
+        Self { path, _open: None }
+    }
+}
+
+impl KeyFiles {
+    /// Opens `dir`, or else the usual directory.
+    pub fn open(dir: Option<&Path>) -> Result<Self, AgentError> {
+        let user = geteuid();
+        let dir = match dir {
+            Some(dir) => std::path::absolute(dir).map_err(at(dir))?,
+            None if user.is_root() && is_in_memory(Path::new("/run")) => "/run/strongroom-agent".into(),
+            None => format!("/dev/shm/strongroom-agent-{}", user.as_raw()).into(),
+        };
+        let made = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&dir)
+            .and_then(|()| dir.symlink_metadata())
+            .map_err(at(&dir))?;
+        if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 || !is_in_memory(&dir) {
+            return Err(Invalid.because(format!(
+                "runtime_dir: {} must be on a memory file system, and private to this user (mode 0700)",
+                dir.display()
+            )));
+        }
+        Ok(Self(dir))
+    }
+
+    /// Makes a recovery key in the format of systemd.
+    pub fn generate(&self, id: KeyId) -> Result<(), AgentError> {
+        let mut bytes = zeroize::Zeroizing::new([0; 32]);
+        aws_lc_rs::rand::fill(&mut *bytes)
+            .map_err(|_| Failed.because("the system gives no random numbers"))?;
+        self.keep(id, &luks::from_bytes(*bytes))
+    }
+
+    pub fn keep(&self, id: KeyId, key: &Secret) -> Result<(), AgentError> {
+        private_file::write(&self.path(id), key.expose(), 0o600, true).map_err(at(&self.0))
+    }
+
+    /// The file of a recovery key, unless a restart has taken it.
+    pub fn find(&self, id: KeyId) -> Option<KeyFile> {
+        Some(self.path(id)).filter(|path| path.exists()).map(KeyFile::from)
+    }
+
+    pub fn forget(&self, id: KeyId) {
+        // It may be gone already, and the next restart takes it anyway.
+        let _ = fs::remove_file(self.path(id));
+    }
+
+    /// A file without a name. A user's passphrase in it ends with this process, even if that is killed.
+    pub fn temporary(&self, content: &[u8]) -> Result<KeyFile, AgentError> {
+        let mut file = tempfile::tempfile_in(&self.0).map_err(at(&self.0))?;
+        file.write_all(content).map_err(at(&self.0))?;
+        let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into();
+        Ok(KeyFile { path, _open: Some(file) })
+    }
+
+    fn path(&self, id: KeyId) -> PathBuf {
+        self.0.join(id.to_string())
+    }
+}
+
+impl KeyFile {
+    pub fn read(&self) -> Result<Secret, AgentError> {
+        fs::read(&self.path).map(Secret::new).map_err(at(&self.path))
+    }
+}
+
+fn is_in_memory(path: &Path) -> bool {
+    rustix::fs::statfs(path).is_ok_and(|found| MEMORY_FILE_SYSTEMS.contains(&(found.f_type as u32)))
+}

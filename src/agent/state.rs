@@ -1,0 +1,213 @@
+//! The state file: how far the agent has got with each volume. It holds no secret, and anybody may read it. The
+//! module for Windows writes the same file.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::error::AgentErrorKind::Failed;
+use super::error::{AgentError, AgentErrorKind, at};
+use super::plain::PlainContent;
+use crate::domain::ids::{KeyId, Timestamp, VolumeId};
+use crate::private_file;
+use crate::seal::receipt::Receipt;
+
+const STATE_FILE: &str = "agent-state.json";
+const LOCK_FILE: &str = "agent.lock";
+const VERSION: u32 = 1;
+/// How often a second agent looks whether the first has finished.
+const LOCK_POLL: Duration = Duration::from_millis(100);
+
+/// The content of the state file. Times are by the clock of the device.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AgentState {
+    version: u32,
+    /// When the cluster last took a report.
+    pub reported_at: Option<Timestamp>,
+    /// The first problem of the last round.
+    pub problem: Option<String>,
+    /// Who has to act on it.
+    pub problem_kind: Option<AgentErrorKind>,
+    /// The volumes in the agent's care.
+    pub volumes: Vec<ManagedVolume>,
+}
+
+/// A volume in the agent's care.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct ManagedVolume {
+    /// The UUID in its LUKS header.
+    pub volume: Uuid,
+    /// Where it was last seen.
+    pub device: PathBuf,
+    /// It is unplugged, or gone.
+    pub is_absent: bool,
+    /// The key that was last confirmed to the cluster.
+    pub key: Option<AgentKey>,
+    /// The key that is on its way to replace that one.
+    pub next: Option<AgentKey>,
+    /// An order to encrypt it, until that is done.
+    pub encrypt: Option<EncryptOrder>,
+    /// A file that is to open it too, until it does.
+    pub new_key_file: Option<PathBuf>,
+    /// The confirmed key must be replaced.
+    pub must_rotate: bool,
+    /// The service has asked a person to authorise the next key, and does not ask again.
+    pub has_asked: bool,
+    /// When a key in escrow last opened it.
+    pub proved_at: Option<Timestamp>,
+    /// Its problem in the last round.
+    pub problem: Option<String>,
+}
+
+/// A recovery key that the agent made.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AgentKey {
+    /// Its id in escrow.
+    pub id: KeyId,
+    /// The last step that is finished.
+    pub step: KeyStep,
+    /// When it was made.
+    pub made_at: Timestamp,
+    /// The verified receipt of its escrow.
+    pub receipt: Option<Receipt>,
+    /// Its key slot. Stored before the slot is written.
+    pub slot: Option<u8>,
+    /// The digest of that slot when the key opened it.
+    pub digest: Option<String>,
+    /// The result of the last proof.
+    pub opens: bool,
+}
+
+/// The steps of a key, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeyStep {
+    /// It exists in memory only.
+    Made,
+    /// The cluster has it, as a pending key.
+    Escrowed,
+    /// Encryption only: the device has room for a header, and may be changed from now on.
+    Prepared,
+    /// Encryption only: the header is written, with this key in its first slot.
+    Started,
+    /// It is on the encrypted volume.
+    Added,
+    /// It has opened its own slot.
+    Tested,
+    /// The agent's older keys are off the volume.
+    Cleared,
+    /// The cluster knows that.
+    Confirmed,
+}
+
+/// An order to encrypt a device.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct EncryptOrder {
+    /// What the device held when the order was given.
+    pub(super) content: PlainContent,
+    /// The digest of the bytes that the header will replace, from [`KeyStep::Prepared`] on.
+    pub(super) head: Option<String>,
+}
+
+impl AgentState {
+    /// The state in `dir`; an empty one if the agent has never run.
+    pub fn read(dir: &Path) -> Result<Self, AgentError> {
+        let path = dir.join(STATE_FILE);
+        let text = match fs::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(Self {
+                    version: VERSION,
+                    reported_at: None,
+                    problem: None,
+                    problem_kind: None,
+                    volumes: Vec::new(),
+                });
+            }
+            text => text.map_err(at(&path))?,
+        };
+        serde_json::from_slice(&text).ok().filter(|state: &Self| state.version == VERSION).ok_or_else(|| {
+            Failed.because(format!(
+                "{} is damaged or of a newer release; without it, the agent takes the volumes over anew",
+                path.display()
+            ))
+        })
+    }
+
+    /// When the state in `dir` was last written.
+    pub(super) fn written_at(dir: &Path) -> Option<SystemTime> {
+        fs::metadata(dir.join(STATE_FILE)).ok()?.modified().ok()
+    }
+}
+
+impl ManagedVolume {
+    /// Its id in escrow. Device names move, and the cluster takes a bare UUID for a name from a directory: one
+    /// volume's confirmation would retire the key of another.
+    pub fn id(&self) -> VolumeId {
+        VolumeId::try_from(format!("luks-{}", self.volume)).expect("short, and printable")
+    }
+
+    /// The keys in escrow that opened the volume in the last proof, the older one first.
+    pub fn opening_keys(&self) -> impl Iterator<Item = &AgentKey> {
+        self.key.iter().chain(&self.next).filter(|key| key.opens)
+    }
+
+    /// Whether a key is in escrow, and none opens the volume.
+    pub fn has_failed_proof(&self) -> bool {
+        self.key.is_some() && self.opening_keys().next().is_none()
+    }
+
+    /// Whether it is to be encrypted, and is not known to have a header yet.
+    pub fn awaits_encryption(&self) -> bool {
+        self.encrypt.is_some() && !self.has_reached(KeyStep::Started)
+    }
+
+    /// Whether the next key has finished `step`.
+    pub fn has_reached(&self, step: KeyStep) -> bool {
+        self.next.as_ref().is_some_and(|next| next.step >= step)
+    }
+}
+
+/// The directory of the state, locked against other agents.
+pub(super) struct StateDir {
+    pub path: PathBuf,
+    /// Empty. The lock holds while any process has this file open.
+    pub lock: File,
+}
+
+impl StateDir {
+    /// Waits for the lock as long as it takes: another agent may be encrypting a large disk.
+    pub async fn lock(dir: &Path) -> Result<Self, AgentError> {
+        let path = fs::create_dir_all(dir).and_then(|()| dir.canonicalize()).map_err(at(dir))?;
+        // Private, or any user could hold the agent up.
+        let lock = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(path.join(LOCK_FILE))
+            .map_err(at(dir))?;
+        let mut has_told = false;
+        loop {
+            match lock.try_lock() {
+                Ok(()) => return Ok(Self { path, lock }),
+                Err(TryLockError::Error(error)) => return Err(at(dir)(error)),
+                Err(TryLockError::WouldBlock) if std::mem::replace(&mut has_told, true) => {
+                    tokio::time::sleep(LOCK_POLL).await
+                }
+                Err(TryLockError::WouldBlock) => tracing::info!("waiting for another agent to finish"),
+            }
+        }
+    }
+
+    /// Replaces the state, durably and in one step.
+    pub fn save(&self, state: &AgentState) -> Result<(), AgentError> {
+        let path = self.path.join(STATE_FILE);
+        let text = serde_json::to_vec_pretty(state).map_err(io::Error::other);
+        text.and_then(|text| private_file::write(&path, &text, 0o644, true)).map_err(at(&path))
+    }
+}

@@ -1,0 +1,279 @@
+//! The agent's connection to the cluster, for one round. It enrols and renews when it is first needed, so that
+//! work on the device never waits for a server.
+
+use std::fs::{self, File};
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use tokio::sync::OnceCell;
+
+use super::error::AgentErrorKind::{Away, Denied, Failed, Invalid};
+use super::error::{AgentError, at};
+use super::{Agent, random_below};
+use crate::client::{Client, ClientError, ClientOptions, Deposit, EndpointAddress, Preference};
+use crate::domain::compliance::MachineReport;
+use crate::domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
+use crate::domain::records::KeyState;
+use crate::domain::secrets::SecretKind;
+use crate::seal::receipt::Receipt;
+use crate::secret::Secret;
+use crate::text::Utf8;
+use crate::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths, unix_now};
+
+/// The enrolment key in a profile. The agent deletes it once the device is enrolled.
+pub const ENROLMENT_KEY_FILE: &str = "enrolment.key";
+/// Most bytes read from that file: room for the largest bundle of CAs.
+const ENROLMENT_KEY_MAX_BYTES: u64 = 192 * 1024;
+/// The age at which a certificate is renewed. A renewal costs the cluster no write, and brings its current CAs.
+const RENEWAL_AGE: Duration = Duration::from_secs(24 * 3_600);
+
+/// The calls of a device to the cluster.
+pub struct Uplink<'a> {
+    agent: &'a Agent,
+    caller: OnceCell<Result<(Client, Tls), AgentError>>,
+    /// After one call has waited in vain, the others of the round fail at once.
+    outage: OnceLock<AgentError>,
+}
+
+/// What the cluster says of a key that the device uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyStanding {
+    /// It is the key in escrow, and nobody has seen it.
+    Good,
+    /// A person has seen it.
+    Seen,
+    /// The cluster has lost it, or takes a newer key for the one in use.
+    Stale,
+}
+
+impl<'a> Uplink<'a> {
+    /// Connects on first use.
+    pub fn new(agent: &'a Agent) -> Self {
+        Self { agent, caller: OnceCell::new(), outage: OnceLock::new() }
+    }
+
+    /// The name in the device's certificate.
+    pub async fn machine(&self) -> Result<MachineId, AgentError> {
+        Ok(self.caller().await?.1.identity().name.parse()?)
+    }
+
+    /// Escrows a key as pending. The receipt is verified, and names this key and volume.
+    pub async fn escrow(
+        &self,
+        volume: VolumeId,
+        key_id: KeyId,
+        secret: Secret,
+        user: Option<UserName>,
+    ) -> Result<Receipt, AgentError> {
+        let ((client, tls), machine) = (self.caller().await?, self.machine().await?);
+        let kind = SecretKind::LuksRecovery;
+        let deposit = Deposit {
+            machine,
+            volume,
+            kind,
+            key_id: Some(key_id),
+            secret,
+            package: None,
+            user,
+            pending: true,
+        };
+        let receipt = client.escrow(&deposit).await.map_err(|error| self.failed(error))?;
+        check_receipt(&receipt, &deposit, tls)?;
+        Ok(receipt)
+    }
+
+    /// Tells the cluster that the device uses this key, and none of its older ones.
+    pub async fn confirm(&self, key_id: KeyId) -> Result<KeyStanding, AgentError> {
+        match self.caller().await?.0.confirm_key(&self.machine().await?, key_id).await {
+            Ok(confirmed) if confirmed.state == KeyState::Disclosed.as_str() => Ok(KeyStanding::Seen),
+            Ok(_) => Ok(KeyStanding::Good),
+            Err(ClientError::NotFound(_) | ClientError::Conflict(_)) => Ok(KeyStanding::Stale),
+            Err(error) => Err(self.failed(error)),
+        }
+    }
+
+    /// The keys of this machine that the cluster has, and that wait to be confirmed or replaced.
+    pub async fn pending_keys(&self) -> Result<Vec<KeyId>, AgentError> {
+        let answer = self.caller().await?.0.rotation(&self.machine().await?, 0).await;
+        answer.map_err(|error| self.failed(error))?.keys.iter().map(|key| Ok(key.key_id.parse()?)).collect()
+    }
+
+    /// Sends the compliance document.
+    pub async fn report(&self, report: &MachineReport) -> Result<(), AgentError> {
+        self.caller()
+            .await?
+            .0
+            .put_compliance(&report.to_json())
+            .await
+            .map(drop)
+            .map_err(|error| self.failed(error))
+    }
+
+    async fn caller(&self) -> Result<&(Client, Tls), AgentError> {
+        let caller =
+            self.caller.get_or_init(|| Box::pin(self.connect())).await.as_ref().map_err(Clone::clone)?;
+        self.outage.get().cloned().map_or(Ok(caller), Err)
+    }
+
+    async fn connect(&self) -> Result<(Client, Tls), AgentError> {
+        let profile = &self.agent.settings.profile;
+        let load = || Tls::load(TlsPaths::profile(profile));
+        let old = TlsPaths::profile(profile).cert.exists().then(load).transpose()?;
+        let tls = match (self.certify(profile, old.as_ref()).await, old) {
+            (Ok(false), Some(old)) => old,
+            (Ok(_), _) => load()?,
+            (Err(error), None) => return Err(error),
+            (Err(error), Some(old)) => {
+                tracing::warn!("the certificate was not renewed: {error}");
+                old
+            }
+        };
+        if !matches!(tls.identity().role, Role::Agent | Role::Importer) {
+            return Err(Denied.because(format!(
+                "profile: {} is no device; the agent needs the role agent",
+                tls.identity()
+            )));
+        }
+        Ok((self.client(tls.clone())?, tls))
+    }
+
+    /// Enrols or renews if one of them is due. Returns whether the profile has a new certificate.
+    async fn certify(&self, profile: &Path, old: Option<&Tls>) -> Result<bool, AgentError> {
+        if old.is_some_and(|old| !old.is_enrolled()) {
+            return Ok(false);
+        }
+        let key_file = profile.join(ENROLMENT_KEY_FILE);
+        let enrolment = key_file.exists().then(|| read_enrolment_key(&key_file)).transpose()?;
+        let credentials = match (&enrolment, old) {
+            (Some(EnrolmentKey { key, certificate }), _) => key.credentials(certificate)?,
+            (None, Some(old)) if unix_now().abs_diff(old.not_before()) > RENEWAL_AGE.as_secs() => old.clone(),
+            (None, Some(_)) => return Ok(false),
+            (None, None) => {
+                return Err(Invalid.because(format!(
+                    "profile: this device has no certificate; put an enrolment key in {}",
+                    key_file.display()
+                )));
+            }
+        };
+        let machine = match (old, &self.agent.settings.machine) {
+            (Some(old), _) => old.identity().name.parse()?,
+            (None, Some(machine)) => machine.clone(),
+            (None, None) => MachineId::called(&super::report::host_name())?,
+        };
+        let key = DeviceKey::of_profile(profile)?;
+        let issued = self.client(credentials)?.enrol(&machine, &key.request()?, enrolment.as_ref()).await;
+        key.store(&issued.map_err(|error| self.failed(error))?, profile)?;
+        if enrolment.is_some() {
+            tracing::info!(%machine, "enrolled");
+            fs::remove_file(&key_file).map_err(at(&key_file))?;
+        }
+        Ok(true)
+    }
+
+    fn client(&self, tls: Tls) -> Result<Client, AgentError> {
+        let Agent { settings, endpoints, timeout } = self.agent;
+        // All devices have the same list. Beginning anywhere in it spreads them over the nodes.
+        let mut endpoints: Vec<EndpointAddress> = endpoints.clone();
+        let first = random_below(endpoints.len() as u64);
+        endpoints.rotate_left(first as usize);
+        let preference = if settings.zone.is_some() { Preference::Nearest } else { Preference::AsGiven };
+        Ok(Client::new(
+            endpoints,
+            tls,
+            ClientOptions { zone: settings.zone.clone(), timeout: *timeout, preference },
+        )?)
+    }
+
+    fn failed(&self, error: ClientError) -> AgentError {
+        let error = AgentError::from(error);
+        if error.kind == Away { self.outage.get_or_init(|| error).clone() } else { error }
+    }
+}
+
+/// The machine is not compared: the cluster may know it under another form of its name.
+fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), AgentError> {
+    receipt
+        .verify(&tls.trust())
+        .map_err(|error| Failed.because(format!("the receipt proves nothing: {error}")))?;
+    if (Some(receipt.key_id), &receipt.volume, &receipt.cluster_name)
+        != (deposit.key_id, &deposit.volume, &tls.identity().cluster)
+    {
+        return Err(Failed.because("the receipt is for another key, volume or cluster"));
+    }
+    Ok(())
+}
+
+fn read_enrolment_key(path: &Path) -> Result<EnrolmentKey, AgentError> {
+    let mut text = zeroize::Zeroizing::new(Vec::new());
+    File::open(path)
+        .and_then(|file| Utf8::new(file).take(ENROLMENT_KEY_MAX_BYTES).read_to_end(&mut text))
+        .map_err(at(path))?;
+    EnrolmentKey::parse(&text)
+        .map_err(|invalid| Invalid.because(format!("{} must hold {}", path.display(), invalid.expected)))
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::domain::command::Escrowed;
+    use crate::domain::ids::{ClusterId, Timestamp};
+    use crate::domain::records::{Fingerprint, LogPosition};
+    use crate::tls::ca::{Authority, IssueRequest};
+
+    #[test]
+    fn only_a_nodes_receipt_for_this_key_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let [ours, other] = ["ours", "other"]
+            .map(|name| Authority::create(&dir.path().join(name), "acme".parse().unwrap(), None).unwrap());
+        let [device, node, stranger] =
+            [(&ours, Role::Agent, "LNX-1"), (&ours, Role::Node, "1"), (&other, Role::Node, "2")].map(
+                |(ca, role, name)| {
+                    ca.write_profile(
+                        &dir.path().join(name),
+                        &ca.issue(IssueRequest::new(role, name)).unwrap(),
+                    )
+                    .unwrap();
+                    Tls::load(TlsPaths::profile(&dir.path().join(name))).unwrap()
+                },
+            );
+        let deposit = Deposit {
+            machine: "LNX-1".parse().unwrap(),
+            volume: "data".parse().unwrap(),
+            kind: SecretKind::LuksRecovery,
+            key_id: Some(KeyId(Uuid::from_u128(1))),
+            secret: Secret::new(Vec::new()),
+            package: None,
+            user: None,
+            pending: true,
+        };
+        let cases = [
+            (&node, 1, "data", true),
+            (&node, 2, "data", false),
+            (&node, 1, "home", false),
+            (&stranger, 1, "data", false),
+            (&device, 1, "data", false),
+        ];
+        for (signer, key, volume, counts) in cases {
+            let escrowed = Escrowed {
+                key_id: KeyId(Uuid::from_u128(key)),
+                machine: deposit.machine.clone(),
+                volume: volume.parse().unwrap(),
+                fingerprint: Fingerprint([0; 32]),
+                at: Timestamp(unix_now() * 1_000),
+                position: LogPosition { term: 1, index: 1 },
+                already_escrowed: false,
+                keys_left: None,
+            };
+            let receipt = Receipt::sign(&escrowed, ClusterId(Uuid::nil()), signer).unwrap();
+            assert_eq!(
+                check_receipt(&receipt, &deposit, &device).is_ok(),
+                counts,
+                "{signer:?} {key} {volume}"
+            );
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Encryption in place. It starts only with a receipt, and then needs no server to finish.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+
+use super::VolumeWork;
+use crate::agent::cryptsetup::Unlocker;
+use crate::agent::error::AgentErrorKind::{Failed, Invalid};
+use crate::agent::error::{AgentError, at};
+use crate::agent::header::{read_part, volume_on};
+use crate::agent::key_files::KeyFile;
+use crate::agent::plain::{HEADER_BYTES, SECTOR_BYTES, check_is_unused, has_torn_header, head_digest};
+use crate::agent::state::{EncryptOrder, KeyStep};
+
+/// The slot of the escrowed key. `cryptsetup` takes no other key until the encryption is finished.
+const FIRST_SLOT: u8 = 0;
+
+impl VolumeWork<'_> {
+    /// Carries out the order to encrypt.
+    pub(super) async fn encrypt(&mut self) -> Result<(), AgentError> {
+        if !self.volume().has_reached(KeyStep::Started) {
+            self.complete_header()?;
+            if !self.volume().has_reached(KeyStep::Prepared)
+                || volume_on(&self.cryptsetup.device)? != Some(self.volume().volume)
+            {
+                self.write_header().await?;
+            }
+            self.recovery_key().await?;
+            self.test_key().await?;
+            self.finish(KeyStep::Started)?;
+        }
+        if self.cryptsetup.header().await?.is_converting() {
+            let key = self.recovery_key().await?;
+            self.cryptsetup.finish_encryption(&key).await?;
+        }
+        // Stored with the next step. Until then a crash leads here again.
+        self.volume_mut().encrypt = None;
+        Ok(())
+    }
+
+    /// Adds the key file that came with the order. It stays due until that has worked.
+    pub(super) async fn add_new_key_file(&mut self) -> Result<(), AgentError> {
+        if let Some(path) = self.volume().new_key_file.clone() {
+            fs::metadata(&path).map_err(at(&path))?;
+            self.add_users_key(&path.into()).await?;
+            self.volume_mut().new_key_file = None;
+        }
+        Ok(())
+    }
+
+    /// Adds a key for daily use, unless it opens the volume already.
+    pub async fn add_users_key(&mut self, key: &KeyFile) -> Result<(), AgentError> {
+        if self.cryptsetup.opens(key, None).await? {
+            return Ok(());
+        }
+        let unlocker = self.unlocker().await?;
+        self.cryptsetup.add_key(&unlocker, key, None).await
+    }
+
+    async fn write_header(&mut self) -> Result<(), AgentError> {
+        let (device, volume) = (self.cryptsetup.device.clone(), self.volume().volume);
+        let draft = self.cryptsetup.draft_header(volume);
+        if draft.exists() {
+            if self.order().head != Some(head_digest(&device)?) {
+                return Err(Failed.because(format!(
+                    "the device has changed since its encryption was interrupted; its last 16 MiB may hold \
+                     the only good copy of its first 16 MiB, so the agent leaves it alone while {} exists",
+                    draft.display()
+                )));
+            }
+            fs::remove_file(&draft).map_err(at(&draft))?;
+        }
+        self.check_device().await?;
+        let not_started = |error: AgentError| {
+            error.kind.because(format!("encryption does not start without an escrowed key: {error}"))
+        };
+        let key = self.escrow_next(FIRST_SLOT).await.map_err(not_started)?;
+        // Again, because the escrow may have waited for a node.
+        self.check_device().await?;
+        self.order().content.make_room(&device).map_err(at(&device))?;
+        self.order().head = Some(head_digest(&device)?);
+        self.finish(KeyStep::Prepared)?;
+        self.cryptsetup.start_encryption(volume, &key, (self.next().id, FIRST_SLOT)).await
+    }
+
+    async fn check_device(&mut self) -> Result<(), AgentError> {
+        let device = self.cryptsetup.device.clone();
+        let EncryptOrder { content, .. } = self.order();
+        if !content.is_on(&device).await? {
+            return Err(Invalid.because(
+                "it is no longer the device that was to be encrypted; give the order again, or cancel it",
+            ));
+        }
+        check_is_unused(&device)?;
+        content.check_has_room(&device)
+    }
+
+    /// Copies the header again if `cryptsetup` was killed while it did that. Starting anew would be fatal: the
+    /// half header would be taken for the first data, and overwrite their only copy.
+    fn complete_header(&self) -> Result<(), AgentError> {
+        let (device, draft) = (&self.cryptsetup.device, self.cryptsetup.draft_header(self.volume().volume));
+        if !draft.exists() {
+            return Ok(());
+        }
+        let header = read_part(&draft, 0, HEADER_BYTES).map_err(at(&draft))?;
+        let digest =
+            self.volume().encrypt.as_ref().and_then(|order| order.head.as_deref()).unwrap_or_default();
+        // The first sector has a checksum, which differs if somebody has gone on by hand.
+        let first = read_part(device, 0, SECTOR_BYTES as u64).map_err(at(device))?;
+        let has_begun = volume_on(device)?.is_some() && header.starts_with(&first);
+        if !has_begun && !has_torn_header(device, &header, digest)? {
+            return Ok(());
+        }
+        let mut file = File::options().write(true).open(device).map_err(at(device))?;
+        file.write_all(&header).and_then(|()| file.sync_all()).map_err(at(device))?;
+        fs::remove_file(&draft).map_err(at(&draft))
+    }
+
+    /// The only key of a half-encrypted volume. After a restart, a person must get it from the help desk.
+    async fn recovery_key(&mut self) -> Result<KeyFile, AgentError> {
+        if self.next_file().is_err()
+            && let Unlocker::Key(given) = self.unlocker().await?
+        {
+            self.round.keys.keep(self.next().id, &given.read()?)?;
+        }
+        self.next_file()
+    }
+
+    fn order(&mut self) -> &mut EncryptOrder {
+        self.volume_mut().encrypt.as_mut().expect("the caller has seen it")
+    }
+}

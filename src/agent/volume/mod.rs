@@ -1,0 +1,304 @@
+//! The work on one volume: prove its key, and replace the key if that is due. Taking over is a replacement with
+//! no key before it.
+//!
+//! Each [step](KeyStep) is stored when it is finished, and can be repeated. A key reaches the volume only with a
+//! receipt of this round, and an older one leaves it only while the new one is proved.
+
+mod encrypt;
+mod unlock;
+
+use uuid::Uuid;
+
+pub use self::unlock::{Asking, ask_new_passphrase};
+use super::cryptsetup::Cryptsetup;
+use super::error::AgentError;
+use super::error::AgentErrorKind::Failed;
+use super::header::{LuksHeader, LuksToken};
+use super::key_files::KeyFile;
+use super::now;
+use super::round::AgentRound;
+use super::state::{AgentKey, AgentState, KeyStep, ManagedVolume};
+use super::uplink::KeyStanding;
+use crate::domain::ids::KeyId;
+use crate::domain::tally::DAY_MS;
+
+/// The work of one round on one volume of the state.
+pub(super) struct VolumeWork<'a> {
+    round: &'a AgentRound<'a>,
+    state: &'a mut AgentState,
+    index: usize,
+    cryptsetup: Cryptsetup<'a>,
+}
+
+impl<'a> VolumeWork<'a> {
+    pub fn new(round: &'a AgentRound<'a>, state: &'a mut AgentState, index: usize) -> Self {
+        let cryptsetup = round.cryptsetup(&state.volumes[index].device);
+        Self { round, state, index, cryptsetup }
+    }
+
+    pub async fn run(&mut self) -> Result<(), AgentError> {
+        if self.volume().encrypt.is_some() {
+            self.encrypt().await?;
+        }
+        self.prove().await?;
+        // A missing key file must not hold up the key in escrow.
+        let added = self.add_new_key_file().await;
+        self.drop_unusable_next().await?;
+        if self.volume().next.is_some() {
+            self.replace_key().await?;
+        } else if let Some(key_id) = self.volume().opening_keys().map(|key| key.id).last() {
+            self.volume_mut().must_rotate |= self.is_unfit(key_id).await?;
+        }
+        if self.is_due() {
+            self.replace_key().await?;
+        }
+        added
+    }
+
+    /// Finds out which keys in escrow open the volume.
+    ///
+    /// After a restart the agent has no key, and the cluster never gives one to a device. But a slot that is the
+    /// same to the byte as when its key opened it still opens with that key.
+    async fn prove(&mut self) -> Result<(), AgentError> {
+        let header = self.cryptsetup.header().await?;
+        let volume = &mut self.state.volumes[self.index];
+        for key in volume.key.iter_mut().chain(&mut volume.next) {
+            let (Some(slot), Some(_)) = (key.slot, &key.digest) else { continue };
+            key.opens = header.slot_digest(&volume.device, slot)? == key.digest;
+            if let Some(file) = self.round.keys.find(key.id).filter(|_| key.opens) {
+                key.opens = self.cryptsetup.opens(&file, Some(slot)).await?;
+            }
+            if key.opens {
+                volume.proved_at = Some(now());
+            }
+        }
+        if volume.has_failed_proof() {
+            tracing::warn!(device = %volume.device.display(), "the key in escrow does not open the disk");
+        }
+        Ok(())
+    }
+
+    fn is_due(&self) -> bool {
+        // In both directions: a key that was made under a clock far ahead must not last for years.
+        let is_old = |key: &AgentKey, days| now().0.abs_diff(key.made_at.0) >= days * DAY_MS;
+        let (volume, days) = (self.volume(), self.round.settings.rotate_days);
+        volume.must_rotate
+            || volume.key.as_ref().is_none_or(|key| !key.opens || days.is_some_and(|days| is_old(key, days)))
+    }
+
+    /// Confirms a key, and returns whether the cluster wants another.
+    async fn is_unfit(&self, key_id: KeyId) -> Result<bool, AgentError> {
+        let standing = self.round.uplink.confirm(key_id).await?;
+        match standing {
+            KeyStanding::Good => {}
+            KeyStanding::Seen => tracing::info!(%key_id, "a person has seen the key"),
+            KeyStanding::Stale => {
+                tracing::warn!(%key_id, "the cluster does not have this key as the one in use")
+            }
+        }
+        Ok(standing != KeyStanding::Good)
+    }
+
+    /// Gives up a next key that a restart took before it was tested, or whose slot has changed since. Its slot
+    /// is removed once another key is proved.
+    async fn drop_unusable_next(&mut self) -> Result<(), AgentError> {
+        let Some(next) = &self.volume().next else { return Ok(()) };
+        let is_usable = next.opens || (next.digest.is_none() && self.round.keys.find(next.id).is_some());
+        // A cluster that went back to an older state has only the old key, whatever the receipt says.
+        let is_lost = next.receipt.is_some()
+            && self.volume().key.as_ref().is_some_and(|old| old.opens)
+            && !self.round.uplink.pending_keys().await?.contains(&next.id);
+        if is_usable && !is_lost {
+            return Ok(());
+        }
+        self.name_slot().await?;
+        self.round.keys.forget(next.id);
+        let volume = self.volume_mut();
+        (volume.next, volume.must_rotate) = (None, true);
+        self.save()
+    }
+
+    async fn replace_key(&mut self) -> Result<(), AgentError> {
+        let header = self.cryptsetup.header().await?;
+        if header.has_token("ubuntu-fde") {
+            return Err(Failed.because("snapd manages the keys of this volume, so the agent leaves it alone"));
+        }
+        if header.is_converting() {
+            return Err(Failed.because("its keys cannot change until `cryptsetup reencrypt` has finished"));
+        }
+        if self.slot_of_next(&header).is_none() {
+            self.add_key(&header).await?;
+        }
+        if !self.volume().has_reached(KeyStep::Tested) {
+            self.name_slot().await?;
+            self.finish(KeyStep::Added)?;
+            self.test_key().await?;
+            self.finish(KeyStep::Tested)?;
+        }
+        self.remove_older_keys().await?;
+        self.finish(KeyStep::Cleared)?;
+        self.volume_mut().must_rotate = self.is_unfit(self.next().id).await?;
+        self.finish(KeyStep::Confirmed)
+    }
+
+    async fn add_key(&mut self, header: &LuksHeader) -> Result<(), AgentError> {
+        // Both come before the escrow: a key that cannot reach the volume would only mislead the help desk.
+        let slot = header.free_slot().ok_or_else(|| Failed.because("all 32 key slots are taken"))?;
+        let unlocker = self.find_unlocker(header).await?;
+        let key = self.escrow_next(slot).await?;
+        // And this comes after it: nobody is asked for a change that an outage would stop.
+        let unlocker = match unlocker {
+            Some(unlocker) => unlocker,
+            None => self.ask_person().await?,
+        };
+        self.cryptsetup.add_key(&unlocker, &key, Some((self.next().id, slot))).await
+    }
+
+    /// Makes the next key, unless it is in memory, and escrows it. It is not on the volume yet.
+    async fn escrow_next(&mut self, slot: u8) -> Result<KeyFile, AgentError> {
+        let AgentRound { keys, uplink, users, .. } = self.round;
+        if self.next_file().is_err() {
+            let id = KeyId(Uuid::new_v4());
+            keys.generate(id)?;
+            let step = KeyStep::Made;
+            self.volume_mut().next = Some(AgentKey {
+                id,
+                step,
+                made_at: now(),
+                receipt: None,
+                slot: None,
+                digest: None,
+                opens: false,
+            });
+            self.finish(step).inspect_err(|_| keys.forget(id))?;
+        }
+        let (file, volume) = (self.next_file()?, self.volume().id());
+        let receipt = uplink.escrow(volume, self.next().id, file.read()?, users.last().cloned()).await?;
+        let next = self.next_mut();
+        (next.receipt, next.slot) = (Some(receipt), Some(slot));
+        self.finish(KeyStep::Escrowed)?;
+        Ok(file)
+    }
+
+    /// Gives the slot of the next key its token, if there is such a slot.
+    async fn name_slot(&self) -> Result<(), AgentError> {
+        let (header, id) = (self.cryptsetup.header().await?, self.next().id);
+        let Some(slot) = self.slot_of_next(&header) else { return Ok(()) };
+        if header.tokens.values().any(|token| token.key_id == Some(id) && token.slots().eq([slot])) {
+            return Ok(());
+        }
+        let token =
+            serde_json::to_vec(&LuksToken::recovery(slot, id, self.owner())).expect("names and numbers");
+        self.cryptsetup.add_token(&self.round.keys.temporary(&token)?).await
+    }
+
+    /// Opens the slot of the next key with that key, and notes the digest for later proofs.
+    async fn test_key(&mut self) -> Result<(), AgentError> {
+        if !self.next().opens {
+            let header = self.cryptsetup.header().await?;
+            let digest = self.next().slot.map(|slot| header.slot_digest(&self.cryptsetup.device, slot));
+            // Without the key, a digest would vouch for a slot that was never opened.
+            if self.cryptsetup.opens(&self.next_file()?, self.next().slot).await? {
+                self.next_mut().digest = digest.transpose()?.flatten();
+            } else if self.volume().encrypt.is_none() {
+                self.round.keys.forget(self.next().id);
+            }
+        }
+        self.check_next_opens().await
+    }
+
+    async fn check_next_opens(&mut self) -> Result<(), AgentError> {
+        self.prove().await?;
+        if self.next().opens {
+            Ok(())
+        } else {
+            Err(Failed.because("the new key does not open the volume; no key was removed"))
+        }
+    }
+
+    /// Removes every other key that the agent of this machine ever put on the volume. Their tokens tell them, so
+    /// this includes keys that came back with an old header, or that a lost state file knew.
+    async fn remove_older_keys(&mut self) -> Result<(), AgentError> {
+        let (header, owner, new) = (self.cryptsetup.header().await?, self.owner(), self.next().id);
+        let old = self.volume().key.as_ref().map(|old| (old.id, old.slot));
+        let mut tokens = Vec::new();
+        // A user may have removed the token of the confirmed key, and left its slot.
+        let mut slots = std::collections::BTreeSet::from_iter(old.and_then(|(id, slot)| Some((id, slot?))));
+        for (number, token) in &header.tokens {
+            let is_older =
+                |id: &KeyId| *id != new && (token.owner == owner || old.is_some_and(|(old, _)| old == *id));
+            let Some(id) = token.key_id.filter(is_older) else { continue };
+            tokens.push(*number);
+            slots.extend(token.slots().map(|slot| (id, slot)));
+        }
+        for (id, slot) in slots {
+            if header.is_slot_of(slot, id) && Some(slot) != self.next().slot {
+                self.check_next_opens().await?;
+                self.cryptsetup.remove_slot(slot, self.next_file().ok().as_ref()).await?;
+            }
+            self.round.keys.forget(id);
+        }
+        for token in tokens {
+            self.cryptsetup.remove_token(token).await?;
+        }
+        self.check_next_opens().await
+    }
+
+    /// Stores that the next key has finished `step`.
+    fn finish(&mut self, step: KeyStep) -> Result<(), AgentError> {
+        kill_switch("before", step);
+        self.next_mut().step = step;
+        tracing::info!(device = %self.cryptsetup.device.display(), key_id = %self.next().id, ?step, "step finished");
+        if step == KeyStep::Confirmed {
+            let volume = self.volume_mut();
+            (volume.key, volume.has_asked) = (volume.next.take(), false);
+        }
+        self.save()?;
+        kill_switch("after", step);
+        Ok(())
+    }
+
+    fn save(&self) -> Result<(), AgentError> {
+        self.round.dir.save(self.state)
+    }
+
+    fn slot_of_next(&self, header: &LuksHeader) -> Option<u8> {
+        let next = self.volume().next.as_ref()?;
+        next.slot.filter(|slot| header.is_slot_of(*slot, next.id))
+    }
+
+    /// The cluster and the machine, as tokens name them. A disk may have keys of another machine's agent too.
+    fn owner(&self) -> Option<String> {
+        self.next().receipt.as_ref().map(|receipt| format!("{}/{}", receipt.cluster_name, receipt.machine))
+    }
+
+    fn next_file(&self) -> Result<KeyFile, AgentError> {
+        let file = self.volume().next.as_ref().and_then(|next| self.round.keys.find(next.id));
+        file.ok_or_else(|| Failed.because("the new key is no longer in memory"))
+    }
+
+    fn volume(&self) -> &ManagedVolume {
+        &self.state.volumes[self.index]
+    }
+
+    fn volume_mut(&mut self) -> &mut ManagedVolume {
+        &mut self.state.volumes[self.index]
+    }
+
+    fn next(&self) -> &AgentKey {
+        self.volume().next.as_ref().expect("the first step has made it")
+    }
+
+    fn next_mut(&mut self) -> &mut AgentKey {
+        self.volume_mut().next.as_mut().expect("the first step has made it")
+    }
+}
+
+/// For tests: with `STRONGROOM_AGENT_KILL=before-added`, the agent dies when that step is done but not stored.
+/// Optimised builds have no such switch.
+fn kill_switch(moment: &str, step: KeyStep) {
+    let is_asked = |asked: String| asked.eq_ignore_ascii_case(&format!("{moment}-{step:?}"));
+    if cfg!(debug_assertions) && std::env::var("STRONGROOM_AGENT_KILL").is_ok_and(is_asked) {
+        let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+    }
+}

@@ -1,0 +1,130 @@
+//! `strongroom agent status`: where a device stands, in five lines for its user.
+
+use serde::Serialize;
+use serde_json::json;
+
+use crate::agent::{AgentErrorKind, AgentState, ManagedVolume};
+use crate::cli::output::{facts, wrapped};
+use crate::cli::{Failure, Printer};
+use crate::domain::ids::{KeyId, Timestamp, VolumeId};
+
+/// The state of a volume, from the best to the worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum VolumeCondition {
+    Protected,
+    RotationDue,
+    Encrypting,
+    Waiting,
+    NotEscrowed,
+    KeyDoesNotOpen,
+}
+
+#[derive(Serialize)]
+struct VolumeSummary<'a> {
+    device: String,
+    volume: VolumeId,
+    state: VolumeCondition,
+    /// The newest key in escrow that opens it.
+    key_id: Option<KeyId>,
+    proved_at: Option<String>,
+    problem: Option<&'a str>,
+}
+
+impl VolumeCondition {
+    fn of(volume: &ManagedVolume) -> Self {
+        match volume.opening_keys().last() {
+            _ if volume.awaits_encryption() => Self::Waiting,
+            _ if volume.encrypt.is_some() => Self::Encrypting,
+            None if volume.has_failed_proof() => Self::KeyDoesNotOpen,
+            None => Self::NotEscrowed,
+            Some(_) if volume.must_rotate => Self::RotationDue,
+            Some(_) => Self::Protected,
+        }
+    }
+
+    fn text(self) -> &'static str {
+        match self {
+            Self::Protected => "encrypted, and the key in escrow opens the disk",
+            Self::RotationDue => "encrypted; the key in escrow is due to be replaced",
+            Self::Encrypting => "partly encrypted; the key is in escrow",
+            Self::Waiting => "not encrypted; that starts once the key is in escrow",
+            Self::NotEscrowed => "encrypted, but no key is in escrow yet",
+            Self::KeyDoesNotOpen => "the key in escrow does not open the disk",
+        }
+    }
+}
+
+pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure> {
+    let present = || state.volumes.iter().filter(|volume| !volume.is_absent);
+    let volumes: Vec<_> = present().map(summary).collect();
+    let reported_at = state.reported_at.map(|at| at.to_string());
+    printer.result(
+        &json!({ "volumes": volumes, "reported_at": reported_at, "problem": state.problem }),
+        || {
+            let worst = volumes.iter().map(|volume| volume.state).max();
+            let disks = volumes.iter().map(|VolumeSummary { device, key_id, .. }| match key_id {
+                Some(id) => format!("{device} (key {:.8})", id.to_string()),
+                None => format!("{device} (no key)"),
+            });
+            let problem =
+                state.problem.as_deref().or_else(|| volumes.iter().find_map(|volume| volume.problem));
+            let to_do = match (state.problem_kind, problem) {
+                (Some(AgentErrorKind::Away), _) => "nothing; a server is away, and the agent keeps trying",
+                (Some(AgentErrorKind::NeedsPerson), _) => {
+                    "run `sudo strongroom agent rotate`; it asks you to unlock the disk"
+                }
+                (_, Some(problem)) => &format!("tell your help desk: {problem}"),
+                _ if state.reported_at.is_none() && worst.is_none() => {
+                    "start the service: `sudo systemctl enable --now strongroom-agent`"
+                }
+                _ if worst.is_none() => "ask your help desk whether this machine must be encrypted",
+                _ => "nothing",
+            };
+            let lines = [
+                ("state", worst.map_or("the agent knows no encrypted disk", VolumeCondition::text)),
+                (
+                    "disks",
+                    &disks.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".to_owned()),
+                ),
+                ("proved", &minute(present().map(|volume| volume.proved_at).min().flatten())),
+                ("reported", &minute(state.reported_at)),
+                ("to do", to_do),
+            ];
+            lines.map(|(name, text)| wrapped(&format!("{name:10}"), text)).join("\n")
+        },
+    )
+}
+
+/// The result of a command that has worked on `volumes`.
+pub(super) fn print_volumes(volumes: &[ManagedVolume], printer: Printer) -> Result<(), Failure> {
+    let volumes: Vec<_> = volumes.iter().map(summary).collect();
+    let block = |VolumeSummary { device, volume, state, key_id, .. }: &VolumeSummary<'_>| {
+        let key = crate::cli::output::cell(*key_id);
+        facts(&[
+            ("device", device.clone()),
+            ("volume", volume.to_string()),
+            ("key", key),
+            ("state", state.text().to_owned()),
+        ])
+    };
+    printer.result(&json!({ "volumes": volumes }), || match volumes.as_slice() {
+        [] => "reported; no LUKS2 volume is in use".to_owned(),
+        volumes => volumes.iter().map(block).collect::<Vec<_>>().join("\n\n"),
+    })
+}
+
+fn summary(volume: &ManagedVolume) -> VolumeSummary<'_> {
+    VolumeSummary {
+        device: volume.device.display().to_string(),
+        volume: volume.id(),
+        state: VolumeCondition::of(volume),
+        key_id: volume.opening_keys().last().map(|key| key.id),
+        proved_at: volume.proved_at.map(|at| at.to_string()),
+        problem: volume.problem.as_deref(),
+    }
+}
+
+fn minute(at: Option<Timestamp>) -> String {
+    at.map_or_else(|| "never".to_owned(), |at| format!("{:.16} UTC", at.to_string().replace('T', " ")))
+}

@@ -1,0 +1,159 @@
+//! `strongroom enrolment`: the keys with which devices get their certificates.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::output::{facts, table};
+use super::whole_file::{IfExists, WholeFile};
+use super::{Failure, Global, Printer};
+use crate::client::Client;
+use crate::domain::ids::{MachineId, Timestamp};
+use crate::proto::{CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest};
+use crate::tls::{DeviceKey, EnrolmentKey};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum EnrolmentCommand {
+    /// Make an enrolment key and write it to a file.
+    Create(CreateKeyArgs),
+    /// List the enrolled devices.
+    Devices {
+        /// Only those that this enrolment key enrolled.
+        #[arg(long = "key", value_name = "ID")]
+        id: Option<Uuid>,
+    },
+    /// List the enrolment keys.
+    List,
+    /// End an enrolment key, or the access of a device.
+    Revoke {
+        /// The id of the enrolment key.
+        #[arg(value_name = "ID", required_unless_present = "machine")]
+        id: Option<Uuid>,
+        /// Also revoke every device that the key has enrolled.
+        #[arg(long)]
+        with_devices: bool,
+        /// Revoke this device instead of a key.
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["id", "with_devices"], value_parser = MachineId::called)]
+        machine: Option<MachineId>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct CreateKeyArgs {
+    /// The new file for the key. The cluster keeps no copy.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    /// How many devices it may enrol.
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    devices: u32,
+    /// Days until it expires.
+    #[arg(long, value_name = "N", default_value_t = 7)]
+    days: u32,
+    /// Also enrol machines that the cluster knows, as after an import. The holder can then pose as any of them.
+    #[arg(long)]
+    known_machines: bool,
+    /// Enrol only this machine, and replace an earlier device of that name.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["devices", "known_machines"], value_parser = MachineId::called)]
+    machine: Option<MachineId>,
+}
+
+impl EnrolmentCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let client = global.client()?;
+        match self {
+            Self::Create(create) => create.run(&client, printer).await,
+            Self::Devices { id: key } => {
+                let mut devices =
+                    all(async |after| Ok(client.enrolled_devices(after).await?), |device| &device.machine)
+                        .await?;
+                devices.retain(|device| key.is_none_or(|key| key.to_string() == device.enrolment_key));
+                let rows = devices.iter().map(device_row);
+                printer.result(&json!({ "devices": devices }), || {
+                    table(&["MACHINE", "STATE", "ENROLLED", "BY KEY"], &[], rows.collect())
+                })
+            }
+            Self::List => {
+                let keys = all(async |after| Ok(client.enrolment_keys(after).await?), |key| &key.id).await?;
+                printer.result(&json!({ "keys": keys }), || match keys.as_slice() {
+                    [] => "there is no enrolment key".to_owned(),
+                    keys => keys.iter().map(key_block).collect::<Vec<_>>().join("\n\n"),
+                })
+            }
+            Self::Revoke { id: key, with_devices, machine } => {
+                let document = json!({ "key": key, "machine": machine, "with_devices": with_devices });
+                let (key, machine) = (
+                    key.map(String::from).unwrap_or_default(),
+                    machine.map(String::from).unwrap_or_default(),
+                );
+                let text = match (key.as_str(), with_devices) {
+                    ("", _) => format!("device {machine} is revoked; its keys stay in escrow"),
+                    (_, true) => format!("enrolment key {key} and its devices are revoked"),
+                    (_, false) => format!("enrolment key {key} enrols no more devices"),
+                };
+                client.revoke_enrolment(&RevokeEnrolmentRequest { key, machine, with_devices }).await?;
+                printer.result(&document, || text)
+            }
+        }
+    }
+}
+
+impl CreateKeyArgs {
+    async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
+        let Self { out, devices, days, known_machines, machine } = self;
+        let (file, key) = (WholeFile::prepare("out", &out, IfExists::Refuse)?, DeviceKey::generate()?);
+        let request = CreateEnrolmentKeyRequest {
+            id: key.enrolment_id().to_string(),
+            request: key.request()?,
+            devices,
+            days,
+            known_machines,
+            machine: machine.map(String::from).unwrap_or_default(),
+        };
+        let (created, certificate) = client.create_enrolment_key(&request).await?;
+        file.write(&[EnrolmentKey { key, certificate }.text().expose(), b"\n"].concat()).map_err(
+            |error| {
+                Failure::failed(format!("out: {error}")).with_hint("make another key; nobody has this one")
+            },
+        )?;
+        printer.result(&created, || key_block(&created))
+    }
+}
+
+/// The rows of all pages. Each page begins after the `id` of the last row.
+async fn all<T>(
+    page: impl AsyncFn(&str) -> Result<Vec<T>, Failure>,
+    id: fn(&T) -> &String,
+) -> Result<Vec<T>, Failure> {
+    let mut rows = Vec::new();
+    loop {
+        let next = page(rows.last().map_or("", |last| id(last))).await?;
+        if next.is_empty() {
+            return Ok(rows);
+        }
+        rows.extend(next);
+    }
+}
+
+fn key_block(key: &EnrolmentKeyFacts) -> String {
+    let scope = match (key.machine.as_str(), key.known_machines) {
+        ("", false) => "new machines",
+        ("", true) => "new and known machines",
+        (machine, _) => machine,
+    };
+    facts(&[
+        ("key", key.id.clone()),
+        ("state", key.state.clone()),
+        ("for", scope.to_owned()),
+        ("enrolled", format!("{} of {}", key.enrolled, key.devices)),
+        ("expires", Timestamp(key.expires_at_ms).to_string()),
+        ("made by", key.created_by.clone()),
+    ])
+}
+
+fn device_row(device: &EnrolledDevice) -> Vec<String> {
+    let state = if device.revoked { "revoked" } else { "valid" };
+    let (at, key) = (Timestamp(device.enrolled_at_ms).to_string(), format!("{:.8}", device.enrolment_key));
+    vec![device.machine.clone(), state.to_owned(), at, key]
+}

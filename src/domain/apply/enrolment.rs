@@ -1,0 +1,209 @@
+//! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::domain::enrolment) has the reasons for
+//! the rules.
+
+use data_encoding::HEXLOWER;
+
+use super::{Halt, Turn, denials};
+use crate::domain::command::{Refusal, Reply};
+use crate::domain::enrolment::{
+    DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
+    PublicKeyHash, is_enrolled,
+};
+use crate::domain::ids::{EnrolmentKeyId, Invalid, MachineId, Timestamp};
+use crate::domain::lookup;
+use crate::domain::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
+use crate::domain::policy::Operation;
+use crate::domain::records::AuditEvent;
+use crate::domain::state::{State, StateError};
+use crate::domain::tally::DAY_MS;
+
+pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, action: &EnrolmentAction) -> Result<Reply, Halt> {
+    if !matches!(action, EnrolmentAction::Enrol { .. }) {
+        turn.check_role(Operation::ManageEnrolment, "may not manage enrolment")?;
+    }
+    match action {
+        EnrolmentAction::CreateKey { id, scope, devices, days } => {
+            create_key(turn, *id, scope, *devices, *days)?
+        }
+        EnrolmentAction::RevokeKey { id, with_devices } => revoke_key(turn, *id, *with_devices)?,
+        EnrolmentAction::Enrol { enrolment_key, machine, public_key } => {
+            enrol(turn, *enrolment_key, machine, public_key)?
+        }
+        EnrolmentAction::RevokeDevice { machine } => {
+            revoke_device(turn, device_to_revoke(turn, machine)?);
+        }
+    }
+    Ok(Reply::EnrolmentChanged)
+}
+
+fn create_key<S: State>(
+    turn: &mut Turn<'_, S>,
+    id: EnrolmentKeyId,
+    scope: &EnrolmentScope,
+    devices: u32,
+    days: u32,
+) -> Result<(), Halt> {
+    for (field, number, max) in [("devices", devices, DEVICES_PER_KEY_MAX), ("days", days, KEY_DAYS_MAX)] {
+        if !(1..=max).contains(&number) {
+            return Err(Invalid::new(field, format!("1 to {max}, not {number}")).into());
+        }
+    }
+    if let Some(known) = turn.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())? {
+        let is_retry = (&known.scope, known.devices, &known.created_by) == (scope, devices, turn.by());
+        return if is_retry {
+            Ok(())
+        } else {
+            Err(Refusal::Conflict(format!("enrolment key {id} exists already")).into())
+        };
+    }
+    let expires_at = Timestamp(turn.at.0.saturating_add(u64::from(days) * DAY_MS));
+    turn.state.put_new(&EnrolmentKeyRecord {
+        id,
+        scope: scope.clone(),
+        devices,
+        enrolled: 0,
+        created_by: turn.by().clone(),
+        expires_at,
+        is_revoked: false,
+        revokes_devices: false,
+    });
+    turn.audit(AuditEvent::EnrolmentKeyCreated {
+        enrolment_key: id,
+        scope: scope.clone(),
+        devices,
+        expires_at,
+    });
+    Ok(())
+}
+
+fn revoke_key<S: State>(turn: &mut Turn<'_, S>, id: EnrolmentKeyId, with_devices: bool) -> Result<(), Halt> {
+    let key = known_key(turn, id)?;
+    let revoked = EnrolmentKeyRecord {
+        is_revoked: true,
+        revokes_devices: key.revokes_devices || with_devices,
+        ..key.clone()
+    };
+    if revoked != key {
+        turn.state.put(&revoked);
+        turn.audit(AuditEvent::EnrolmentKeyRevoked { enrolment_key: id, with_devices });
+    }
+    Ok(())
+}
+
+/// The row of a replaced device must not pass for that of its successor, which would keep its access.
+fn device_to_revoke<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<DeviceRecord, Halt> {
+    let named: Option<DeviceRecord> = turn.state.row(&DeviceRecord::row_key(machine))?;
+    let advice = match (named, namesakes(turn, machine)?.iter().find(|other| !other.is_revoked)) {
+        (Some(named), other) if !named.is_revoked || other.is_none() => return Ok(named),
+        (_, other) => other.map(|other| format!("; one is as {}", other.machine)).unwrap_or_default(),
+    };
+    Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
+}
+
+fn revoke_device<S: State>(turn: &mut Turn<'_, S>, device: DeviceRecord) {
+    if !device.is_revoked {
+        turn.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
+        turn.state.put(&DeviceRecord { is_revoked: true, ..device });
+    }
+}
+
+fn enrol<S: State>(
+    turn: &mut Turn<'_, S>,
+    id: EnrolmentKeyId,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+) -> Result<(), Halt> {
+    if is_enrolled(turn.state, machine, public_key)? {
+        return Ok(());
+    }
+    let key = known_key(turn, id)?;
+    let namesakes = namesakes(turn, machine)?;
+    let denied = denial(turn, &key, machine, public_key, &namesakes)?;
+    let event = AuditEvent::DeviceEnrolled {
+        machine: machine.clone(),
+        public_key: HEXLOWER.encode(public_key),
+        enrolment_key: id,
+        key_created_by: key.created_by.clone(),
+        denied: denied.clone(),
+    };
+    if let Some(why) = denied {
+        denials::record(turn, event)?;
+        return Err(Refusal::Denied(why).into());
+    }
+    namesakes.into_iter().for_each(|replaced| revoke_device(turn, replaced));
+    turn.state.put(&DeviceRecord {
+        machine: machine.clone(),
+        public_key: *public_key,
+        enrolment_key: id,
+        enrolled_at: turn.at,
+        is_revoked: false,
+    });
+    turn.state.put(&EnrolmentKeyRecord { enrolled: key.enrolled + 1, ..key });
+    turn.audit(event);
+    Ok(())
+}
+
+/// Why `key` may not enrol `machine` with `public_key`.
+fn denial<S: State>(
+    turn: &Turn<'_, S>,
+    key: &EnrolmentKeyRecord,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+    namesakes: &[DeviceRecord],
+) -> Result<Option<String>, StateError> {
+    if let Some(end) = key.end(turn.at) {
+        return Ok(Some(format!("the enrolment key is {end}")));
+    }
+    let mut is_taken = false;
+    for other in namesakes {
+        if other.is_revoked && other.public_key == *public_key {
+            return Ok(Some(
+                "this key pair was revoked: delete it and its certificate, and enrol again".to_owned(),
+            ));
+        }
+        // A revoked enrolment key frees the names of its devices, so that one new key brings a fleet back.
+        is_taken |= other.is_revoked || other.has_access(turn.state)?;
+    }
+    let advice = format!("it needs an enrolment key that was made with --machine {machine}");
+    Ok(match &key.scope {
+        EnrolmentScope::Machine(only) => (DeviceRecord::row_key(only) != DeviceRecord::row_key(machine))
+            .then(|| format!("the enrolment key is for {only}, not for {machine}")),
+        _ if is_taken => Some(format!("a device has enrolled as {machine} before: {advice}")),
+        EnrolmentScope::KnownMachines => None,
+        EnrolmentScope::NewMachines => (!matches!(resolve(turn.state, machine, "")?, NamedMachine::New(_)))
+            .then(|| format!("the cluster knows a machine {machine} already: {advice}")),
+    })
+}
+
+/// The devices whose certificates may speak for the same machine as one for `machine`.
+fn namesakes<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<Vec<DeviceRecord>, Halt> {
+    let devices: Vec<DeviceRecord> = turn.state.rows(&DeviceRecord::prefix(machine), None, CALLED_MAX)?;
+    let is_same_row =
+        |device: &DeviceRecord| DeviceRecord::row_key(&device.machine) == DeviceRecord::row_key(machine);
+    if devices.len() == CALLED_MAX && !devices.iter().any(is_same_row) {
+        return Err(Refusal::Conflict(format!(
+            "{CALLED_MAX} devices have the host name of {machine}, which is the most"
+        ))
+        .into());
+    }
+    let (stated, own) = (lookup::policy(turn.state)?.domains, machine.parts().1);
+    let (meant, mut namesakes) = (resolve(turn.state, machine, "")?.id(), Vec::new());
+    for device in devices {
+        let other = device.machine.parts().1;
+        if own.is_empty()
+            || other.is_empty()
+            || is_same_domain(&stated, own, other)
+            || resolve(turn.state, &device.machine, "")?.id() == meant
+        {
+            namesakes.push(device);
+        }
+    }
+    Ok(namesakes)
+}
+
+fn known_key<S: State>(turn: &Turn<'_, S>, id: EnrolmentKeyId) -> Result<EnrolmentKeyRecord, Halt> {
+    Ok(turn
+        .state
+        .row(id.0.as_bytes())?
+        .ok_or_else(|| Refusal::NotFound(format!("there is no enrolment key {id}")))?)
+}

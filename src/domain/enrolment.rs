@@ -1,0 +1,146 @@
+//! Enrolment: a device gets its certificate from any node, in exchange for an enrolment key.
+//!
+//! The state has the public key of every enrolled device, and a node looks it up at each request. So a
+//! revocation needs no list of certificates, and a removed node, which could still sign a certificate, cannot
+//! pose as a device.
+//!
+//! A device names its users, and they may see its keys. So enrolling under the name of a known machine gives
+//! access to that machine's keys, and only an enrolment key with a wider [`EnrolmentScope`] may do it.
+
+use serde::{Deserialize, Serialize};
+
+use super::ids::{ClusterName, EnrolmentKeyId, Identity, MachineId, RequestId, Role, Timestamp};
+use super::state::{Rows, StateError};
+use super::typed::lower;
+
+/// Most devices that one enrolment key enrols.
+pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
+/// Longest life of an enrolment key, in days.
+pub const KEY_DAYS_MAX: u32 = 365;
+
+/// The commands of enrolment. Repeating one changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the fields are those of the records")]
+pub enum EnrolmentAction {
+    /// Store a new enrolment key, which expires after `days`.
+    CreateKey { id: EnrolmentKeyId, scope: EnrolmentScope, devices: u32, days: u32 },
+    /// End an enrolment key, and perhaps the access of all devices that it enrolled.
+    RevokeKey { id: EnrolmentKeyId, with_devices: bool },
+    /// Register the key pair of a device. The proposer has seen the enrolment key.
+    Enrol { enrolment_key: EnrolmentKeyId, machine: MachineId, public_key: PublicKeyHash },
+    /// End the access of one device.
+    RevokeDevice { machine: MachineId },
+}
+
+/// SHA-256 of a public key (SubjectPublicKeyInfo, DER).
+pub type PublicKeyHash = [u8; 32];
+
+/// The names that an enrolment key may enrol.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum EnrolmentScope {
+    /// Names that the cluster does not know.
+    NewMachines,
+    /// Also those of known machines that never enrolled, as after an import.
+    KnownMachines,
+    /// This name only. The device replaces any other of that name.
+    Machine(MachineId),
+}
+
+/// An enrolment key. The cluster does not store its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnrolmentKeyRecord {
+    /// The id.
+    pub id: EnrolmentKeyId,
+    /// The names that it may enrol.
+    pub scope: EnrolmentScope,
+    /// How many devices it may enrol.
+    pub devices: u32,
+    /// How many it has enrolled.
+    pub enrolled: u32,
+    /// The officer who made it.
+    pub created_by: Identity,
+    /// It enrols nothing from then on.
+    pub expires_at: Timestamp,
+    /// An officer has ended it.
+    pub is_revoked: bool,
+    /// The devices that it enrolled are revoked too.
+    pub revokes_devices: bool,
+}
+
+/// An enrolled device.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceRecord {
+    /// The name in its certificates.
+    pub machine: MachineId,
+    /// The key in its certificates.
+    pub public_key: PublicKeyHash,
+    /// The key that enrolled it.
+    pub enrolment_key: EnrolmentKeyId,
+    /// When that was.
+    pub enrolled_at: Timestamp,
+    /// It was revoked on its own, or replaced under another form of its name.
+    pub is_revoked: bool,
+}
+
+impl EnrolmentKeyId {
+    /// The id of the key with this secret.
+    pub fn of_secret(secret: &[u8]) -> Self {
+        Self(RequestId::derived(&[b"enrolment key", secret]).0)
+    }
+
+    /// The identity of a caller who has only this key.
+    pub fn holder(self, cluster: ClusterName) -> Identity {
+        Identity { cluster, role: Role::Agent, name: format!("enrolment-key-{self}") }
+    }
+}
+
+impl EnrolmentKeyRecord {
+    /// Why the key enrols no device at `at`; `None` if it does.
+    pub fn end(&self, at: Timestamp) -> Option<&'static str> {
+        let ends = [
+            (self.is_revoked, "revoked"),
+            (self.enrolled >= self.devices, "used up"),
+            (at >= self.expires_at, "expired"),
+        ];
+        ends.into_iter().find_map(|(applies, end)| applies.then_some(end))
+    }
+}
+
+impl DeviceRecord {
+    /// The row keys of all devices with the host name of `machine` begin with this.
+    pub fn prefix(machine: &MachineId) -> Vec<u8> {
+        format!("{}\0", lower(machine.parts().0)).into_bytes()
+    }
+
+    /// The key of the row of `machine`.
+    pub fn row_key(machine: &MachineId) -> Vec<u8> {
+        [Self::prefix(machine), lower(machine.parts().1).into_bytes()].concat()
+    }
+
+    /// Whether the device is revoked neither on its own nor with its enrolment key.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn has_access<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
+        Ok(!self.is_revoked
+            && !rows.required::<EnrolmentKeyRecord>(self.enrolment_key.0.as_bytes())?.revokes_devices)
+    }
+}
+
+/// Whether the holder of `public_key` is enrolled as `machine`, and not revoked.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn is_enrolled<S: Rows>(
+    rows: &S,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+) -> Result<bool, StateError> {
+    match rows.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
+        Some(device) if device.machine == *machine && device.public_key == *public_key => {
+            device.has_access(rows)
+        }
+        _ => Ok(false),
+    }
+}

@@ -1,0 +1,242 @@
+//! Enrolment keys for officers, and certificates for devices.
+
+use std::time::Duration;
+
+use tonic::{Request, Response, Status};
+
+use super::guard::Caller;
+use super::{Context, now, status, wire};
+use crate::domain::command::{Action, Refusal};
+use crate::domain::enrolment::{
+    DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
+};
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use crate::domain::policy::Operation;
+use crate::domain::records::Source;
+use crate::domain::state::Rows as _;
+use crate::proto::enrolment_service_server::EnrolmentService;
+use crate::proto::{
+    Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
+    EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
+    ListEnrolmentKeysResponse, RevokeEnrolmentRequest, RevokeEnrolmentResponse,
+};
+use crate::raft::NodeError;
+use crate::secret::Secret;
+use crate::tls::ca::{DeviceAuthority, RequestedKey};
+use crate::tls::{EnrolmentKey, PeerCertificate, TlsError};
+
+/// Most rows in a page of a list.
+const PAGE_ROWS_MAX: usize = 1_000;
+/// How often a node that waits to be added looks for the keyring.
+const KEYRING_POLL: Duration = Duration::from_millis(100);
+
+#[tonic::async_trait]
+impl EnrolmentService for Context {
+    async fn create_enrolment_key(
+        &self,
+        request: Request<CreateEnrolmentKeyRequest>,
+    ) -> Result<Response<CreateEnrolmentKeyResponse>, Status> {
+        let caller = self.admit(&request, Operation::ManageEnrolment)?;
+        let CreateEnrolmentKeyRequest { id, request, devices, days, known_machines, machine } =
+            request.into_inner();
+        let (id, key) = (EnrolmentKeyId(wire::uuid("id", &id)?), RequestedKey::parse(&request)?);
+        let scope = match (machine.as_str(), known_machines) {
+            ("", false) => EnrolmentScope::NewMachines,
+            ("", true) => EnrolmentScope::KnownMachines,
+            (machine, _) => EnrolmentScope::Machine(self.device_name(machine)?.0),
+        };
+        self.change_enrolment(&caller, EnrolmentAction::CreateKey { id, scope, devices, days }).await?;
+        Ok(Response::new(CreateEnrolmentKeyResponse {
+            key: self.enrolment_key(id)?.map(key_facts),
+            certificate: Some(self.certify(id.holder(caller.identity.cluster), &key)?),
+        }))
+    }
+
+    async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<DeviceCertificate>, Status> {
+        let source = self.source(&request)?;
+        self.enrol_device(source, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn revoke_enrolment(
+        &self,
+        request: Request<RevokeEnrolmentRequest>,
+    ) -> Result<Response<RevokeEnrolmentResponse>, Status> {
+        let caller = self.admit(&request, Operation::ManageEnrolment)?;
+        let RevokeEnrolmentRequest { key, machine, with_devices } = request.into_inner();
+        let action = match (key.as_str(), machine.as_str()) {
+            (key, "") => {
+                EnrolmentAction::RevokeKey { id: EnrolmentKeyId(wire::uuid("key", key)?), with_devices }
+            }
+            ("", machine) => EnrolmentAction::RevokeDevice { machine: MachineId::called(machine)? },
+            _ => return Err(Invalid::new("machine", "either a key or a machine").into()),
+        };
+        self.change_enrolment(&caller, action).await?;
+        Ok(Response::new(RevokeEnrolmentResponse {}))
+    }
+
+    async fn list_enrolment_keys(
+        &self,
+        request: Request<ListEnrolmentKeysRequest>,
+    ) -> Result<Response<ListEnrolmentKeysResponse>, Status> {
+        self.admit(&request, Operation::ReadCompliance)?;
+        let after = Some(&request.get_ref().after).filter(|after| !after.is_empty());
+        let after = after.map(|id| wire::uuid("after", id).map(Vec::from)).transpose()?;
+        self.catch_up().await;
+        let keys = self.read_state(move |view| Ok(view.rows(&[], after.as_deref(), PAGE_ROWS_MAX)?)).await?;
+        Ok(Response::new(ListEnrolmentKeysResponse { keys: keys.into_iter().map(key_facts).collect() }))
+    }
+
+    async fn list_devices(
+        &self,
+        request: Request<ListDevicesRequest>,
+    ) -> Result<Response<ListDevicesResponse>, Status> {
+        self.admit(&request, Operation::ReadCompliance)?;
+        let after = Some(&request.get_ref().after).filter(|after| !after.is_empty());
+        let after = after.map(|machine| machine.parse()).transpose()?.as_ref().map(DeviceRecord::row_key);
+        self.catch_up().await;
+        let devices = self.read_state(move |view| {
+            let listed = |device: DeviceRecord| {
+                Ok(EnrolledDevice {
+                    revoked: !device.has_access(view)?,
+                    machine: device.machine.into(),
+                    enrolment_key: device.enrolment_key.to_string(),
+                    enrolled_at_ms: device.enrolled_at.0,
+                })
+            };
+            view.rows(&[], after.as_deref(), PAGE_ROWS_MAX)?.into_iter().map(listed).collect()
+        });
+        Ok(Response::new(ListDevicesResponse { devices: devices.await? }))
+    }
+}
+
+impl Context {
+    /// Enrols a device, or renews its certificate. The caller needs no identity: a certificate is of use only
+    /// with its private key.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` unless the key pair is enrolled under this name, or the enrolment key allows that.
+    pub async fn enrol_device(
+        &self,
+        source: Source,
+        message: EnrolRequest,
+    ) -> Result<DeviceCertificate, Status> {
+        let secret = Secret::from(message.enrolment_key);
+        self.check_serves()?;
+        let ((machine, identity), key) =
+            (self.device_name(&message.machine)?, RequestedKey::parse(&message.request)?);
+        if !is_enrolled(&self.node.view()?, &machine, &key.hash).map_err(NodeError::from)? {
+            if secret.expose().is_empty() {
+                return Err(not_enrolled(&machine));
+            }
+            let id = EnrolmentKey::parse(secret.expose())?.key.enrolment_id();
+            // Checked before the proposal, so that strangers cannot write to the log.
+            if self.enrolment_key(id)?.is_none() {
+                self.fresh(Consistency::Quorum.into()).await?;
+                self.enrolment_key(id)?.ok_or_else(|| {
+                    Status::permission_denied("this cluster does not know the enrolment key")
+                })?;
+            }
+            let holder = Caller { identity: id.holder(identity.cluster.clone()), source };
+            self.change_enrolment(
+                &holder,
+                EnrolmentAction::Enrol { enrolment_key: id, machine, public_key: key.hash },
+            )
+            .await?;
+        }
+        self.certify(identity, &key)
+    }
+
+    /// Checks a certificate that the cluster issued against the state. Any other passes.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` if the device is not enrolled with this key pair, or the certificate has expired.
+    pub fn check_enrolled(&self, certificate: &PeerCertificate) -> Result<(), Status> {
+        let Some(public_key) = &certificate.device_key else { return Ok(()) };
+        let machine = MachineId::try_from(certificate.identity.name.clone())?;
+        if !is_enrolled(&self.node.view()?, &machine, public_key).map_err(NodeError::from)? {
+            return Err(not_enrolled(&machine));
+        }
+        if certificate.not_after < now().0 / 1_000 {
+            return Err(status::degraded(Refusal::Denied(format!(
+                "the certificate of {machine} has expired: the agent renews it"
+            ))));
+        }
+        Ok(())
+    }
+
+    /// Lets enrolled devices connect: at once if this node has the keyring, and otherwise when the returned
+    /// task has seen it arrive.
+    pub fn accept_devices(self) -> impl Future<Output = ()> {
+        let mut is_ready = self.device_authority().is_ok();
+        async move {
+            while !is_ready {
+                tokio::time::sleep(KEYRING_POLL).await;
+                is_ready = self.device_authority().is_ok();
+            }
+        }
+    }
+
+    fn device_authority(&self) -> Result<&DeviceAuthority, Status> {
+        if let Some(authority) = self.devices.get() {
+            return Ok(authority);
+        }
+        let authority = DeviceAuthority::install(&self.tls, &self.node.keyring()?.device_authority_seed())
+            .map_err(not_issued)?;
+        Ok(self.devices.get_or_init(|| authority))
+    }
+
+    fn certify(&self, identity: Identity, key: &RequestedKey) -> Result<DeviceCertificate, Status> {
+        Ok(DeviceCertificate {
+            certificates: self.device_authority()?.issue(identity, key).map_err(not_issued)?,
+            authorities: self.tls.trust().certificates().map(|der| der.to_vec()).collect(),
+        })
+    }
+
+    /// Commits `action`, and waits until this replica has it: the caller's next request depends on it.
+    async fn change_enrolment(&self, caller: &Caller, action: EnrolmentAction) -> Result<(), Status> {
+        self.require_level(FeatureLevel::ENROLMENT)?;
+        let committed = self.commit(&caller.bulk_command(Action::Enrolment(action))).await?;
+        Ok(self.node.wait_applied(committed.position.index).await?)
+    }
+
+    fn enrolment_key(&self, id: EnrolmentKeyId) -> Result<Option<EnrolmentKeyRecord>, NodeError> {
+        Ok(self.node.view()?.row(id.0.as_bytes())?)
+    }
+
+    /// A name that one machine alone can have, and that fits in a certificate.
+    fn device_name(&self, text: &str) -> Result<(MachineId, Identity), Invalid> {
+        let machine = MachineId::called(text)?;
+        machine.check_is_one()?;
+        let identity = Identity::new(self.tls.identity().cluster, Role::Agent, machine.as_str());
+        Ok((machine, identity.map_err(|invalid| Invalid::new("machine", invalid.expected))?))
+    }
+}
+
+/// This replica may lag, so the client asks the other nodes too.
+fn not_enrolled(machine: &MachineId) -> Status {
+    status::degraded(Refusal::Denied(format!(
+        "this device is not enrolled as {machine}, or it was revoked or replaced: it needs a new enrolment key"
+    )))
+}
+
+fn not_issued(error: TlsError) -> Status {
+    Status::internal(error.to_string())
+}
+
+fn key_facts(key: EnrolmentKeyRecord) -> EnrolmentKeyFacts {
+    EnrolmentKeyFacts {
+        id: key.id.to_string(),
+        state: key.end(now()).unwrap_or("valid").to_owned(),
+        devices: key.devices,
+        enrolled: key.enrolled,
+        known_machines: key.scope == EnrolmentScope::KnownMachines,
+        machine: if let EnrolmentScope::Machine(machine) = key.scope {
+            machine.into()
+        } else {
+            String::new()
+        },
+        created_by: key.created_by.to_string(),
+        expires_at_ms: key.expires_at.0,
+    }
+}

@@ -1,0 +1,85 @@
+//! A fleet that comes back at one moment after an outage. It is a binary of its own, because it takes all
+//! processors.
+//!
+//! Each device has its own certificate and connections, and uses the agent's calls and pauses. It has no disk.
+
+mod common;
+
+use std::time::{Duration, Instant};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
+use strongroom::agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
+use strongroom::client::CALL_TIMEOUT;
+use strongroom::config::AgentSettings;
+use strongroom::domain::compliance::MachineReport;
+use strongroom::domain::ids::Role;
+use strongroom::domain::secrets::luks;
+use strongroom::tls::ca::{Authority, IssueRequest};
+use tokio::task::JoinSet;
+
+use self::common::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn devices_that_come_back_together_are_all_served() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("up to the hard limit");
+    let mut test = three_nodes().await;
+    test.cluster.stop_all().await.expect("stopped");
+    let (layout, profiles) = (test.cluster.layout(), tempfile::tempdir_in("/dev/shm").expect("a directory"));
+    let ca = Authority::open(&layout.authority()).expect("the CA");
+    let endpoints =
+        Vec::from_iter(layout.nodes.iter().map(|node| node.api_address().parse().expect("an address")));
+    let agents = Vec::from_iter(cases(0..10_000, 1_000).map(|number| {
+        let (name, profile) = (format!("LNX-{number}"), profiles.path().join(number.to_string()));
+        ca.write_profile(&profile, &ca.issue(IssueRequest::new(Role::Agent, name)).expect("issued"))
+            .expect("written");
+        Agent {
+            settings: AgentSettings { profile, ..AgentSettings::default() },
+            endpoints: endpoints.clone(),
+            timeout: CALL_TIMEOUT,
+        }
+    }));
+    test.cluster.form().await.expect("back again");
+
+    let began = Instant::now();
+    let devices: JoinSet<u32> = (0..).zip(agents).map(|(number, agent)| device(number, agent)).collect();
+    let rounds =
+        tokio::time::timeout(Duration::from_secs(1_800), devices.join_all()).await.expect("all are served");
+    let (at_once, most) = (rounds.iter().filter(|rounds| **rounds == 1).count(), rounds.iter().max());
+    println!(
+        "{} devices in {:.0?}: {at_once} in their first round, at most {most:?} rounds",
+        rounds.len(),
+        began.elapsed()
+    );
+    test.cluster.wait_settled(&ALL).await.expect("the replicas agree");
+    assert_eq!(
+        format!("{:?}", trail::audit_after(&test, 1, Default::default()).await)
+            .matches("KeyConfirmed")
+            .count(),
+        rounds.len()
+    );
+}
+
+/// Returns how many rounds the device needed. Only a wait for a node is no error to its user.
+async fn device(number: u64, agent: Agent) -> u32 {
+    let mut rounds = 1;
+    while let Err(problem) = round(number, &agent).await {
+        assert_eq!(problem.kind, AgentErrorKind::Away, "{problem}");
+        tokio::time::sleep(agent.pause(&[problem], rounds)).await;
+        rounds += 1;
+    }
+    rounds
+}
+
+async fn round(number: u64, agent: &Agent) -> Result<(), AgentError> {
+    let uplink = Uplink::new(agent);
+    let receipt =
+        uplink.escrow("root".parse()?, key(number), luks::from_bytes([number as u8; 32]), None).await?;
+    assert_eq!(uplink.confirm(key(number)).await?, KeyStanding::Good);
+    let volume = json!({"volume": "root", "kind": "os", "protection": "on", "conversion": "encrypted"});
+    let (machine, at) = (&receipt.machine, receipt.at.to_string());
+    let report =
+        json!({"machine": machine, "at": at, "policy": {"enforcement": "enforced"}, "volumes": [volume]});
+    uplink.report(&MachineReport::from_json(&report.to_string())?).await
+}

@@ -1,0 +1,82 @@
+//! Certificates from the cluster. The script `enrolment` of the domain has the rules for names.
+
+use std::fs;
+
+use serde_json::Value;
+use strongroom::client::{Client, ClientError, ClientOptions};
+use strongroom::local_cluster::ClusterPlan;
+use strongroom::tls::EnrolmentKey;
+
+use super::device::*;
+use crate::common::*;
+use crate::nemesis::shim::{Shim, program_with_faults};
+
+fn officer(test: &TestCluster, words: &str) -> Value {
+    let output =
+        test.strongroom("officer", &[1], &Vec::from_iter(["enrolment"].into_iter().chain(words.split(' '))));
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{words}: {output:?}"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_enrols_devices_until_it_is_revoked_and_is_good_for_nothing_else() {
+    let mut test = three_nodes().await;
+    let file = test.dir.path().join("fleet.key");
+    let created = officer(&test, &format!("create --devices 9 --out {}", file.display()));
+    let id = created["id"].as_str().expect("an id");
+    let [first, twin, late] = ["LNX-1", "lnx-1", "LNX-2"].map(|name| Device::new(&test, name, ""));
+    assert!(first.agent("run --once", 2).contains("put an enrolment key"));
+    for device in [&first, &twin, &late] {
+        device.sh(&format!("fold {} | iconv -t UTF-16 >profile/enrolment.key", file.display()));
+    }
+    first.agent("encrypt disk", 0);
+    assert!(!first.path("profile/enrolment.key").exists());
+    assert!(twin.agent("run --once", 4).contains("--machine lnx-1"));
+
+    test.cluster.kill(3).await.expect("killed");
+    test.cluster.start(3).await.expect("started");
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    let EnrolmentKey { key, certificate } =
+        EnrolmentKey::parse(&fs::read(&file).expect("a file")).expect("a key");
+    for node in &test.cluster.layout().nodes {
+        first.agent(&format!("run --once --endpoints {}", node.api_address()), 0);
+        let (endpoint, tls) =
+            (node.api_address().parse().expect("an address"), key.credentials(&certificate).expect("valid"));
+        let holder = Client::new(vec![endpoint], tls, ClientOptions::default()).expect("a client");
+        assert!(matches!(holder.status().await, Err(ClientError::Denied(_))));
+    }
+
+    officer(&test, &format!("revoke {id}"));
+    assert!(late.agent("run --once", 4).contains("is revoked"));
+    first.agent("run --once", 0);
+    officer(&test, &format!("revoke {id} --with-devices"));
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    assert!(first.agent("run --once", 4).contains("needs a new enrolment key"));
+    assert_eq!(officer(&test, "list")["keys"][0]["enrolled"], 1);
+    assert_eq!(officer(&test, "devices")["devices"][0]["revoked"], true);
+    assert_eq!(
+        format!("{:?}", trail::audit_after(&test, 1, Default::default()).await)
+            .matches("DeviceEnrolled")
+            .count(),
+        3
+    );
+    first.check_is_protected(&test).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_renews_itself_before_and_after_its_end() {
+    let mut test = laid_out_for(&ClusterPlan { nodes: 1, members: 1, ..plan("") }, program_with_faults());
+    let clock = Shim::of(&test.cluster.layout().nodes[0]);
+    test.cluster.form().await.expect("it starts");
+    let device = Device::new(&test, "LNX-1", "");
+    officer(&test, &format!("create --out {}", device.path("profile/enrolment.key").display()));
+    for (day, is_new) in [(0, true), (0, false), (2, true), (200, true)] {
+        let before = device.sh("cat profile/client.crt || true");
+        clock.set_clock(day * DAY);
+        if day > 90 {
+            assert_eq!(failure(&test.run_as(&device.path("profile"), &[1], &["status"], "")).0, 4);
+        }
+        device.clock.set_clock(day * DAY);
+        device.agent("run --once", 0);
+        assert_eq!(device.sh("cat profile/client.crt") != before, is_new, "day {day}");
+    }
+}

@@ -1,0 +1,97 @@
+//! Taking over, proving and rotating, and what the agent refuses to encrypt.
+
+use super::device::*;
+use crate::common::*;
+
+fn findings(test: &TestCluster) -> String {
+    let output = test.strongroom("auditor", &[1], &["report", "findings"]);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_is_asked_once_and_a_key_that_stops_opening_is_a_finding() {
+    let test = one_node().await;
+    let device = Device::certified(&test, "LNX-1", "").encrypted();
+    device.sh("echo 'my own' >answer");
+    device.agent("run --once", 0);
+    assert!(device.sh("cat asked").contains("no recovery key for this disk yet"));
+    device.restart();
+    device.agent("run --once", 0);
+    let status = device.agent("status", 0);
+    assert!(status.contains("the key in escrow opens the disk") && status.ends_with("nothing\n"), "{status}");
+    assert_eq!(status.lines().filter(|line| !line.starts_with(' ')).count(), 5, "{status}");
+    let machine = test.strongroom("auditor", &[1], &["compliance", "get", "LNX-1"]);
+    assert!(String::from_utf8_lossy(&machine.stdout).contains("\"compliant\""), "{machine:?}");
+
+    // A bad sector in the agent's slot, the fourth that was written.
+    device.sh("rm answer; dd if=/dev/zero of=disk bs=4K seek=200 count=1 conv=notrunc");
+    device.agent("run --once", 4);
+    device.agent("run --once", 4);
+    assert_eq!(device.questions(), 2);
+    assert!(findings(&test).contains("recovery-key-does-not-open"));
+    assert!(device.agent("status", 0).contains("sudo strongroom agent rotate"));
+    device.agent("rotate --unlock-key-file listed", 4);
+    device.agent("rotate --unlock-key-file own", 0);
+    assert!(!findings(&test).contains("recovery-key"));
+    device.check_is_protected(&test).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_keys_go_even_without_the_state_but_a_slot_that_a_user_took_stays() {
+    let test = one_node().await;
+    let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
+    device.agent("run --once", 0);
+    device.sh("rm state/agent-state.json");
+    device.agent("run --once", 0);
+    device.check_is_protected(&test).await;
+    device.sh(&format!("printf new >new; cryptsetup luksChangeKey -q {FAST} -d revealed disk new"));
+    device.agent("run --once", 0);
+    device.reveal(&test, "key").await;
+    assert!(device.opens("new") && device.opens("revealed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_volumes_keep_their_keys_until_the_schedule_replaces_them() {
+    let test = one_node().await;
+    let device = Device::certified(
+        &test,
+        "LNX-1",
+        &format!("{KEY_FILE}\ndevices = ['disk', 'copy']\nrotate_days = 30"),
+    )
+    .encrypted();
+    device.sh("cp disk copy; cryptsetup luksUUID -q --uuid 00000000-0000-4000-8000-000000000001 copy");
+    for (day, is_new) in [(0, true), (29, false), (31, true), (31, false)] {
+        let before = device.id("key");
+        device.clock.set_clock(day * DAY);
+        device.agent("run --once", 0);
+        assert_eq!(device.id("key") != before, is_new, "day {day}");
+    }
+    device.check_is_protected(&test).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_device_is_encrypted_only_with_room_behind_its_file_system() {
+    let test = one_node().await;
+    let device = Device::certified(&test, "LNX-1", "");
+    device.agent("encrypt nothing", 2);
+    device.agent("encrypt bin", 2);
+    let open = std::fs::File::open(device.path("disk")).expect("a file");
+    assert!(device.agent("encrypt disk", 2).contains("is in use"));
+    drop(open);
+    let block = device.sh("truncate -s 48M disk; mkfs.ext4 -qF disk; losetup --find --show disk || true");
+    let Some(block) = block.lines().find(|line| line.starts_with("/dev/loop")) else {
+        return println!("SKIPPED: this process may not make loop devices");
+    };
+    // The loop device ends with this file, also if the test fails.
+    let _open = std::fs::File::open(block).expect("the loop device");
+    device.sh(&format!("losetup --detach {block}"));
+    assert!(device.agent("encrypt disk", 2).contains("is in use"));
+    assert!(device.agent(&format!("encrypt {block}"), 2).contains(&format!("resize2fs {block} 16M")));
+    device.sh(&format!("resize2fs {block} 16M; head -c 16M {block} >plain"));
+    device.agent(&format!("encrypt {block} --new-key-file own"), 0);
+    assert!(device.opens("own"));
+    device.reveal(&test, "key").await;
+    device.sh("cp disk copy; mv copy disk; cryptsetup luksKillSlot -q disk 1");
+    device.check_has_its_data();
+}

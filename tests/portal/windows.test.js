@@ -1,0 +1,283 @@
+// The PowerShell module for BitLocker against real nodes, and its requests made with curl.
+
+import assert from "node:assert/strict";
+import { randomUUID, sign, X509Certificate } from "node:crypto";
+import fs from "node:fs";
+import https from "node:https";
+import net from "node:net";
+import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { BROKEN, Cluster, key, listen, run } from "./cluster.js";
+import { Device, EXTERNAL_KEY, RECOVERY, shell, TPM, TPM_PIN, volume } from "./windows/device.js";
+
+const [INSTALL, ROUND, STATUS] = ["Install-StrongroomAgent", "Invoke-StrongroomRound", "Get-StrongroomStatus"];
+const [ENCRYPT, ROTATE] = ["Protect-StrongroomVolume", "Update-StrongroomKey"];
+const [ADD, DELETE] = ["ProtectKeyWithNumericalPassword", "DeleteKeyProtector"];
+const pwsh = { skip: !shell && "SKIPPED: pwsh is not installed" };
+const [cluster, stranger] = [new Cluster(), new Cluster()];
+let passwords = 0;
+const password = () => ({ id: randomUUID(), type: RECOVERY, secret: key(++passwords).secret });
+const pin = { id: randomUUID(), type: TPM_PIN };
+
+before(() => Promise.all([cluster.start(1), stranger.start(1)]));
+after(() => Promise.all([shell?.stdin.end(), cluster.stop(), stranger.stop()]));
+
+/** @param {ReturnType<typeof volume>[]} volumes */
+async function installed(...volumes) {
+  const pc = new Device(cluster.dir, volumes);
+  pc.profile = cluster.profile(await cluster.issue("agent", pc.machine));
+  await pc.ok(`${INSTALL} ${cluster.nodes[0].web} -Thumbprint ${"a".repeat(40)} -CaFile '${cluster.ca}'`);
+  return pc;
+}
+
+/** @param {{machine: string}} pc
+ * @returns {Promise<Record<string, string>>} the states of its keys, by id */
+async function escrowed({ machine }) {
+  const { keys } = await cluster.ok("auditor", `/api/v1/keys?machine=${machine}&consistency=quorum`);
+  return Object.fromEntries(keys.map((/** @type {Record<string, string>} */ found) => [found.key_id, found.state]));
+}
+
+/** @param {{id: string}} protector */
+function reveal({ id }) {
+  return cluster.ok("helpdesk-advanced", `/api/v1/keys/${id}/reveal`, { body: { reason: "locked out" } });
+}
+
+async function enrolmentKeyFile() {
+  const file = `${cluster.dir}/${randomUUID()}.key`;
+  await cluster.cli("officer", "enrolment", "create", "--devices", "1", "--days", "1", "--out", file);
+  return file;
+}
+
+/** Signs a receipt as a node would, with the key of a profile.
+ * @param {Record<string, string>} receipt
+ * @param {string} files the path of certificate and key, without the extension */
+function signed(receipt, files) {
+  const { raw, subjectAltName } = new X509Certificate(fs.readFileSync(`${files}.crt`));
+  const node = subjectAltName?.match(/spiffe:[^,]+/)?.[0] ?? "";
+  const hex = (/** @type {string} */ text) => Buffer.from(text.replaceAll("-", ""), "hex");
+  const number = (/** @type {unknown} */ value, bytes = 8) =>
+    hex(
+      Number(value)
+        .toString(16)
+        .padStart(2 * bytes, "0"),
+    );
+  const fields = [
+    ...["strongroom receipt v1", hex(receipt.cluster), receipt.cluster_name, number(receipt.term)],
+    ...[number(receipt.index), receipt.machine, receipt.volume, hex(receipt.key_id), hex(receipt.fingerprint)],
+    ...[number(Date.parse(receipt.at)), number(receipt.already_escrowed, 1), node, number(1), raw],
+  ];
+  const bytes = Buffer.concat(fields.flatMap((field) => [number(field.length, 4), Buffer.from(field)]));
+  const signature = sign("sha256", bytes, fs.readFileSync(`${files}.key`)).toString("base64");
+  return { ...receipt, node, signature, certificates: [raw.toString("base64")] };
+}
+
+test("all files parse, without the syntax and characters that Windows PowerShell lacks", pwsh, async () => {
+  const folder = fileURLToPath(new URL("../../cluster/windows", import.meta.url));
+  for (const name of fs.readdirSync(folder))
+    assert.doesNotMatch(fs.readFileSync(`${folder}/${name}`, "utf8"), /[^\n -~]/);
+  const { output } = await new Device(cluster.dir, []).ok(`
+    foreach ($file in Get-ChildItem '${folder}/*.ps*1') {
+      $tokens = $errors = $null
+      $null = [Management.Automation.Language.Parser]::ParseFile($file, [ref]$tokens, [ref]$errors)
+      $errors; $tokens | Where-Object Kind -match '^(Question|AndAnd|OrOr)'
+    }
+    Add-Type -CompilerOptions '-langversion:5' ((Get-Content -Raw '${folder}/Trust.cs') -replace 'Strongroom', 'Old')`);
+  assert.deepEqual(output, []);
+});
+
+test("encryption waits quietly for a node, and then starts with an escrowed key", pwsh, async () => {
+  const pc = await installed(volume(), volume([], { DriveLetter: "D:", VolumeType: 1 }));
+  const down = `127.0.0.1:${await listen(net.createServer((socket) => socket.destroy()))}`;
+  await pc.ok(`${INSTALL} ${down}`);
+  const refused = await pc.run(ENCRYPT);
+  assert.match(refused.error, /no node is available/);
+  const { pauses, changes, output } = await pc.run(`${ROUND} -Retry`);
+  assert.deepEqual([refused.changes, changes, output], [[], [], []], BROKEN);
+  for (let n = 1; n < 7; n++) assert.ok(pauses[n] > pauses[n - 1]);
+  assert.match((await pc.ok(STATUS)).output.join("\n"), /^.+\n.+none\n.+C: encryption\n.+never\n.+no node.+$/);
+
+  await pc.ok(`${INSTALL} ${down},${cluster.nodes[0].web}`);
+  assert.equal((await pc.run(ROUND, { refuse: "." })).requests.length, 2, "the next node is asked after a refusal");
+  assert.deepEqual((await pc.ok(`${ROUND} -Retry`)).changes, ["PrepareVolume", ADD, "ProtectKeyWithTPM", "Encrypt"]);
+  assert.equal((await pc.run(`${ENCRYPT} D:`, { failing: "EnableAutoUnlock" })).document.error.code, 0x80070057);
+  assert.deepEqual((await pc.ok(`${ENCRYPT} D: -Cancel`)).changes, []);
+  assert.deepEqual((await pc.ok(`${ENCRYPT} d:\\`)).changes, [ADD, "EnableAutoUnlock", "Encrypt", DELETE]);
+  assert.deepEqual(pc.volumes[1].protectors.map(({ type }) => type).sort(), [EXTERNAL_KEY, RECOVERY]);
+  const states = await escrowed(pc);
+  for (const protector of [...pc.passwords(0), ...pc.passwords(1)]) {
+    assert.deepEqual([states[protector.id], (await reveal(protector)).secret], ["active", protector.secret], BROKEN);
+  }
+  fs.writeFileSync(`${pc.dir}/receipt.json`, JSON.stringify(pc.file("agent-state").volumes[0].key.receipt));
+  await cluster.cli("auditor", "receipt", "verify", `${pc.dir}/receipt.json`);
+});
+
+test("a take-over changes nothing, and a reveal or the schedule rotates", pwsh, async () => {
+  const [one, two] = [password(), password()];
+  const locked = volume([password()], { DriveLetter: "D:", VolumeType: 1, protection: 2 });
+  const pc = await installed(volume([pin, one, two], { protection: 0 }), locked);
+  const { changes, document } = await pc.ok(ROUND, { user: "CORP\\user1" });
+  assert.deepEqual(
+    [changes, document.users, document.volumes[0].recovery_keys],
+    [[], ["CORP\\user1"], [one.id, two.id]],
+  );
+  assert.deepEqual(await escrowed(pc), { [one.id]: "active", [two.id]: "active" });
+  assert.deepEqual((await pc.ok(ENCRYPT)).changes, ["EnableKeyProtectors"]);
+  await reveal(one);
+  assert.deepEqual((await pc.ok(ROUND)).changes, [ADD, DELETE, DELETE]);
+  assert.deepEqual(await escrowed(pc), { [one.id]: "retired", [two.id]: "retired", [pc.passwords()[0].id]: "active" });
+  await pc.ok(`${INSTALL} -RotateDays 30`);
+  assert.deepEqual((await pc.ok(ROUND, { daysAhead: 29 })).changes, []);
+  assert.deepEqual((await pc.ok(ROUND, { daysAhead: 31 })).changes, [ADD, DELETE]);
+  assert.deepEqual(pc.volumes[0].protectors[0], pin, BROKEN);
+  assert.deepEqual((await pc.ok("Uninstall-StrongroomAgent")).changes, [], BROKEN);
+  assert.match((await pc.run(ROUND)).error, /not installed/);
+});
+
+test("an imported password is kept or replaced, and one of another machine is left alone", pwsh, async () => {
+  for (const [stored, expected] of [
+    [{ package: "AQID" }, []],
+    [{ package: "AQIDBA==" }, [ADD, DELETE]],
+    [{ machine: "ORIGINAL" }, [ADD]],
+  ]) {
+    const old = password();
+    const pc = await installed(volume([pin, old]));
+    await cluster.escrow({ ...key(passwords), machine: pc.machine, volume: randomUUID(), key_id: old.id, ...stored });
+    const { changes, error } = await pc.run(ROUND);
+    assert.deepEqual([changes, Boolean(error), (await pc.run(ROUND)).changes], [expected, "machine" in stored, []]);
+  }
+});
+
+for (const command of [ENCRYPT, ROTATE]) {
+  test(`${command} goes on with the same protector, wherever it is interrupted`, pwsh, async () => {
+    const pc = await installed();
+    const steps = new Set();
+    for (let dieAfter = 1, dead = true; dead; dieAfter++) {
+      fs.rmSync(`${pc.dir}/Strongroom/agent-state.json`, { force: true });
+      pc.volumes = [volume(command === ROTATE ? [pin, password(), password()] : [])];
+      const first = await pc.run(command, { dieAfter });
+      dead = first.dead;
+      steps.add(pc.file("agent-state").volumes[0].next?.step);
+      if (first.changes.includes("Encrypt") || first.changes.includes(DELETE)) {
+        assert.ok((await escrowed(pc))[pc.passwords().slice(-1)[0].id], BROKEN);
+      }
+      const changes = [...first.changes, ...(await pc.ok(ROUND)).changes].filter((name) => name !== "PrepareVolume");
+      assert.deepEqual(
+        changes,
+        command === ROTATE ? [ADD, DELETE, DELETE] : [ADD, "ProtectKeyWithTPM", "Encrypt"],
+        BROKEN,
+      );
+      const inUse = Object.entries(await escrowed(pc)).filter(([, state]) => state !== "retired");
+      assert.deepEqual(inUse, [[pc.passwords()[0].id, "active"]], BROKEN);
+    }
+    const encrypting = command === ENCRYPT ? ["prepared", "started"] : [];
+    assert.deepEqual([...steps].filter(Boolean), ["made", "escrowed", ...encrypting, "added", "tested", "cleared"]);
+  });
+}
+
+test("a forged receipt neither encrypts, resumes nor removes anything", pwsh, async () => {
+  const genuine = await cluster.ok("importer", "/api/v1/keys", { body: key(999) });
+  const pc = await installed(volume());
+  await pc.run(ENCRYPT, { refuse: "keys$" });
+  const altered = { ...genuine, key_id: pc.passwords()[0].id };
+  const otherNode = `${stranger.profile(await stranger.issue("node", "9"))}/node`;
+  const unsigned = `${cluster.profile(await cluster.issue("node", "9"))}/node`;
+  const { raw } = new X509Certificate(fs.readFileSync(`${unsigned}.crt`));
+  raw[raw.length - 1] ^= 1;
+  fs.writeFileSync(`${unsigned}.crt`, raw);
+  /** @type {[object, RegExp][]} */
+  const cases = [
+    [{ receipt: genuine }, /names another key/],
+    [{ receipt: altered }, /wrong signature/],
+    [{ receipt: signed(altered, `${pc.profile}/client`) }, /not signed by a node/],
+    [{ receipt: signed(altered, otherNode) }, /not signed by a node/],
+    [{ receipt: signed(altered, unsigned) }, /not signed by a node/],
+    [{ otherVolume: "Z:" }, /names another volume/],
+  ];
+  for (const [faults, words] of cases) {
+    const { changes, document } = await pc.run(ROUND, faults);
+    assert.deepEqual([changes, document.error?.code], [[], 0xa0530003], BROKEN);
+    assert.match(document.error.text, words);
+  }
+  const suspended = await installed(volume([pin, password()], { protection: 0 }));
+  assert.deepEqual((await suspended.run(ENCRYPT, { receipt: genuine })).changes, [], BROKEN);
+  assert.deepEqual((await suspended.run(ROTATE, { otherVolume: "Z:" })).changes, [ADD], BROKEN);
+});
+
+test("a server of another CA hears nothing, unless that CA is configured for the web port", pwsh, async () => {
+  const pc = await installed(volume());
+  for (const [name, ip, isHeard] of [
+    ["7", "127.0.0.1", true],
+    ["8", "127.0.0.2", false],
+  ]) {
+    const files = `${stranger.profile(await stranger.issue("node", `${name}`, "--ip", `${ip}`))}/node`;
+    const tls = { cert: fs.readFileSync(`${files}.crt`), key: fs.readFileSync(`${files}.key`) };
+    const port = await listen(https.createServer(tls, (_, answer) => answer.writeHead(503).end("{}")));
+    await pc.ok(`${INSTALL} 127.0.0.1:${port} -WebCaFile '${cluster.ca}'`);
+    assert.match((await pc.run(ROUND)).error, /certificate/, BROKEN);
+    await pc.ok(`${INSTALL} -WebCaFile '${stranger.ca}'`);
+    assert.match((await pc.run(ROUND)).error, isHeard ? /answered 503/ : /certificate/);
+  }
+});
+
+test("a lost protector is replaced, and reported while it cannot be", pwsh, async () => {
+  const pc = await installed(volume([{ id: randomUUID(), type: TPM }]));
+  assert.deepEqual((await pc.ok(ROUND)).changes, [ADD]);
+  const lost = pc.volumes[0].protectors.splice(1)[0];
+  const { document, error } = await pc.run(ROUND, { failing: ADD });
+  assert.match(error, /^the key in escrow does not open the disk/);
+  assert.deepEqual([document.error.code, document.volumes[0].recovery_keys], [0xa0530001, []]);
+  assert.equal((await pc.ok(ROUND)).document.error, undefined);
+  assert.deepEqual(await escrowed(pc), { [lost.id]: "retired", [pc.passwords()[0].id]: "active" });
+});
+
+test("a device enrols despite a lost answer, forgets the enrolment key, and renews", pwsh, async () => {
+  const pc = new Device(cluster.dir, [volume([pin, password()])]);
+  const install = `${INSTALL} ${cluster.nodes[0].web} -EnrolmentKeyFile`;
+  assert.match((await pc.run(`${install} '${cluster.ca}'`)).error, /no enrolment key/);
+  const file = await enrolmentKeyFile();
+  await pc.ok(`${install} '${file}'`);
+  assert.ok((await pc.run(ROUND, { dieAfter: 1 })).dead);
+  await pc.ok(ROUND);
+  assert.deepEqual(await escrowed(pc), { [pc.passwords()[0].id]: "active" });
+  assert.ok(!fs.existsSync(`${pc.dir}/Strongroom/enrolment.key`));
+  assert.doesNotMatch((await pc.ok(ROUND)).requests.join(), /enrolments/);
+  const [first] = pc.file("certificates").certificates;
+  await pc.ok(ROUND, { daysAhead: 2, refuse: "enrolments" });
+  assert.match(pc.file("agent-state").problem, /not renewed/);
+  await pc.ok(ROUND, { daysAhead: 2 });
+  assert.notEqual(pc.file("certificates").certificates[0], first);
+  const second = new Device(cluster.dir, []);
+  await second.ok(`${install} '${file}'`);
+  assert.match((await second.run(ROUND)).error, /answered 403/);
+});
+
+test("curl enrols, renews and makes the other requests of the module, over TLS 1.2", async () => {
+  const [pair, certificate] = [`${cluster.dir}/curl.key`, `${cluster.dir}/curl.crt`];
+  const flags = ["-sS", "--fail-with-body", "--noproxy", "*", "--tls-max", "1.2", "--cacert", cluster.ca];
+  /** @param {string} path
+   * @param {object} [body] */
+  const curl = async (path, body) => {
+    // .NET Framework sends this header with every body.
+    const post = body ? ["-H", "Expect: 100-continue", "-d", JSON.stringify(body)] : [];
+    return JSON.parse((await run("curl", [...flags, ...post, `${cluster.url()}/api/v1/${path}`])).stdout);
+  };
+  const words = "req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout";
+  const { stdout: request } = await run("openssl", [...words.split(" "), pair]);
+  const { machine, key_id } = key(998);
+  await curl("enrolments", {
+    machine,
+    request,
+    enrolment_key: fs.readFileSync(await enrolmentKeyFile(), "utf8").trim(),
+  });
+  const { certificates } = await curl("enrolments", { machine, request });
+  fs.writeFileSync(certificate, new X509Certificate(Buffer.from(certificates[0], "base64")).toString());
+  flags.push("--cert", certificate, "--key", pair);
+
+  assert.equal((await curl("keys", { ...key(998), package: "AQID", pending: true })).key_id, key_id);
+  assert.equal((await curl(`machines/${machine}/rotation`)).keys[0].state, "pending");
+  assert.equal((await curl(`keys/${key_id}/confirm`, { machine })).state, "active");
+  assert.equal((await curl("keys", key(998))).already_escrowed, true);
+  const volumes = [{ volume: "C:", kind: "os", protection: "on", conversion: "encrypted", recovery_keys: [key_id] }];
+  const document = { machine, at: new Date(), policy: { enforcement: "enforced" }, volumes };
+  assert.equal((await curl("compliance", document)).outcome, "newest");
+});
