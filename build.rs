@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use prost_types::FileDescriptorSet;
 use tonic_prost_build::Builder;
 
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     "strongroom/v1/audit.proto",
+    "strongroom/v1/backup.proto",
     "strongroom/v1/cluster.proto",
     "strongroom/v1/compliance.proto",
     "strongroom/v1/enrolment.proto",
@@ -28,11 +29,13 @@ const SECRET_MESSAGES: [&str; 5] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 21] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 23] = [
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
+    ("BackupStatus", &[]),
     ("ConfirmKeyResponse", &[]),
     ("CustodyAnswer", &[("node", r#"rename = "id""#)]),
     ("CustodyResponse", &[]),
+    ("DrillResponse", &[("fault", TEXT_OR_NULL)]),
     ("EnrolledDevice", &[]),
     ("EnrolmentKeyFacts", &[("machine", TEXT_OR_NULL)]),
     ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
@@ -67,6 +70,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("methods.rs"), methods(&descriptors))?;
     let config = tonic_prost_build::configure()
         .bytes(".strongroom.v1.peer")
+        .bytes(".strongroom.v1.BackupChunk")
         // Bytes may be of an owner that wipes them.
         .bytes(".strongroom.v1.RecoverResponse")
         .skip_debug(SECRET_MESSAGES);

@@ -1,4 +1,4 @@
-//! Keys and compliance of many machines: `cargo bench --bench compliance [-- MACHINES]`.
+//! Keys and compliance of many machines: `cargo bench --bench compliance [-- [MACHINES] [backup]]`.
 //!
 //! A cluster of three real processes takes 20,000 machines (or as many as given), as a migration would bring
 //! them: first the inventory of a directory, then two recovery keys of each machine by bulk import, then a
@@ -23,9 +23,13 @@
 //!   quiet p99. The log is filled beforehand until a snapshot is due, and the escrows begin with it. The last
 //!   table includes a part of that log, which is kept after a snapshot.
 //!
+//! With `backup`, the bench measures the commands of `strongroom backup` after the load, and nothing else.
+//!
 //! Everything runs on one machine, beside the bench, in the directory for temporary files (`TMPDIR`), which
 //! should be on a disk. Compare only figures of one run.
 
+#[path = "compliance/backup.rs"]
+mod backup;
 #[path = "../tests/common/mod.rs"]
 mod common;
 #[path = "shared/keys.rs"]
@@ -85,6 +89,9 @@ async fn main() {
     settled(&test, "after the load").await;
     nodes::compacted(&test).await;
     settled(&test, "written anew").await;
+    if std::env::args().any(|argument| argument == "backup") {
+        return backup::show(&mut test).await;
+    }
     reports(&test, beginning).await;
     settled(&test, "after the reports").await;
     restart::show_both(&mut test, machines, beginning + 10_000).await;

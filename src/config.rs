@@ -7,6 +7,7 @@
 //! corrections is enough. Unknown fields are errors: a misspelt limit must not silently become the default.
 
 mod agent;
+mod backup;
 mod layers;
 mod load;
 mod read;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
+pub use self::backup::{BackupSettings, Period};
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;
@@ -87,6 +89,9 @@ pub struct Config {
     /// The portal and the JSON API. Without the section, the node opens no port for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<WebSettings>,
+    /// The schedule and the folder of backups: see [`Config::backup_settings`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSettings>,
 }
 
 /// The addresses a node listens on.
@@ -260,6 +265,7 @@ impl Config {
             hold_feature_level: reader.optional_number("upgrade.hold_feature_level", FEATURE_LEVELS),
         };
         let web = reader.has_section("web").then(|| WebSettings::read(reader, &listen, &advertise));
+        let backup = reader.has_section("backup").then(|| BackupSettings::read(reader, &data_dir));
         let identity = IdentityFile { node_key };
         Self {
             cluster: cluster.unwrap_or_else(|| "unknown".parse().expect("a name by construction")),
@@ -275,7 +281,13 @@ impl Config {
             raft,
             upgrade,
             web,
+            backup,
         }
+    }
+
+    /// The section `[backup]`, or what holds without it.
+    pub fn backup_settings(&self) -> BackupSettings {
+        self.backup.clone().unwrap_or_else(|| BackupSettings::unscheduled(&self.data_dir))
     }
 
     /// Settings that a node accepts, but that defeat their purpose.

@@ -16,6 +16,7 @@
 //! | [`http`] | the admin port: `/metrics`, `/livez`, `/readyz` |
 //! | [`web`] | the web port: the portal, the JSON API, signing in; it calls the operations of [`rpc`] |
 //! | [`rpc`] | the gRPC services, [`rpc::wire`] (protobuf to domain) and [`rpc::guard`] (identity to role) |
+//! | [`backup`] | the backup file: write, verify, restore, drill, and the schedule of a node |
 //! | [`raft`] | the only room that names openraft: propose, read, membership, peer network, upkeep |
 //! | [`store`] | the only room that names sled and raft-log: log, machine, snapshots, formats |
 //! | [`seal`] | the keyring, sealing and opening of secrets, receipts, checkpoints of the audit trail |
@@ -36,6 +37,7 @@
 //! | an import | [`import`] → `client/escrow_many.rs` → `rpc/escrow_many.rs`, then as one write for many keys; machines go by `client/machines.rs` → `rpc/machines.rs` |
 
 pub mod agent;
+pub mod backup;
 pub mod cli;
 pub mod client;
 pub mod config;

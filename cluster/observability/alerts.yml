@@ -341,6 +341,35 @@ groups:
           summary: "{{ $labels.instance }} can open no key"
           description: "Its private identity is not one that the keyring is sealed to: replace the node (docs/members.md)."
 
+      # Twice the longest period of a node, or two days if no node has a schedule.
+      - alert: StrongroomBackupOld
+        expr: >-
+          time() - max(strongroom_backup_verified_timestamp_seconds{job="strongroom"})
+          > 2 * (max(strongroom_backup_interval_seconds{job="strongroom"}) > 0 or vector(86400))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No node has a recent verified backup"
+          description: "status says why backups fail. If no node has a schedule, set backup.every (docs/backup.md)."
+
+      - alert: StrongroomBackupFailing
+        expr: strongroom_backup_failed{job="strongroom"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last backup of {{ $labels.instance }} failed"
+          description: "status and the node's log say why. Its last good backup stays (docs/backup.md)."
+
+      - alert: StrongroomDrillFailed
+        expr: max(strongroom_backup_drills_failed{job="strongroom"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A node could not restore its newest backup"
+          description: "status says why. Mend that, and run backup drill at that node (docs/backup.md)."
+
       - alert: StrongroomVersionsDiffer
         expr: count(count by (version) (strongroom_build_info{job="strongroom"})) > 1
         for: 2h

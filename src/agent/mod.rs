@@ -43,7 +43,7 @@ pub use self::volume::Asking;
 use self::volume::{VolumeWork, ask_new_passphrase};
 use crate::client::EndpointAddress;
 use crate::config::AgentSettings;
-use crate::domain::ids::Timestamp;
+use crate::raft::now;
 use crate::secret::Secret;
 
 /// The longest pause after the first round that failed. It doubles with each further one.
@@ -176,10 +176,6 @@ impl Agent {
             sleep(ORDER_POLL).await;
         }
     }
-}
-
-fn now() -> Timestamp {
-    Timestamp(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
 }
 
 fn random_up_to(longest: Duration) -> Duration {

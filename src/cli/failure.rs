@@ -7,8 +7,9 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-use super::output::OutputFormat;
+use super::output::{OutputFormat, shown_path};
 use crate::agent::{AgentError, AgentErrorKind};
+use crate::backup::BackupError;
 use crate::client::ClientError;
 use crate::domain::ids::Invalid;
 use crate::error::chain;
@@ -130,6 +131,22 @@ impl From<AgentError> for Failure {
     }
 }
 
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        let failure = Self::failed(chain(&error));
+        match error {
+            BackupError::Io { path, source } => {
+                Self::new(Exit::Invalid, format!("file: {}: {source}", shown_path(&path)))
+            }
+            BackupError::NotABackup => failure.with_hint("if it is compressed or encrypted, unpack it first"),
+            BackupError::Signature(_) => {
+                failure.with_hint("if the CA has changed since, give the old one with --ca FILE")
+            }
+            _ => failure,
+        }
+    }
+}
+
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         let exit = match &error {
@@ -172,7 +189,8 @@ impl From<ServerError> for Failure {
             | ServerError::RecoveryUnfinished(_)
             | ServerError::Store(StoreError::Locked(_)) => Exit::Conflict,
             ServerError::Identity { .. } | ServerError::Tls(_) => Exit::Invalid,
-            ServerError::Listen { .. }
+            ServerError::Backup(_)
+            | ServerError::Listen { .. }
             | ServerError::Node(_)
             | ServerError::Seal(_)
             | ServerError::Store(_) => Exit::Failed,

@@ -7,6 +7,7 @@ mod agent;
 mod approval;
 mod args;
 mod audit;
+mod backup;
 mod bench;
 mod cert;
 mod compliance;
@@ -149,6 +150,9 @@ enum RootCommand {
     /// Read, export and verify the audit trail.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
+    /// Make, verify, read and restore backups.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// Measure a cluster under load.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
@@ -244,6 +248,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Agent(agent) => wait(Box::pin(agent.run(&global, printer))),
         RootCommand::Approval(approval) => wait(Box::pin(approval.run(&global, printer))),
         RootCommand::Audit(audit) => wait(Box::pin(audit.run(&global, printer))),
+        RootCommand::Backup(backup) => wait(Box::pin(backup.run(&global, printer))),
         RootCommand::Bench(bench) => wait(Box::pin(bench.run(&global, printer))),
         RootCommand::Cert(cert) => cert::run(cert, printer),
         RootCommand::Compliance(compliance) => wait(Box::pin(compliance.run(&global, printer))),
@@ -433,18 +438,24 @@ fn command() -> clap::Command {
         "cert" | "completions" | "demo" | "dev" | "health" | "init" | "man" | "receipt"
         | "recover-cluster" | "server" => offline(subcommand),
         "compliance" => subcommand.mut_subcommand("schema", offline),
+        "backup" => subcommand.mut_subcommands(|command| match command.get_name() {
+            "hook" | "restore" | "show" | "verify" => offline(command),
+            _ => command,
+        }),
         "keyring" => subcommand.mut_subcommand("open", offline),
         _ => subcommand,
     })
 }
 
-/// A command that contacts no node.
+/// A command that takes no endpoints.
 fn offline(command: clap::Command) -> clap::Command {
     let verifies = command.get_name() == "verify";
+    let waits = command.get_name() == "hook";
     let prints_text_only = matches!(command.get_name(), "completions" | "dev" | "man" | "schema");
     command
         .mut_args(|argument| match argument.get_id().as_str() {
-            "endpoints" | "timeout" | "zone" => argument.hide(true),
+            "endpoints" | "zone" => argument.hide(true),
+            "timeout" if !waits => argument.hide(true),
             "profile" if !verifies => argument.hide(true),
             "output" if prints_text_only => argument.hide(true),
             _ => argument,

@@ -32,6 +32,12 @@ impl NodeConfig {
         Ok(loaded.config)
     }
 
+    /// Loads the configuration, without a look at the files that it names.
+    pub(super) fn load_unchecked(&self) -> Result<Config, Failure> {
+        let loaded = Loaded::load(&self.config, Overrides::new(std::env::vars_os(), &self.set));
+        Ok(loaded.map_err(|error| refused(&self.config, error))?.config)
+    }
+
     /// Prints the configuration with the source of each value, if a node can run with it.
     pub(super) fn check(&self, printer: Printer) -> Result<(), Failure> {
         let (loaded, mut findings) = self.load()?;

@@ -180,6 +180,16 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
     format!("{consistency}, node {node} at {applied}; {quorum}{leader}")
 }
 
+/// A length of time, rounded down to one unit.
+pub(super) fn age(milliseconds: u64) -> String {
+    match milliseconds / 1_000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
 /// A path for an error message, unless it may be a recovery key that was typed in its place.
 pub fn shown_path(path: &Path) -> String {
     let text = path.display().to_string();

@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-use super::output::{cell, table, wrapped};
+use super::output::{age, cell, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
 use crate::domain::ids::Timestamp;
 use crate::proto::json::known;
-use crate::proto::{KeyringStatus, NodeStatus, StatusResponse};
+use crate::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 /// Digits of a digest in the table: enough to see a difference.
 const DIGEST_SHOWN: usize = 12;
@@ -33,6 +33,7 @@ struct StatusReport<'a> {
     warnings: &'a [String],
     feature_level: Option<u32>,
     keyring: Option<&'a KeyringStatus>,
+    backup: Option<BackupStatus>,
     nodes: Vec<NodeReport<'a>>,
 }
 
@@ -80,6 +81,8 @@ struct NodeReport<'a> {
     opening_fault: Option<&'a str>,
     clock_ahead_ms: Option<i64>,
     clock_fault: Option<&'a str>,
+    frozen: Option<bool>,
+    backup_fault: Option<&'a str>,
 }
 
 /// The progress of a node that does not catch up, or that returns keys which the cluster lost.
@@ -106,6 +109,7 @@ impl<'a> StatusReport<'a> {
             warnings: &status.warnings,
             feature_level: (status.feature_level > 0).then_some(status.feature_level),
             keyring: status.keyring.as_ref(),
+            backup: status.backup,
             nodes,
         }
     }
@@ -124,10 +128,13 @@ impl<'a> StatusReport<'a> {
         // Shown only until the old data keys are gone.
         let keyring = self.keyring.filter(|keyring| keyring.has_old_data_keys);
         let keyring = keyring.map(|keyring| format!("\n{}", keyring::text_of(keyring))).unwrap_or_default();
+        let backup = self.backup.map_or("no verified backup".to_owned(), |backup| {
+            format!("last verified backup {} ago, at node {}", age(backup.age_ms), backup.node)
+        });
         let warnings: String =
             self.warnings.iter().map(|warning| format!("\n{}", wrapped("warning: ", warning))).collect();
         format!(
-            "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}{keyring}{warnings}\n\n{}\n\n{}",
+            "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}\n{backup}{keyring}{warnings}\n\n{}\n\n{}",
             self.cluster_name.unwrap_or_default(),
             self.term,
             self.answered_by,
@@ -205,6 +212,8 @@ impl<'a> NodeReport<'a> {
             opening_fault: known(&node.opening_fault),
             clock_ahead_ms: is_up.then_some(node.clock_ahead_ms),
             clock_fault: known(&node.clock_fault),
+            frozen: is_up.then_some(node.frozen),
+            backup_fault: known(&node.backup_fault),
         }
     }
 
@@ -214,6 +223,7 @@ impl<'a> NodeReport<'a> {
             _ if self.quarantine.is_some() => Some("quarantined"),
             _ if self.doubt.is_some() => Some("in doubt"),
             _ if self.draining == Some(true) => Some("stopping"),
+            _ if self.frozen == Some(true) => Some("frozen"),
             _ => self.agreement,
         }
     }
@@ -342,6 +352,13 @@ mod tests {
             ..node(2, "follower", 12_345_670)
         };
         StatusResponse {
+            backup: Some(BackupStatus {
+                node: 2,
+                index: 7,
+                at_ms: 1_000,
+                age_ms: 10_800_000,
+                drilled_at_ms: None,
+            }),
             cluster: "b0b1c2d3-0000-4000-8000-000000000001".into(),
             cluster_name: "demo".into(),
             leader: Some(1),

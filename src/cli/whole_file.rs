@@ -57,6 +57,16 @@ impl WholeFile {
     /// since.
     pub(super) fn write(mut self, content: &[u8]) -> io::Result<()> {
         self.file.write_all(content)?;
+        self.finish()
+    }
+
+    /// The file under its temporary name, for content that comes in pieces.
+    pub(super) fn unfinished(&mut self) -> &mut NamedTempFile {
+        &mut self.file
+    }
+
+    /// Gives the file its name, as [`WholeFile::write`] does.
+    pub(super) fn finish(self) -> io::Result<()> {
         // Without the syncs, a power cut could lose a receipt on which a device relies to encrypt its disk,
         // or a package whose reveal is on record.
         self.file.as_file().sync_all()?;

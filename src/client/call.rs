@@ -11,6 +11,7 @@ use crate::domain::lookup::FIND_LIMIT_MAX;
 use crate::domain::records::USERS_PER_MACHINE_MAX;
 use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::proto::audit_service_client::AuditServiceClient;
+use crate::proto::backup_service_client::BackupServiceClient;
 use crate::proto::cluster_service_client::ClusterServiceClient;
 use crate::proto::compliance_service_client::ComplianceServiceClient;
 use crate::proto::enrolment_service_client::EnrolmentServiceClient;
@@ -80,6 +81,9 @@ macro_rules! unary {
 unary! {
     AuditServiceClient {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse;
+    }
+    BackupServiceClient {
+        thaw(ThawRequest) -> ThawResponse;
     }
     ClusterServiceClient {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse;

@@ -15,6 +15,7 @@
 
 mod attempts;
 mod audit;
+mod backup;
 mod call;
 mod compliance;
 mod connection;
@@ -40,6 +41,7 @@ use uuid::Uuid;
 pub(crate) use self::attempts::ATTEMPT_MIN;
 pub use self::attempts::ATTEMPT_TIMEOUT;
 pub use self::audit::AuditTrail;
+pub use self::backup::BackupDownload;
 #[allow(deprecated)]
 pub use self::compliance::Decision;
 pub use self::compliance::ExemptionDecision;

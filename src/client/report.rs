@@ -1,11 +1,11 @@
 //! Reports, from the first node that can make them.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tonic::Streaming;
 
-use super::stream::{message, next};
-use super::{Budget, Client, ClientError, EndpointTrouble};
+use super::stream::next;
+use super::{Budget, Client, ClientError};
 use crate::metadata::TraceId;
 use crate::proto::compliance_service_client::ComplianceServiceClient;
 use crate::proto::report_chunk::Part;
@@ -29,50 +29,17 @@ impl Client {
     /// # Errors
     /// Any [`ClientError`] of the beginning; later ones come from [`Report::next`].
     pub async fn report(&self, request: &ReportRequest) -> Result<Report, ClientError> {
-        let (trace, began) = (TraceId::draw(), Instant::now());
-        let mut troubles: Vec<EndpointTrouble> = Vec::new();
-        for _ in 0..self.pool.endpoints() {
-            let opened = self.pool.call_from(trace.clone(), |channel, budget: Budget| {
-                // No deadline: the length of the report decides how long it takes.
-                let request = budget.unbounded(request.clone());
-                async move { ComplianceServiceClient::new(channel).report(request).await }
-            });
-            let (mut stream, endpoint) = match opened.await {
-                Ok(opened) => opened,
-                Err(ClientError::Unavailable { troubles: others, .. }) if !troubles.is_empty() => {
-                    let known =
-                        |other: &EndpointTrouble| troubles.iter().any(|one| one.endpoint == other.endpoint);
-                    let others: Vec<_> = others.into_iter().filter(|other| !known(other)).collect();
-                    troubles.extend(others);
-                    break;
-                }
-                Err(error) => return Err(error),
-            };
-            // This endpoint failed before, so the remaining ones do not answer.
-            if troubles.iter().any(|trouble| trouble.endpoint == endpoint.address()) {
-                break;
+        let open = |channel, budget: Budget| {
+            // No deadline: the length of the report decides how long it takes.
+            let request = budget.unbounded(request.clone());
+            async move { ComplianceServiceClient::new(channel).report(request).await }
+        };
+        match self.begin_stream(ROWS_TIMEOUT, open).await? {
+            (ReportChunk { part: Some(Part::Header(header)) }, stream, trace) => {
+                Ok(Report { header, stream, trace, totals: None })
             }
-            match message(&mut stream, ROWS_TIMEOUT).await {
-                Ok(ReportChunk { part: Some(Part::Header(header)) }) => {
-                    return Ok(Report { header, stream, trace, totals: None });
-                }
-                Ok(_) => {
-                    let what = "a report did not begin with its header";
-                    return Err(ClientError::Malformed { what });
-                }
-                Err(status) => {
-                    let trouble = endpoint.broke_off(status);
-                    troubles.push(trouble.map_err(|error| error.with_request_id(&trace))?);
-                }
-            }
+            _ => Err(ClientError::Malformed { what: "a report did not begin with its header" }),
         }
-        Err(ClientError::Unavailable {
-            waited: began.elapsed(),
-            rounds: 1,
-            reached: true,
-            request_id: Some(trace),
-            troubles,
-        })
     }
 }
 

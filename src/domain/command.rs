@@ -4,6 +4,7 @@ mod reply;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup::BackupAction;
 use super::compliance::{ExemptionRuling, MachineReport};
 use super::enrolment::EnrolmentAction;
 use super::features::FeatureLevel;
@@ -103,6 +104,8 @@ pub enum Action {
     SignOut(u64),
     /// Make or revoke an enrolment key, or enrol or revoke a device.
     Enrolment(EnrolmentAction),
+    /// Record a backup or a drill, or begin a restored cluster.
+    Backup(BackupAction),
 }
 
 impl Action {
@@ -153,6 +156,7 @@ impl Action {
             Self::Review(_) => "review",
             Self::SignOut(_) => "sign-out",
             Self::Enrolment(_) => "enrolment",
+            Self::Backup(_) => "backup",
         }
     }
 }

@@ -50,14 +50,19 @@ impl FeatureLevel {
     pub const SESSIONS: Self = Self(9);
     /// Devices get their certificates from the cluster.
     pub const ENROLMENT: Self = Self(10);
+    /// Backups and drills are recorded.
+    pub const BACKUPS: Self = Self(11);
+    /// A machine forgets its users when its device is revoked or replaced.
+    pub const REVOKED_USERS: Self = Self(11);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self(10);
+    pub const SUPPORTED: Self = Self(11);
 
     /// The lowest level that allows `command`.
     pub fn required_by(command: &Command) -> Self {
         match &command.action {
             Action::SignOut(_) => Self::SESSIONS,
-Action::Enrolment(_) => Self::ENROLMENT,
+            Action::Enrolment(_) => Self::ENROLMENT,
+            Action::Backup(_) => Self::BACKUPS,
             // Releases without end users cannot even decode a command from one.
             _ if command.by.role == Role::SelfService => Self::DESK,
             Action::SetPolicy(set) if set.policy.contains(DOMAINS) => Self::NAMES,

@@ -28,6 +28,7 @@
 //! | [`compliance`] | reports of devices about their volumes, and how they compare with the policy |
 //! | [`reports`] | reports for people: machine by machine, and about the audit trail |
 //! | [`audit`] | the hash chain of audit records, its exports and their check |
+//! | [`backup`] | the last verified backup and the last drill of each node |
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`memory`] | a state in memory, for tests |
 
@@ -35,6 +36,7 @@
 
 pub mod apply;
 pub mod audit;
+pub mod backup;
 pub mod command;
 pub mod compliance;
 pub mod deposit;

@@ -14,6 +14,8 @@ use super::named::named;
 pub enum Operation {
     /// Grant or reject reveals that somebody else asked for, and list them.
     Approve,
+    /// Receive a backup, and have a node try to restore one.
+    BackUp,
     /// Add, promote, demote, remove or replace a member, or move the leadership.
     ChangeMembership,
     /// Challenge every member to prove that it holds a key.
@@ -28,6 +30,8 @@ pub enum Operation {
     Find,
     /// Make the first entry of a new cluster. No RPC: a node does it itself, when told to.
     Initialize,
+    /// Record the backups in the folder of a node, and restore one. No RPC: nodes do it by themselves.
+    KeepBackups,
     /// Make and revoke enrolment keys, and revoke enrolled devices.
     ManageEnrolment,
     /// Allow the commands of a newer release. No RPC: the leader does it once every member can apply them.
@@ -66,6 +70,7 @@ pub enum Operation {
 
 named!(Operation:
     Approve = "approve reveals",
+    BackUp = "make or test backups",
     ChangeMembership = "change the membership",
     Custody = "ask for custody",
     DecideExemption = "decide about exemptions",
@@ -73,6 +78,7 @@ named!(Operation:
     EscrowMany = "import keys and machines",
     Find = "look keys up",
     Initialize = "initialise a cluster",
+    KeepBackups = "record or restore backups",
     ManageEnrolment = "manage enrolment",
     RaiseFeatureLevel = "raise the feature level",
     ReadAudit = "read the audit trail",
@@ -115,7 +121,7 @@ pub fn allows(role: Role, operation: Operation) -> bool {
         Role::Node => {
             matches!(
                 operation,
-                Initialize | RaiseFeatureLevel | Reconcile | RecoverCluster | Reseal | Salvage
+                Initialize | KeepBackups | RaiseFeatureLevel | Reconcile | RecoverCluster | Reseal | Salvage
             )
         }
         Role::Officer => matches!(
@@ -135,7 +141,8 @@ pub fn allows(role: Role, operation: Operation) -> bool {
         ),
         Role::Operator => matches!(
             operation,
-            ChangeMembership
+            BackUp
+                | ChangeMembership
                 | Custody
                 | Find
                 | Initialize
@@ -163,18 +170,19 @@ mod tests {
     fn each_role_may_do_exactly_what_the_table_says() {
         // One column for each operation, in the order of `Operation::ALL`.
         let table = [
-            // approve change custody decide-exemption escrow escrow-many find init enrolment raise read-audit
-            // read-compliance reconcile recover recover-cluster report-compliance report-compliance-many
-            // request-exemption reseal rotate salvage set-compliance-policy set-policy show-policy status
-            (Role::Agent, "....x..........x........x"),
-            (Role::Auditor, "..x...x...xx...........xx"),
-            (Role::Helpdesk, "..x...x....x.x...x.....xx"),
-            (Role::HelpdeskAdvanced, "x.x...x....x.x...x.....xx"),
-            (Role::Importer, "....xx.........xx.......x"),
-            (Role::Node, ".......x.x..x.x...x.x...."),
-            (Role::Officer, "x.xx..x.x..x.......xxxxxx"),
-            (Role::Operator, ".xx...xx...x.....x.x...xx"),
-            (Role::SelfService, "......x......x..........x"),
+            // approve back-up change custody decide-exemption escrow escrow-many find init keep-backups enrolment
+            // raise read-audit read-compliance reconcile recover recover-cluster report-compliance
+            // report-compliance-many request-exemption reseal rotate salvage set-compliance-policy set-policy
+            // show-policy status
+            (Role::Agent, ".....x...........x........x"),
+            (Role::Auditor, "...x...x....xx...........xx"),
+            (Role::Helpdesk, "...x...x.....x.x...x.....xx"),
+            (Role::HelpdeskAdvanced, "x..x...x.....x.x...x.....xx"),
+            (Role::Importer, ".....xx..........xx.......x"),
+            (Role::Node, "........xx.x..x.x...x.x...."),
+            (Role::Officer, "x..xx..x..x..x.......xxxxxx"),
+            (Role::Operator, ".xxx...xx....x.....x.x...xx"),
+            (Role::SelfService, ".......x.......x..........x"),
         ];
         assert_eq!(table.map(|(role, _)| role), Role::ALL);
         for (role, row) in table {

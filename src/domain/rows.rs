@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::audit::ChainHead;
+use super::backup::BackupRecord;
 use super::command::Reply;
 use super::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact, Moment,
@@ -108,6 +109,7 @@ macro_rules! row {
 
 row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()));
 row!(AuditRecord, Audit, |record| number_key(record.sequence));
+row!(BackupRecord, Backup, |record| number_key(record.node));
 row!(ClusterRecord, Cluster, |_| ONLY_ROW.to_vec());
 row!(ComplianceChange, ComplianceChange, |change| Self::row_key(&change.machine, change.moment()));
 row!(CompliancePolicyRecord, CompliancePolicy, |_| ONLY_ROW.to_vec());

@@ -92,6 +92,8 @@ pub enum Table {
     EnrolmentKey = 35,
     /// Folded host name, zero byte, folded domain: enrolled devices.
     Device = 36,
+    /// Node id (8 bytes, big endian): its last verified backup and its last drill.
+    Backup = 37,
 }
 
 /// A type of row.

@@ -67,7 +67,7 @@ fn every(period: Duration) -> Interval {
 }
 
 /// Converts a reply that the proposer did not expect: a refusal by the domain, or a bug.
-fn unexpected(reply: Reply) -> NodeError {
+pub(crate) fn unexpected(reply: Reply) -> NodeError {
     match reply {
         Reply::Refused(refusal) => refusal.into(),
         other => NodeError::Fatal(format!("unexpected answer {other:?}")),

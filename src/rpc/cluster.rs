@@ -41,7 +41,8 @@ impl ClusterService for Context {
         let nodes =
             join_all(members.iter().map(|(id, (member, voter))| self.node_status(*id, member, *voter))).await;
         let feature_level = self.node.feature_level()?;
-        let warnings = feature_level_warnings(feature_level, &nodes);
+        let (backup, failed_drills) = self.backup_status()?;
+        let warnings = [feature_level_warnings(feature_level, &nodes), failed_drills].concat();
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
@@ -52,6 +53,7 @@ impl ClusterService for Context {
             answered_by: self.node.options().id,
             feature_level: feature_level.0,
             warnings,
+            backup,
             keyring: wire::keyring_status(&self.node.view()?)?,
             ..StatusResponse::default()
         };
@@ -114,6 +116,8 @@ impl Context {
             quarantine: self.node.held_log().map(|held| held.to_string()).unwrap_or_default(),
             feature_level: options.feature_level.0,
             draining: self.is_draining(),
+            frozen: self.backups.is_frozen(),
+            backup_fault: self.backups.fault().unwrap_or_default(),
             disk_free_bytes: usage.map_or(0, |usage| usage.space.free),
             disk_size_bytes: usage.map_or(0, |usage| usage.space.size),
             disk_used_bytes: usage.map_or(0, |usage| usage.disk_bytes()),

@@ -123,6 +123,19 @@ impl Context {
         Ok((caller, None))
     }
 
+    /// Checks that the caller has the identity of this very node, as a hook on its machine does.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` for anyone else.
+    pub(super) fn admit_self<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let (by, own) = (&self.certificate(request)?.identity, self.tls.identity());
+        if *by == own {
+            Ok(())
+        } else {
+            Err(Status::permission_denied(format!("only {own} may ask for this, not {by}")))
+        }
+    }
+
     /// Audits, through a quorum, that `caller` asked for something its role may not do. Apply denies the
     /// action as well, and limits how many such records one person can cause. Without a quorum, only this
     /// node's log tells of the denial: the journal is reserved for people who may see keys.

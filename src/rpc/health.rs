@@ -151,6 +151,9 @@ fn node_warnings(
         let fault = &node.journal_fault;
         warnings.push(format!("without a quorum node {id} shows no keys, its journal is damaged: {fault}"));
     }
+    if !node.backup_fault.is_empty() {
+        warnings.push(format!("the last backup of node {id} failed: {}", node.backup_fault));
+    }
     if node.journal_begun_anew {
         warnings.push(format!(
             "the journal of node {id} was put back to an older copy, or another node uses it: it has begun a new one"

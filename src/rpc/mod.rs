@@ -3,6 +3,7 @@
 //! else.
 
 pub mod audit;
+mod backup;
 pub mod cluster;
 pub mod compliance;
 pub mod custody;
@@ -34,6 +35,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use crate::backup::BackupKeeper;
 use crate::domain::command::{Command, Reply};
 use crate::mutation::Mutation;
 use crate::proto::Freshness;
@@ -66,6 +68,8 @@ pub struct Context {
     pub sessions: sessions::Sessions,
     /// The CA of enrolled devices, once this node has the keyring.
     pub devices: Arc<OnceLock<DeviceAuthority>>,
+    /// The backups in the folder of this node.
+    pub backups: Arc<BackupKeeper>,
 }
 
 impl Context {

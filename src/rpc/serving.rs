@@ -1,4 +1,4 @@
-//! Long streams: an import, an upload of many documents, a report, a reading of the audit trail.
+//! Long streams: an import, an upload of many documents, a report, a backup, a reading of the audit trail.
 //!
 //! A stream lasts as long as its client wants. So each kind has few slots ([`StreamSlots`]), and a stream
 //! ([`Serving`]) loses its slot when the client stops reading answers or stops sending, even if the
@@ -19,6 +19,7 @@ use tracing::Instrument as _;
 
 use super::Context;
 use super::audit::AUDIT_READERS_MAX;
+use super::backup::{BACKUPS_SENT_MAX, FREEZES_MAX};
 use super::compliance::UPLOADERS_MAX;
 use super::escrow_many::IMPORTS_MAX;
 use super::guard::{CallerConnection, stopping};
@@ -43,6 +44,8 @@ pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>>
 #[derive(Debug, Clone)]
 pub struct NodeStreams {
     pub(super) audit_readers: StreamSlots,
+    pub(super) backups: StreamSlots,
+    pub(super) freezes: StreamSlots,
     pub(super) imports: StreamSlots,
     pub(super) reports: StreamSlots,
     pub(super) uploads: StreamSlots,
@@ -52,6 +55,8 @@ impl Default for NodeStreams {
     fn default() -> Self {
         Self {
             audit_readers: StreamSlots::new("readers of the audit trail", AUDIT_READERS_MAX),
+            backups: StreamSlots::new("backups", BACKUPS_SENT_MAX),
+            freezes: StreamSlots::new("freezes", FREEZES_MAX),
             imports: StreamSlots::new("imports", IMPORTS_MAX),
             reports: StreamSlots::new("reports", REPORTS_MAX),
             uploads: StreamSlots::new("streams of uploads", UPLOADERS_MAX),

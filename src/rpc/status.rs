@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
 
+use crate::backup::BackupError;
 use crate::domain::command::{ApprovalAsked, Refusal, Reply};
 use crate::domain::ids::{Invalid, RequestId};
 use crate::domain::journal::DegradedAsk;
@@ -44,8 +45,10 @@ impl From<NodeError> for Status {
             | NodeError::Stopped(_)
             | NodeError::Unconfirmed(_)
             | NodeError::Fatal(_) => Code::Unavailable,
-            // There is no disk space or slot for a report now.
-            NodeError::Store(StoreError::Crowded | StoreError::SpoolFull(_)) => Code::ResourceExhausted,
+            // There is no disk space or slot for a report or a backup now.
+            NodeError::Store(StoreError::Crowded | StoreError::NoRoom { .. } | StoreError::SpoolFull(_)) => {
+                Code::ResourceExhausted
+            }
             NodeError::Store(StoreError::Abandoned | StoreError::Busy | StoreError::Closed) => {
                 Code::Unavailable
             }
@@ -75,6 +78,18 @@ impl From<NodeError> for Status {
                 "the outcome is unknown; repeating the request with the same id is safe",
             ),
             _ => status,
+        }
+    }
+}
+
+impl From<BackupError> for Status {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Node(error) => error.into(),
+            BackupError::Missing(_) => {
+                with(Self::not_found(error.to_string()), HINT_KEY, "set backup.every in its configuration")
+            }
+            error => Self::internal(chain(&error)),
         }
     }
 }

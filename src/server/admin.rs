@@ -89,6 +89,7 @@ impl Admin for AdminView {
             journal,
             key_check(&node.upkeep.key_check.report()),
             self.state(),
+            self.backups(),
             node.options().metrics.collect(),
         ];
         parts.concat()
@@ -268,6 +269,27 @@ impl AdminView {
             strongroom_certificate_not_before_timestamp_seconds = tls.not_before();
             /// Start of the validity of each CA of the bundle, in seconds since the Unix epoch.
             strongroom_ca_certificate_not_before_timestamp_seconds = MetricValues::gauges("subject", starts);
+        }
+    }
+
+    fn backups(&self) -> Vec<Metric> {
+        let (keeper, (backup, failed_drills)) =
+            (&self.context.backups, self.context.backup_status().unwrap_or_default());
+        let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
+        metric_list! {
+            /// When the newest verified backup of any member began, in seconds since the Unix epoch; 0 if there is
+            /// none.
+            strongroom_backup_verified_timestamp_seconds = backup.map_or(0.0, |backup| seconds(backup.at_ms));
+            /// When a drill last passed, in seconds since the Unix epoch; 0 if the last one of no member did.
+            strongroom_backup_drilled_timestamp_seconds = backup.and_then(|backup| backup.drilled_at_ms).map_or(0.0, seconds);
+            /// Members whose last drill failed.
+            strongroom_backup_drills_failed = failed_drills.len() as u64;
+            /// Time between two scheduled backups of this node; 0 without a schedule.
+            strongroom_backup_interval_seconds = keeper.interval().unwrap_or_default().as_secs_f64();
+            /// 1 if the last backup of this node failed.
+            strongroom_backup_failed = keeper.fault().is_some();
+            /// 1 while this node avoids the leadership because an image of its machine is being made.
+            strongroom_frozen = keeper.is_frozen();
         }
     }
 

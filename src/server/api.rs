@@ -15,6 +15,7 @@ use super::slots::{NoSlot, SlotPool};
 use crate::domain::ids::Role;
 use crate::proto::DESCRIPTORS;
 use crate::proto::audit_service_server::AuditServiceServer;
+use crate::proto::backup_service_server::BackupServiceServer;
 use crate::proto::cluster_service_server::ClusterServiceServer;
 use crate::proto::compliance_service_server::ComplianceServiceServer;
 use crate::proto::enrolment_service_server::EnrolmentServiceServer;
@@ -31,9 +32,10 @@ use crate::rpc::{API_MESSAGE_MAX_BYTES, Context};
 /// could block all other clients by leaving its requests unfinished.
 const IN_FLIGHT_PER_AGENT_MAX: usize = 16;
 /// The services that gRPC health reports on. The empty name is the node as a whole.
-const HEALTH_NAMES: [&str; 9] = [
+const HEALTH_NAMES: [&str; 10] = [
     "",
     <AuditServiceServer<Context> as NamedService>::NAME,
+    <BackupServiceServer<Context> as NamedService>::NAME,
     <ClusterServiceServer<Context> as NamedService>::NAME,
     <ComplianceServiceServer<Context> as NamedService>::NAME,
     <EnrolmentServiceServer<Context> as NamedService>::NAME,
@@ -83,6 +85,7 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (Router, Health)
         };
     }
     let routes = Routes::new(service!(AuditServiceServer))
+        .add_service(service!(BackupServiceServer))
         .add_service(service!(ClusterServiceServer))
         .add_service(service!(ComplianceServiceServer))
         .add_service(service!(EnrolmentServiceServer))

@@ -10,6 +10,7 @@ pub mod offline;
 mod port;
 pub mod preflight;
 pub mod recover;
+pub mod restore;
 mod slots;
 
 use std::convert::Infallible;
@@ -25,6 +26,7 @@ use uuid::Uuid;
 
 use self::admin::AdminView;
 use self::port::{ADMIN_CONNECTIONS_MAX, Access, PEER_CONNECTIONS_MAX, Port, PortLimits};
+use crate::backup::{BackupError, BackupKeeper};
 use crate::config::{Config, NodeLimits};
 use crate::domain::command::{Action, Command, Initialize, Reply};
 use crate::domain::ids::{ClusterId, Identity, RequestId, Role};
@@ -67,6 +69,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub enum ServerError {
     #[error("the data directory {0} already belongs to a cluster")]
     AlreadyInitialized(String),
+    /// A backup cannot be restored.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     #[error("the certificate is for {certificate}, but the configuration says {expected}")]
     Identity { certificate: Identity, expected: String },
     #[error("listening on {address} for {port}: {source}")]
@@ -109,8 +114,11 @@ async fn assemble(config: &Config) -> Result<(Node, Tls), ServerError> {
     Ok((node, tls))
 }
 
-/// The node's credentials. Refuses those of another node.
-fn load_tls(config: &Config) -> Result<Tls, ServerError> {
+/// The node's credentials.
+///
+/// # Errors
+/// [`ServerError::Tls`]; [`ServerError::Identity`] if they are those of another node.
+pub fn load_tls(config: &Config) -> Result<Tls, ServerError> {
     let tls = Tls::load(tls_paths(config))?;
     let identity = tls.identity();
     if identity.cluster != config.cluster || identity.node_id() != Some(config.node_id) {
@@ -129,12 +137,7 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
     let metrics = Metrics::default();
     let options = NodeOptions {
         id: config.node_id,
-        member: Member {
-            peer_address: config.advertise.peer.clone(),
-            api_address: config.advertise.api.clone(),
-            zone: config.zone.clone(),
-            storage: directory.storage(),
-        },
+        member: member(config, &directory),
         heartbeat_ms: config.raft.heartbeat_ms,
         election_min_ms: config.raft.election_min_ms,
         election_max_ms: config.raft.election_max_ms,
@@ -147,6 +150,16 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
     let machine = MachineOptions { metrics: metrics.machine.clone(), ..MachineOptions::default() };
     let storage = StorageOptions { log, machine, snapshots: policy };
     Ok(Claimed { tls, directory, key, options, storage })
+}
+
+/// The node as other members know it.
+fn member(config: &Config, directory: &DataDir) -> Member {
+    Member {
+        peer_address: config.advertise.peer.clone(),
+        api_address: config.advertise.api.clone(),
+        zone: config.zone.clone(),
+        storage: directory.storage(),
+    }
 }
 
 /// The files with a node's credentials.
@@ -255,6 +268,7 @@ impl Server {
         let (node, tls) = assemble(config).await?;
         drop(starting);
         let context = Context {
+            backups: BackupKeeper::new(&node, &tls, config),
             node,
             tls,
             reveal_timeout: config.recovery.quorum_timeout(),
@@ -291,6 +305,7 @@ impl Server {
         // A node that was removed while it was down must not reveal the keys it still has.
         removed::ask_whether_removed(&context.node).await;
         spawn(context.draining.clone().run_until_cancelled_owned(context.clone().accept_devices()));
+        spawn(context.draining.clone().run_until_cancelled_owned(Box::pin(context.backups.clone().run())));
         let (api_router, health) = api::api(&context, bound(limits.max_in_flight)).await;
         let clients = PortLimits::of(bound(limits.max_connections));
         let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, api_router);
@@ -313,8 +328,8 @@ impl Server {
         // If the node failed, openraft may be the one to log why, so its errors stay visible.
         let quiet = failed.is_none().then(telemetry::orderly_stop);
         ports.stop(&context, failed.is_some(), drain, &stop.now).await;
-        // It holds the node, and consensus has stopped.
-        drop(feeding);
+        // They hold the node, and consensus has stopped.
+        drop((feeding, context.backups));
         release(context.node).await;
         drop(quiet);
         failed.map_or(Ok(()), |error| Err(error.into()))

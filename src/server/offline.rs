@@ -200,7 +200,8 @@ impl OfflineState {
     }
 }
 
-fn open_key(keyring: &Keyring, key: &KeyRecord) -> Result<OpenedKey, SealError> {
+/// Opens `key` and its package.
+pub fn open_key(keyring: &Keyring, key: &KeyRecord) -> Result<OpenedKey, SealError> {
     let secret = keyring.open_sealed(&context_of(key, Part::Secret), &key.sealed)?;
     let package = key.sealed_package.as_ref();
     let package = package.map(|sealed| keyring.open_sealed(&context_of(key, Part::Package), sealed));

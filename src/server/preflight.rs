@@ -47,6 +47,7 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
     }
     findings.addresses(config);
     findings.web(config, is_known);
+    findings.backup_folder(config);
     findings
 }
 
@@ -130,6 +131,16 @@ impl Findings {
                     );
                 }
             }
+        }
+    }
+
+    /// Only a warning: a node must serve keys even while the disk for its backups is missing.
+    fn backup_folder(&mut self, config: &Config) {
+        let paths = config.backup.iter().flat_map(|backup| backup.folder.ancestors());
+        if let Some(existing) = paths.map(here_if_empty).find(|path| path.exists()) {
+            let mut found = Self::default();
+            found.must_be_writable("backup.folder", existing);
+            self.warnings.extend(found.problems);
         }
     }
 

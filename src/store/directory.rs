@@ -10,6 +10,8 @@
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
 //! <data>/reports/       temporary files of reports (see `spool`); emptied at every start
+//! <data>/backups/       backups, unless the configuration names another folder (see `backup`)
+//! <data>/drill/         the data directory of a drill, while it runs
 //! <data>/members.json   the members, for a node that lost its state
 //! <data>/promises       how far the log went (see `promises`)
 //! <data>/doubt.json     the log came back shorter than that, and has not caught up (see `promises`)
@@ -39,8 +41,8 @@ const DIRECTORY_FORMAT_OLDEST: u32 = 3;
 /// Longest `storage.json` or `owner.json` that is read; ours have some hundred bytes.
 const IDENTITY_MAX_BYTES: u64 = 4_096;
 
-const IDENTITY_FILE: &str = "storage.json";
-const LOCK_FILE: &str = "lock";
+pub(super) const IDENTITY_FILE: &str = "storage.json";
+pub(super) const LOCK_FILE: &str = "lock";
 const OWNER_FILE: &str = "owner.json";
 const LOG_DIRECTORY: &str = "log";
 const REMOVED_FILE: &str = "removed";
@@ -321,6 +323,10 @@ fn read_identity(path: &Path) -> Result<Option<StorageIdentity>, StoreError> {
 /// A directory without an identity must be new. With a new identity for an existing log, a voter would come
 /// back under another name, or the loss of the old identity would go unnoticed.
 fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
+    if path.join(super::staging::STAGE).exists() {
+        let reason = "holds an unfinished restore: run `backup restore` again".to_owned();
+        return Err(StoreError::Directory { path: path.to_owned(), reason });
+    }
     let entries = fs::read_dir(path).map_err(StoreError::io("listing", path))?;
     for entry in entries {
         let name = entry.map_err(StoreError::io("listing", path))?.file_name();

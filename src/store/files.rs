@@ -110,6 +110,10 @@ impl<F: Borrow<File>> FromStart<F> {
     pub(super) fn new(file: F) -> Self {
         Self { file, offset: 0 }
     }
+
+    pub(super) fn skipping(self, offset: u64) -> Self {
+        Self { offset, ..self }
+    }
 }
 
 impl<F: Borrow<File>> Read for FromStart<F> {

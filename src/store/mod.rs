@@ -85,6 +85,7 @@
 //! | [`journal`] | reveals without a quorum, until they are in the audit trail |
 //! | [`replaced`] | old states with keys that their replacement lacks |
 //! | [`recovery`] | an unfinished `recover-cluster` on this node's data |
+//! | [`staging`] | filling an empty data directory from a backup |
 
 pub mod applied;
 mod base;
@@ -114,6 +115,7 @@ mod scrub;
 mod shared;
 pub mod snapshot;
 pub mod spool;
+pub mod staging;
 pub mod view;
 
 use std::io;
@@ -231,7 +233,7 @@ impl StoreError {
 
     /// Whether the base or a snapshot does not hold what was written to it, as opposed to being unreadable
     /// for now.
-    fn is_damage(&self) -> bool {
+    pub fn is_damage(&self) -> bool {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         match self {
             Self::Base(sled::Error::Io(error)) => {

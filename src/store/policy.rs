@@ -1,6 +1,7 @@
 //! When a snapshot is due.
 
 use super::StoreError;
+use super::applied::Applied;
 use super::log::Log;
 use super::machine::Machine;
 
@@ -65,13 +66,18 @@ impl SnapshotPolicy {
         if !self.is_due(log_bytes, applied.bytes) {
             return Ok(false);
         }
-        let needed = applied.bytes + 8 * applied.rows + SPARE_BYTES;
+        let needed = room_for_snapshot(&applied);
         let free = snapshots.free_bytes()?;
         if free < needed {
             tracing::warn!(free, needed, "no room for a snapshot: the log is not purged");
         }
         Ok(free >= needed)
     }
+}
+
+/// Bytes that must be free before a snapshot of the state at `applied` is written.
+pub fn room_for_snapshot(applied: &Applied) -> u64 {
+    applied.bytes + 8 * applied.rows + SPARE_BYTES
 }
 
 #[cfg(test)]

@@ -72,13 +72,13 @@ impl View {
 }
 
 /// The keys of a table that begin with a prefix and come after some key.
-struct PrefixRange {
-    lower: Bound<Vec<u8>>,
-    end: Vec<u8>,
+pub(super) struct PrefixRange {
+    pub lower: Bound<Vec<u8>>,
+    pub end: Vec<u8>,
 }
 
 impl PrefixRange {
-    fn new<R: Row>(prefix: &[u8], after: Option<&[u8]>) -> Self {
+    pub(super) fn new<R: Row>(prefix: &[u8], after: Option<&[u8]>) -> Self {
         let first = row_key::<R>(prefix);
         let mut end = first.clone();
         // `end` is the first key behind all that begin with `first`. It exists: table numbers are below 255.
@@ -98,14 +98,14 @@ impl PrefixRange {
 }
 
 /// The key of a row among those of all tables: the number of the table, then the key within it.
-fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
+pub(super) fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
     let mut whole = Vec::with_capacity(1 + key.len());
     whole.push(R::TABLE as u8);
     whole.extend_from_slice(key);
     whole
 }
 
-fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
+pub(super) fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
     format::decode(value)
         .map_err(|error| StateError(format!("a row of table {:?}: {error}", R::TABLE).into()))
 }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::common::{program, without_settings};
 
 /// Pages under `docs/`, in the order in which their commands are run: later ones use the nodes and files of earlier ones.
-const PAGES: [&str; 15] = [
+const PAGES: [&str; 16] = [
     "install",
     "settings",
     "access",
@@ -21,6 +21,7 @@ const PAGES: [&str; 15] = [
     "certificates",
     "monitoring",
     "recovery",
+    "backup",
     "troubleshooting",
     "kubernetes",
 ];

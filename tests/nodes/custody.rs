@@ -128,7 +128,7 @@ async fn a_secret_is_compared_with_the_kept_one_at_every_node_and_few_wrong_ones
 }
 
 /// What a node that seals wrongly would leave: nobody can open it, and every replica has it alike, so no digest differs.
-async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
+pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
     let Deposit { machine, volume, kind, .. } = deposit(7);
     let sealed = Sealed { key_version: 1, nonce: [7; 12], ciphertext: vec![7; 71] };
     let escrow = Escrow {

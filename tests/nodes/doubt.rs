@@ -207,6 +207,7 @@ async fn a_follower_that_is_put_back_to_an_older_copy_is_told_and_filled_again()
     test.cluster.kill(restored).await.expect("killed");
     restart_with(&mut test, restored, &image).await;
     test.logs(restored, "this node takes no part until that is mended").await;
+    test.logs(restored, "if it was started from an image of the past").await;
     assert_whole(&test, &kept).await;
     assert!(test.cluster.stop(other).await.expect("stopped"), "by itself");
     kept.extend(escrow(&test, &[leader, restored], 200, 3).await);

@@ -107,30 +107,20 @@ const CASES: &[Case<'_>] = &[
 async fn bad_input_gets_a_clear_error_and_changes_nothing() {
     let test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
-    // A new cluster migrates its machines once, which may fall into the first pass. A request that reaches the state
-    // changes its stamp in the second pass too.
-    for is_last in [false, true] {
-        let before = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
+    let before = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
 
-        for (arguments, profile, input, expected, says) in CASES {
-            let output = test.strongroom_with_input(profile, &ALL, arguments, input);
-            let (code, error) = failure(&output);
-            assert_eq!(code, *expected, "{arguments:?}: {error}");
-            let message = error["message"].as_str().expect("a message");
-            assert!(
-                message.to_lowercase().contains(says),
-                "{arguments:?}: {message:?} does not say {says:?}"
-            );
-            assert!(output.stdout.is_empty(), "{arguments:?}: nothing on standard output");
-        }
-        bad_requests(&test).await;
-
-        let after = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
-        if before == after {
-            break;
-        }
-        assert!(!is_last, "bad input has changed the state");
+    for (arguments, profile, input, expected, says) in CASES {
+        let output = test.strongroom_with_input(profile, &ALL, arguments, input);
+        let (code, error) = failure(&output);
+        assert_eq!(code, *expected, "{arguments:?}: {error}");
+        let message = error["message"].as_str().expect("a message");
+        assert!(message.to_lowercase().contains(says), "{arguments:?}: {message:?} does not say {says:?}");
+        assert!(output.stdout.is_empty(), "{arguments:?}: nothing on standard output");
     }
+    bad_requests(&test).await;
+
+    let after = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
+    assert_eq!(before, after, "nothing was changed");
 
     // The table's own good secret is good: the refusals above are not for another reason.
     let output = test.strongroom_with_input("importer", &ALL, &ESCROW, &format!("{GOOD}\n"));

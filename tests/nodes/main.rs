@@ -8,6 +8,7 @@ mod common;
 mod access;
 mod agent;
 mod audit;
+mod backup;
 mod by_hand;
 mod cases;
 mod certificates;

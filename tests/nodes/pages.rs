@@ -81,6 +81,9 @@ fn every_link_of_a_page_leads_somewhere() {
 fn every_setting_of_a_node_is_in_the_reference_with_its_default() {
     // What is only there if it was set.
     let flags = [
+        "backup.every=6h",
+        "backup.drill_every=7d",
+        "backup.max_bytes=2000000",
         "upgrade.hold_feature_level=1",
         "web.oidc.issuer=https://login.corp.example",
         "web.oidc.client_id=portal",

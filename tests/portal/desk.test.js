@@ -206,6 +206,20 @@ test("end users get keys of their own computers only, after the notice", async (
   );
 });
 
+test("an officer sees the age of the last verified backup, and the help desk does not", async () => {
+  const officer = await signedIn(cluster, "officer");
+  await says(officer, "There is no verified backup.");
+  for (const step of ["freeze", "thaw"]) {
+    await cluster.cli("operator", "backup", "hook", step, "--config", `${cluster.dir}/node-3/node.toml`);
+  }
+  await eventually(async () => {
+    await officer.reload();
+    await says(officer, "Last verified backup: just now");
+  });
+  await inspect(officer, "backup");
+  assert.doesNotMatch(await (await signedIn(cluster, "helpdesk")).locator("footer").innerText(), /backup/);
+});
+
 test("both sides of an approval see the news by themselves, and it is good once", async () => {
   const [desk, officer] = [
     await signedIn(cluster, await cluster.issue("helpdesk", "desk2")),

@@ -3,11 +3,17 @@
 
 usage: check.py STRONGROOM ARCHIVE
 
+Then it loses all nodes, restores each backup that a release made of this data (NAME.FORMAT.backup.gz beside NAME.tar.xz), and
+compares again.
+
 The nodes listen on the ports they were made with, 31900 to 31922 on the loopback interface. Ends with 0 if everything is there.
 """
 import base64
+import glob
+import gzip
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -146,8 +152,8 @@ class Released(Cluster):
         check("the nodes start and agree, and nothing is behind", known, error or status)
         return known
 
-    def check_answers(self):
-        for asked in self.expected["answers"]:
+    def check_answers(self, changed):
+        for asked in (asked for asked in self.expected["answers"] if asked["command"] not in changed):
             now, error = self.ask(asked["profile"], *asked["command"].split())
             # Without an answer: it changes with the time.
             wrong = error or "answer" in asked and difference(asked["answer"], now)
@@ -210,6 +216,33 @@ class Released(Cluster):
         known = len(late) == 1 and (late[0]["event"] == "reveal-reconciled" or late[0]["seq"] in repeated)
         check("the reveal in the journal of node 3 is on record, once", known, late)
 
+    def check_restore(self, packed):
+        """Replaces the cluster by one that is restored from the backup in `packed`."""
+        backup, identity = os.path.join(self.scratch, "backup"), ["--identity", self.path("offline-identity.txt")]
+        with gzip.open(packed) as source, open(backup, "wb") as file:
+            shutil.copyfileobj(source, file)
+        _, error = self.run("backup", "verify", backup, *identity, "--profile", self.path("profiles", "auditor"))
+        check(f"{os.path.basename(packed)} verifies, and every key in it opens", not error, error)
+        wrong = self.stop(*self.servers)
+        check("the nodes end in order", not wrong, wrong)
+        for node in NODES:
+            shutil.rmtree(self.path(f"node-{node}", "data"))
+        self.scratch = tempfile.mkdtemp(dir=self.scratch)
+        _, error = self.run("backup", "restore", backup, *identity, "--config", self.path("node-1", "node.toml"))
+        self.start(*NODES)
+        for node, peer in ((2, "127.0.0.1:31911"), (3, "127.0.0.1:31921")):
+            error = error or self.ask("operator", "status", nodes=[node])[1]
+            error = error or self.ask("operator", "member", "add", peer, nodes=[1])[1]
+        error = error or self.settle()[1]
+        check("it is restored, and the other nodes join", not error, error)
+        return not error
+
+    def check_contents(self, changed=()):
+        self.check_answers(changed)
+        self.check_keys()
+        self.check_trail()
+        self.check_escrow()
+
     def check_escrow(self):
         key = ["--machine", "NEW", "--volume", "C:", "--kind", "bitlocker-password"]
         secret = "000000-000011-000022-000033-000044-000055-000066-000077\n"
@@ -228,10 +261,11 @@ def main(program, archive):
         released.check_without_nodes()
         try:
             if released.check_start():
-                released.check_answers()
-                released.check_keys()
-                released.check_trail()
-                released.check_escrow()
+                released.check_contents()
+            for backup in sorted(glob.glob(glob.escape(archive.removesuffix(".tar.xz")) + ".*.backup.gz")):
+                if released.check_restore(backup):
+                    # A restore draws a new data key.
+                    released.check_contents(changed=["keyring status"])
         finally:
             wrong = released.stop(*released.servers)
             check("the nodes end in order", not wrong, wrong)

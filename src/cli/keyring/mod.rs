@@ -5,6 +5,7 @@ mod open;
 use clap::Subcommand;
 use serde_json::json;
 
+pub(super) use self::open::show_keys;
 use super::{Exit, Failure, Global, Printer};
 use crate::proto::KeyringStatus;
 

@@ -12,8 +12,9 @@ use crate::cli::disk::Disk;
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::lookup::{FoundKey, KeyIdPrefix, Query};
+use crate::domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
 use crate::domain::records::KeyRecord;
+use crate::seal::SealError;
 use crate::server::offline::{OfflineCopy, OpenedKey};
 
 /// Most keys that an error names.
@@ -59,26 +60,7 @@ impl OpenCommand {
         if found.keys.is_empty() {
             return Err(Failure::new(Exit::NotFound, "no such key is kept here"));
         }
-        let mut documents = Vec::new();
-        for FoundKey { key, .. } in &found.keys {
-            let opened = copy.open_key(key).map_err(|error| {
-                Failure::failed(format!("key {}: {}", key.id, crate::error::chain(&error)))
-            })?;
-            match format {
-                OutputFormat::Json => documents.push(document(key, &opened)?),
-                OutputFormat::Table => {
-                    line(text(&opened.secret, key.id)?)?;
-                    line(&format!("\n{}\n", facts_of(key)))?;
-                }
-            }
-        }
-        match format {
-            OutputFormat::Json => {
-                line(&format!("{:#}", json!({ "keys": documents, "truncated": found.truncated })))
-            }
-            OutputFormat::Table if found.truncated => line("there are more: ask for a longer key id"),
-            OutputFormat::Table => Ok(()),
-        }
+        show_keys(&found, &|key| copy.open_key(key), format)
     }
 
     /// Opens every key, and exports them if requested.
@@ -126,6 +108,33 @@ impl OpenCommand {
         let named: Vec<String> = refused.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         let message = format!("{} keys cannot be opened, among them {}", refused.len(), named.join(", "));
         Err(Failure::failed(message).with_hint("try the disk of another node"))
+    }
+}
+
+/// Prints keys with their secrets.
+pub(in crate::cli) fn show_keys(
+    found: &FoundKeys,
+    open: &dyn Fn(&KeyRecord) -> Result<OpenedKey, SealError>,
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let mut documents = Vec::new();
+    for FoundKey { key, .. } in &found.keys {
+        let opened = open(key)
+            .map_err(|error| Failure::failed(format!("key {}: {}", key.id, crate::error::chain(&error))))?;
+        match format {
+            OutputFormat::Json => documents.push(document(key, &opened)?),
+            OutputFormat::Table => {
+                line(text(&opened.secret, key.id)?)?;
+                line(&format!("\n{}\n", facts_of(key)))?;
+            }
+        }
+    }
+    match format {
+        OutputFormat::Json => {
+            line(&format!("{:#}", json!({ "keys": documents, "truncated": found.truncated })))
+        }
+        OutputFormat::Table if found.truncated => line("there are more: ask for a longer key id"),
+        OutputFormat::Table => Ok(()),
     }
 }
 

@@ -3,12 +3,13 @@
 
 use data_encoding::HEXLOWER;
 
-use super::{Halt, Turn, denials};
+use super::{Halt, Turn, denials, machine};
 use crate::domain::command::{Refusal, Reply};
 use crate::domain::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, is_enrolled,
 };
+use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{EnrolmentKeyId, Invalid, MachineId, Timestamp};
 use crate::domain::lookup;
 use crate::domain::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
@@ -30,7 +31,7 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, action: &EnrolmentAction) 
             enrol(turn, *enrolment_key, machine, public_key)?
         }
         EnrolmentAction::RevokeDevice { machine } => {
-            revoke_device(turn, device_to_revoke(turn, machine)?);
+            revoke_device(turn, device_to_revoke(turn, machine)?)?;
         }
     }
     Ok(Reply::EnrolmentChanged)
@@ -100,11 +101,18 @@ fn device_to_revoke<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result
     Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
 }
 
-fn revoke_device<S: State>(turn: &mut Turn<'_, S>, device: DeviceRecord) {
-    if !device.is_revoked {
-        turn.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
-        turn.state.put(&DeviceRecord { is_revoked: true, ..device });
+/// The device may have been a stranger's, so the users that it named must lose the keys of the machine. They
+/// cannot be told from the others, because the device also chose the times at which they were seen.
+fn revoke_device<S: State>(turn: &mut Turn<'_, S>, device: DeviceRecord) -> Result<(), StateError> {
+    if turn.has_level(FeatureLevel::REVOKED_USERS)? {
+        machine::forget_users(turn, &resolve(turn.state, &device.machine, "")?.id())?;
     }
+    if device.is_revoked {
+        return Ok(());
+    }
+    turn.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
+    turn.state.put(&DeviceRecord { is_revoked: true, ..device });
+    Ok(())
 }
 
 fn enrol<S: State>(
@@ -130,7 +138,7 @@ fn enrol<S: State>(
         denials::record(turn, event)?;
         return Err(Refusal::Denied(why).into());
     }
-    namesakes.into_iter().for_each(|replaced| revoke_device(turn, replaced));
+    namesakes.into_iter().try_for_each(|replaced| revoke_device(turn, replaced))?;
     turn.state.put(&DeviceRecord {
         machine: machine.clone(),
         public_key: *public_key,

@@ -5,7 +5,7 @@ use crate::domain::command::{Command, Refusal, Reply};
 use crate::domain::features::FeatureLevel;
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, FeatureLevelRecord, ReviewRecord};
+use crate::domain::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::State;
 
@@ -38,6 +38,10 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, level: FeatureLevel) -> Re
     if before < FeatureLevel::SPOKEN_NAMES && level >= FeatureLevel::SPOKEN_NAMES {
         // Machines are found by more names now: the migration looks at all of them again.
         turn.state.delete::<ReviewRecord>(ONLY_ROW);
+    }
+    // A new cluster has no machines to migrate. Releases below this level leave the record to the leader.
+    if level >= FeatureLevel::BACKUPS && turn.state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
+        turn.state.put(&ReviewRecord { done_at: turn.at });
     }
     turn.state.put(&FeatureLevelRecord { level, raised_at: turn.at });
     turn.audit(AuditEvent::FeatureLevelRaised { level });

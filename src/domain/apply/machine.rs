@@ -1,7 +1,7 @@
 //! Storing what is heard of machines: contacts, names and users.
 
 use super::Turn;
-use crate::domain::compliance::{LastContact, LastReport};
+use crate::domain::compliance::{ComplianceRecord, LastContact, LastReport};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{MachineId, Timestamp, UserName};
 use crate::domain::inventory::InventoryRecord;
@@ -134,4 +134,23 @@ pub(super) fn note_users<S: State>(
             turn.state.delete::<UserMachine>(&UserMachine::row_key(&forgotten, &machine.id));
         }
     }
+}
+
+/// Takes all users off a machine, until a report, an escrow or an import names them again.
+pub(super) fn forget_users<S: State>(turn: &mut Turn<'_, S>, id: &MachineId) -> Result<(), StateError> {
+    let Some(machine) = lookup::machine(turn.state, id)? else { return Ok(()) };
+    for user in &machine.users {
+        turn.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
+    }
+    turn.state.put(&MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine });
+    // The stored report would bring its users back.
+    if let Some(mut record) = turn.state.row::<ComplianceRecord>(&id.row_key())? {
+        record.report.users.clear();
+        turn.state.put(&record);
+    }
+    // The next report must be stored whole, even if it is the same as the last one.
+    if let Some(LastContact { machine, at, said: Some(said) }) = lookup::last_contact(turn.state, id)? {
+        turn.state.put(&LastContact { machine, at, said: Some(LastReport { digest: [0; 32], ..said }) });
+    }
+    Ok(())
 }

@@ -13,6 +13,7 @@
 //! refusal that is stored, needs a new [feature level](super::features).
 
 mod approval;
+mod backup;
 mod compliance;
 mod denials;
 mod enrolment;
@@ -149,6 +150,7 @@ impl<'a, S: State> Turn<'a, S> {
             Action::Review(machines) => review::apply(self, machines),
             Action::SignOut(generation) => sign_out::apply(self, *generation),
             Action::Enrolment(action) => enrolment::apply(self, action),
+            Action::Backup(action) => backup::apply(self, action),
         }
     }
 

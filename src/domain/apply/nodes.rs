@@ -158,7 +158,7 @@ pub(super) fn check_follows(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
 }
 
 /// As [`check_follows`], and checks that `keyring` seals with a new data key.
-fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
+pub(super) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
     check_follows(stored, keyring)?;
     if keyring.current_key_version > stored.current_key_version {
         return Ok(());
@@ -179,10 +179,7 @@ fn registered<S: State>(turn: &Turn<'_, S>, node: &NodeRecord) -> Result<Option<
         let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
         return Err(Refusal::Conflict(why).into());
     }
-    if lookup::has_departed(turn.state, node.id)? {
-        let why = format!("node {} left the cluster: an id is never used twice, choose a new one", node.id);
-        return Err(Refusal::Conflict(why).into());
-    }
+    check_has_not_departed(turn, node.id)?;
     let known = lookup::node(turn.state, node.id)?;
     match &known {
         Some(known) if known.storage != node.storage => {
@@ -197,6 +194,14 @@ fn registered<S: State>(turn: &Turn<'_, S>, node: &NodeRecord) -> Result<Option<
         }
         _ => Ok(known),
     }
+}
+
+pub(super) fn check_has_not_departed<S: State>(turn: &Turn<'_, S>, id: NodeId) -> Result<(), Halt> {
+    if lookup::has_departed(turn.state, id)? {
+        let why = format!("node {id} left the cluster: an id is never used twice, choose a new one");
+        return Err(Refusal::Conflict(why).into());
+    }
+    Ok(())
 }
 
 /// The members other than `survivor`, which must be one itself.
@@ -214,7 +219,7 @@ fn members_without<S: State>(turn: &Turn<'_, S>, survivor: NodeId) -> Result<Vec
     Ok(members)
 }
 
-fn check_node(node: &NodeRecord) -> Result<(), Invalid> {
+pub(super) fn check_node(node: &NodeRecord) -> Result<(), Invalid> {
     if node.id == 0 {
         return Err(Invalid::new("node", "a whole number from 1"));
     }

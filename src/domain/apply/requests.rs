@@ -161,6 +161,8 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::Review(_) => canonical.number(27),
         Action::SignOut(_) => canonical.number(28),
         Action::Enrolment(_) => canonical.number(29),
+        // Nodes draw these ids, so no caller can use one twice.
+        Action::Backup(_) => canonical.number(35),
     };
     canonical.sha256()
 }

@@ -329,4 +329,24 @@ pub enum AuditEvent {
         /// Its name.
         machine: MachineId,
     },
+    /// An operator asked a node for a backup.
+    BackupExported,
+    /// A node tried to restore its newest backup.
+    BackupDrilled {
+        /// The last entry in the backup; 0 if the file does not tell.
+        backup_index: u64,
+        /// Keys that were opened and compared.
+        keys_opened: u64,
+        /// Why the drill failed; `None` if it passed.
+        fault: Option<String>,
+    },
+    /// This cluster was restored from a backup. Records that the old one wrote after the backup are lost.
+    ClusterRestored {
+        /// The old cluster.
+        previous: ClusterId,
+        /// The last entry in the backup.
+        backup_index: u64,
+        /// When the backup began.
+        backup_at: Timestamp,
+    },
 }

@@ -135,8 +135,11 @@ impl<'a> Facts<'a> {
                 Self::about(Some(machine), None, None).denied_if(*decision == ExemptionRuling::Reject)
             }
             AuditEvent::DenialsUnrecorded { .. } => Self::NONE.denied_if(true),
-            AuditEvent::ClusterInitialized
+            AuditEvent::BackupDrilled { .. }
+            | AuditEvent::BackupExported
+            | AuditEvent::ClusterInitialized
             | AuditEvent::ClusterRecovered { .. }
+            | AuditEvent::ClusterRestored { .. }
             | AuditEvent::CompliancePolicySet { .. }
             | AuditEvent::DataKeysDropped { .. }
             | AuditEvent::EnrolmentKeyCreated { .. }

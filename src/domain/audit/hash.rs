@@ -170,6 +170,13 @@ fn hash_event(event: &AuditEvent, canonical: Canonical) -> Canonical {
                 .optional_text(denied.as_ref())
         }
         AuditEvent::DeviceRevoked { machine } => canonical.number(39).text(machine.as_str()),
+        AuditEvent::BackupExported => canonical.number(40),
+        AuditEvent::BackupDrilled { backup_index, keys_opened, fault } => {
+            canonical.number(41).number(*backup_index).number(*keys_opened).optional_text(fault.as_ref())
+        }
+        AuditEvent::ClusterRestored { previous, backup_index, backup_at } => {
+            canonical.number(42).uuid(previous.0).number(*backup_index).number(backup_at.0)
+        }
     }
 }
 

@@ -84,6 +84,8 @@ pub enum Reply {
     SignedOut,
     /// The command of enrolment has taken effect, now or since an earlier entry.
     EnrolmentChanged,
+    /// The command about a backup has taken effect.
+    BackupRecorded,
 }
 
 /// The outcome for one salvaged key.

@@ -49,6 +49,7 @@
 //! last answer is shown. `by=role/name` is who asks, `by=cluster:role/name` one of
 //! another cluster. `HEX` is repeated until an id is full.
 
+mod backup;
 mod compliance;
 mod enrolment;
 mod reports;
@@ -105,6 +106,7 @@ scripts!(
     alone,
     alone_limits,
     approval,
+    backup,
     clock,
     compliance,
     compliance_policy,
@@ -181,6 +183,8 @@ impl goldenscript::Runner for Script {
             }
             "import" => self.apply(&mut args, "importer/imp", compliance::import)?,
             "enrolment-key" => self.apply(&mut args, "officer/olga", enrolment::create)?,
+            "backup" => self.apply(&mut args, "node/1", backup::action)?,
+            "backups" => backup::records(&self.state)?,
             "enrol" => self.apply(&mut args, "agent/holder", enrolment::enrol)?,
             "revoke" => self.apply(&mut args, "officer/olga", enrolment::revoke)?,
             "enrolled" => enrolment::enrolled(&self.state, &mut args)?,
@@ -580,7 +584,7 @@ fn describe(reply: &Reply) -> String {
         Reply::Salvaged(outcomes) => salvage::describe(outcomes),
         Reply::Reviewed => "reviewed".to_owned(),
         Reply::SignedOut => "signed out".to_owned(),
-        Reply::EnrolmentChanged => "done".to_owned(),
+        Reply::BackupRecorded | Reply::EnrolmentChanged => "done".to_owned(),
         Reply::ClusterRecovered => "recovered".to_owned(),
         Reply::FeatureLevel(level) => format!("feature level {level}"),
         Reply::Initialized => "initialized".to_owned(),

@@ -50,7 +50,7 @@ impl Consensus {
     }
 
     /// The keyring cache of this node.
-    pub(in crate::raft) fn keyring_cache(&self) -> &KeyringCache {
+    pub(crate) fn keyring_cache(&self) -> &KeyringCache {
         &self.core.keyring
     }
 

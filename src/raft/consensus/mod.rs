@@ -196,7 +196,7 @@ impl Consensus {
     }
 
     /// Creates a command on behalf of this node itself.
-    pub(super) fn own_command(&self, action: Action) -> Command {
+    pub(crate) fn own_command(&self, action: Action) -> Command {
         Command {
             request: RequestId(Uuid::new_v4()),
             at: now(),

@@ -113,6 +113,10 @@ impl Trust {
     }
 }
 
+/// What the operator of a node in doubt has to do.
+const ADVICE: &str = "if it was started from an image of the past, leave it running: it catches up; if it still \
+                      does not vote after that, keep its disk and use `member replace`";
+
 impl Consensus {
     /// How far this node may take part.
     pub fn trust(&self) -> Trust {
@@ -157,7 +161,7 @@ impl Consensus {
     /// Puts this node in doubt: its log lacks something, or has entries that the cluster does not have.
     /// Returns the error for the request that showed it.
     pub(in crate::raft) fn fall_into_doubt(&self, shortfall: Shortfall) -> NodeError {
-        tracing::error!(why = %shortfall, "this node takes no part until that is mended");
+        tracing::error!(why = %shortfall, advice = ADVICE, "this node takes no part until that is mended");
         // A doubt also ends under this lock, so a new one cannot be overwritten.
         self.disk_loss().trust.send_modify(|trust| {
             if let Err(error) = self.storage().doubt.set(shortfall) {

@@ -95,7 +95,10 @@ impl Membership {
         let status = described.status.unwrap_or_default();
         let health = MemberHealth {
             reachable: true,
-            draining: status.draining || !status.quarantine.is_empty() || !status.clock_fault.is_empty(),
+            draining: status.draining
+                || status.frozen
+                || !status.quarantine.is_empty()
+                || !status.clock_fault.is_empty(),
             in_doubt: !status.doubt.is_empty(),
             supports: supported_by(&status),
             ..MemberHealth::default()

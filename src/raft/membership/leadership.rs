@@ -47,9 +47,18 @@ impl Membership {
     /// sends no heartbeats. If no successor takes over, the other nodes therefore hold an election, and this
     /// function waits for it, at most for the maximum election timeout.
     pub async fn hand_over(&self) {
+        self.hand_over_among(false).await;
+    }
+
+    /// As [`Membership::hand_over`], but this node goes on leading if no other voter accepts the leadership.
+    pub async fn step_aside(&self) {
+        self.hand_over_among(true).await;
+    }
+
+    async fn hand_over_among(&self, must_accept: bool) {
         let options = self.consensus.options();
         let limit = Duration::from_millis(options.election_min_ms / 2);
-        let successors = self.successors(limit).await;
+        let successors = self.successors(limit, must_accept).await;
         for successor in &successors {
             tracing::info!(successor, "handing the leadership over");
             if self.consensus.raft().trigger().transfer_leader(*successor).await.is_err() {
@@ -94,7 +103,7 @@ impl Membership {
     /// The other voters that were recently in contact, if this node leads. Those that answer within `limit`
     /// with the highest applied index come first, then those with most of the log: a new leader must apply
     /// its log before it can do anything.
-    async fn successors(&self, limit: Duration) -> Vec<NodeId> {
+    async fn successors(&self, limit: Duration, must_accept: bool) -> Vec<NodeId> {
         let metrics = self.consensus.metrics();
         let voters: Vec<_> = metrics.membership_config.voter_ids().collect();
         let (Some(matched), Some(heard)) = (metrics.replication, metrics.heartbeat) else {
@@ -112,6 +121,7 @@ impl Membership {
             (Reverse((accepts, applied, matched)), id)
         });
         let mut others = join_all(answers).await;
+        others.retain(|(Reverse((accepts, ..)), _)| *accepts || !must_accept);
         others.sort_unstable();
         others.into_iter().map(|(_, id)| id).collect()
     }

@@ -20,7 +20,7 @@ pub const VOTERS_MAX: usize = 5;
 pub const LAG_MAX_ENTRIES: u64 = 256;
 
 /// Explains [`MemberHealth::draining`] in error texts.
-const DRAINING: &str = "stopping, in quarantine, or its clock is wrong";
+const DRAINING: &str = "stopping, in quarantine, frozen for a backup, or its clock is wrong";
 
 /// The members of the cluster and its leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub struct MemberHealth {
     pub lag: u64,
     /// Log entries that the member has still to apply. Until then it can neither serve reads nor lead.
     pub unapplied: u64,
-    /// The member cannot take the leadership: it is stopping, in quarantine, or its clock is wrong.
+    /// The member cannot take the leadership: it is stopping, in quarantine, frozen, or its clock is wrong.
     pub draining: bool,
     /// The member's log has lost entries. It does not vote until it has them again,
     /// whatever the leader believes it has.

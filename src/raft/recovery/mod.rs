@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
 
-use crate::domain::command::{Action, RecoverCluster, Reply};
+use crate::domain::command::{Action, Command, RecoverCluster, Reply};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{ClusterId, NodeId};
 use crate::domain::lookup;
@@ -28,7 +28,7 @@ use crate::domain::records::{KeyringRecord, LogPosition};
 use crate::proto::peer::{self, DescribeResponse};
 use crate::seal::NodeKey;
 use crate::store::StoreError;
-use crate::store::format::Payload;
+use crate::store::format::{self, Payload};
 use crate::store::log::StoredVote;
 use crate::task::spawn_blocking;
 use crate::tls::ExpectedPeer;
@@ -40,12 +40,14 @@ use super::network::peers::{Peers, describe};
 use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
-use super::unexpected;
+use super::{now, on_own_thread, unexpected};
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest this node may take to become the leader and to apply its log.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// Terms that a restored cluster skips at least, whatever the clock says.
+const RESTORE_SKIPS_TERMS: u64 = 1 << 20;
 
 /// Asks every member that `local`, or any node that answers, knows of. Set `running` if `local`
 /// was reported by the running node.
@@ -241,15 +243,47 @@ impl Storage {
         id: NodeId,
         member: Member,
     ) -> Result<(), StoreError> {
-        let nodes = BTreeMap::from([(id, member)]);
-        let membership = Membership::new(vec![BTreeSet::from([id])], nodes)
-            .map_err(|error| StoreError::Log(std::io::Error::other(error.to_string())))?;
         // The vote is saved first. It keeps this node from voting for anyone else in the same term.
         let vote = StoredVote { term: position.term, committed: false, node: id };
         self.log.save_vote(vote).await.map_err(StoreError::Log)?;
-        let record = Payload::Membership(&encode_membership(&membership)).encode();
+        let record = Payload::Membership(&sole_voter(id, member)?).encode();
         self.log.append(vec![(position, record)], drop).await.map_err(StoreError::Log)?;
         self.log.sync().await.map_err(StoreError::Log)
+    }
+
+    /// Starts a new history on a restored state with an empty log: applies `commands`, and makes this node the
+    /// only voter. The result is saved as a snapshot and not in the log, so that a node that joins never sees
+    /// the old members, one of which may have had its id.
+    ///
+    /// # Errors
+    /// [`NodeError::Refused`] if a command is refused; [`NodeError::Store`].
+    pub async fn begin_history(
+        &self,
+        id: NodeId,
+        member: Member,
+        commands: &[Command],
+    ) -> Result<(), NodeError> {
+        // Salvaged keys keep their positions, and must count as older than every new key. So the term is far beyond
+        // any that the old cluster has reached since, and that of an earlier restore of the same backup.
+        let next = self.next_position()?;
+        let first = LogPosition { term: (next.term + RESTORE_SKIPS_TERMS).max(now().0 / 1_000), ..next };
+        let (machine, membership) = (self.machine.clone(), sole_voter(id, member)?);
+        let commands: Vec<_> = commands.iter().map(format::encode).collect();
+        let apply = move || {
+            machine.apply(first, Payload::Membership(&membership))?;
+            let commands = Payload::Commands(commands.iter().map(Vec::as_slice).collect());
+            Ok(machine.apply(LogPosition { index: first.index + 1, ..first }, commands)?)
+        };
+        if let Some(refused) =
+            on_own_thread(apply).await?.into_iter().find(|reply| matches!(reply, Reply::Refused(_)))
+        {
+            return Err(unexpected(refused));
+        }
+        self.log
+            .save_vote(StoredVote { term: first.term, committed: false, node: id })
+            .await
+            .map_err(StoreError::Log)?;
+        Ok(self.reconcile().await?)
     }
 
     /// Creates the keyring of the new history, to check in advance that this is possible.
@@ -265,8 +299,16 @@ impl Storage {
     }
 }
 
+/// The encoded membership of one node alone.
+fn sole_voter(id: NodeId, member: Member) -> Result<Vec<u8>, StoreError> {
+    let membership = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
+    Ok(encode_membership(
+        &membership.map_err(|error| StoreError::Log(std::io::Error::other(error.to_string())))?,
+    ))
+}
+
 /// Adds a new data key to `keyring` and seals it to `recipients`, as the next generation after `record`.
-fn next_keyring(
+pub(crate) fn next_keyring(
     keyring: &crate::seal::Keyring,
     record: &KeyringRecord,
     recipients: Vec<String>,

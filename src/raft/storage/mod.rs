@@ -7,6 +7,8 @@ pub mod state_machine;
 use std::fmt;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;
@@ -48,6 +50,8 @@ pub struct Storage {
     pub quarantine: QuarantineNote,
     /// Whether the log has lost entries that this node had acknowledged.
     pub doubt: DoubtNote,
+    /// Whether a snapshot was written that openraft does not know of.
+    pub(super) has_unreported_snapshot: Arc<AtomicBool>,
 }
 
 /// The log since the newest snapshot of a quarantined node, which takes no new ones.
@@ -100,7 +104,15 @@ impl Storage {
             check_for_losses(&log, &promises, &doubt, was_member)?;
             log.note_in(promises);
             let (blocking, policy) = (BlockingPolicy::new(), options.snapshots);
-            Ok::<_, StoreError>(Self { log, machine, blocking, policy, quarantine, doubt })
+            Ok::<_, StoreError>(Self {
+                log,
+                machine,
+                blocking,
+                policy,
+                quarantine,
+                doubt,
+                has_unreported_snapshot: Arc::default(),
+            })
         };
         let storage =
             spawn_blocking(open).await.map_err(|panic| StoreError::Stopped(panic.to_string()))??;
@@ -113,7 +125,7 @@ impl Storage {
     /// position. A log that lost its end, or everything, ends before the state. Applied entries are
     /// committed, so the state is right and the log is purged. Before that, the state is saved as a snapshot,
     /// because it must no longer depend on the log.
-    async fn reconcile(&self) -> Result<(), StoreError> {
+    pub(super) async fn reconcile(&self) -> Result<(), StoreError> {
         match self.machine.applied().position {
             Some(applied) if !self.log.holds(applied).map_err(StoreError::Log)? => {
                 if self.machine.snapshots().newest().and_then(|file| file.position()) < Some(applied) {
@@ -135,7 +147,7 @@ impl Storage {
 
     /// The state, for openraft.
     pub fn state_machine(&self) -> StateMachine {
-        StateMachine::new(self.machine.clone(), self.blocking.clone(), self.quarantine.clone())
+        StateMachine::new(self)
     }
 
     /// Whether a snapshot is due. The caller checks this regularly, and then triggers one through openraft.

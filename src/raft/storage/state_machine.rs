@@ -1,6 +1,8 @@
 //! Implements openraft's state machine on [`store::machine`](crate::store::machine).
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -10,6 +12,7 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, Raf
 use openraft::{OptionalSend, Snapshot, SnapshotMeta, StoredMembership};
 use tokio::time::{Instant, sleep};
 
+use super::Storage;
 use super::blocking::{BlockingPolicy, run_blocking};
 use super::log_store::{decode_membership, encode_membership, log_id, position};
 use crate::raft::types::{LogId, Replies, TypeConfig};
@@ -38,21 +41,22 @@ pub struct StateMachine {
     machine: Machine,
     blocking_policy: BlockingPolicy,
     quarantine: QuarantineNote,
+    has_unreported_snapshot: Arc<AtomicBool>,
 }
 
 impl StateMachine {
-    /// Wraps an open machine. Short operations run according to `blocking_policy`. No snapshots are taken
-    /// while the node is in `quarantine`.
-    pub(in crate::raft) fn new(
-        machine: Machine,
-        blocking_policy: BlockingPolicy,
-        quarantine: QuarantineNote,
-    ) -> Self {
-        Self { machine, blocking_policy, quarantine }
+    /// Wraps the machine of `storage`.
+    pub(super) fn new(storage: &Storage) -> Self {
+        let Storage { machine, blocking, quarantine, has_unreported_snapshot, .. } = storage.clone();
+        Self { machine, blocking_policy: blocking, quarantine, has_unreported_snapshot }
     }
 
     fn snapshot_builder(&self) -> SnapshotBuilder {
-        SnapshotBuilder { machine: self.machine.clone(), quarantine: self.quarantine.clone() }
+        SnapshotBuilder {
+            machine: self.machine.clone(),
+            quarantine: self.quarantine.clone(),
+            takes_newest: self.has_unreported_snapshot.swap(false, Ordering::Relaxed),
+        }
     }
 }
 
@@ -165,6 +169,8 @@ pub fn apply_entry(machine: &Machine, entry: &EntryOf<TypeConfig>) -> io::Result
 pub struct SnapshotBuilder {
     machine: Machine,
     quarantine: QuarantineNote,
+    /// The newest snapshot was written without openraft, so no other is needed.
+    takes_newest: bool,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
@@ -185,6 +191,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 biased;
                 () = self.quarantine.lifted() => {}
                 received = self.machine.snapshots().replacement() => return snapshot_of(received),
+            }
+            if let Some(newest) = self.machine.snapshots().newest().filter(|_| self.takes_newest) {
+                return snapshot_of(newest);
             }
             match (self.machine.snapshot().await, self.machine.snapshots().newest()) {
                 // The node was quarantined while the snapshot was written.

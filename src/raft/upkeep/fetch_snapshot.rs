@@ -10,6 +10,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -19,15 +20,17 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::domain::ids::NodeId;
 use crate::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
-use crate::store::format;
+use crate::store::policy::room_for_snapshot;
 use crate::store::snapshot::{SnapshotFile, Snapshots};
+use crate::store::{StoreError, format};
 
 use super::digest_vote::Agreement;
 use super::divergence::Divergence;
-use crate::raft::consensus::Consensus;
+use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::PeerClient;
 use crate::raft::network::{OfferHeader, PeerError, file_chunks};
+use crate::raft::storage::Storage;
 
 /// Most snapshots that are sent at the same time. Further nodes are told to ask another node, or
 /// to ask again later.
@@ -90,7 +93,7 @@ fn send_chunks(
     (task, ReceiverStream::new(receiver))
 }
 
-/// Sends snapshots to nodes that ask for one.
+/// Provides snapshots to nodes that ask for one, and for backups.
 pub struct SnapshotOffers {
     consensus: Consensus,
     divergence: Divergence,
@@ -103,41 +106,19 @@ impl SnapshotOffers {
         Self { consensus: consensus.clone(), divergence: divergence.clone(), slots }
     }
 
-    /// Sends `caller` a snapshot that covers `min_index`: the newest one, or a new one if that is too old.
+    /// Sends `caller` a snapshot that covers `min_index`.
     ///
     /// # Errors
-    /// [`NodeError::Quarantined`] if this node's state is wrong, and [`PeerError::Transfer`] if it may be.
-    /// [`NodeError::Behind`] if this node has not applied `min_index` yet. [`NodeError::Overloaded`] if two
-    /// transfers are under way. [`NodeError::Store`] if no snapshot can be written.
+    /// As [`SnapshotOffers::covering`]; [`NodeError::Overloaded`] if two transfers are under way.
     pub async fn offer(
         &self,
         caller: NodeId,
         min_index: u64,
     ) -> Result<impl Stream<Item = SnapshotChunk> + Send + 'static, NodeError> {
-        if let Some(quarantine) = self.consensus.quarantine() {
-            return Err(NodeError::Quarantined(quarantine));
-        }
-        if self.divergence.agreement() == Agreement::Differs {
-            let why = "this node differs from others, and its own state may be the wrong one";
-            return Err(PeerError::Transfer(why.to_owned()).into());
-        }
-        if self.consensus.applied() < min_index {
-            return Err(NodeError::Behind { applied: self.consensus.applied(), wanted: min_index });
-        }
         let permit = self.slots.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| NodeError::Overloaded { what: "snapshot transfers", limit: TRANSFERS_MAX })?;
-        let machine = &self.consensus.storage().machine;
-        let covers =
-            |file: &SnapshotFile| file.position().is_some_and(|position| position.index >= min_index);
-        let file = match machine.snapshots().newest().filter(covers) {
-            Some(newest) => newest,
-            None => machine.snapshot().await?,
-        };
-        // The state may have been found wrong while the snapshot was written.
-        if let Some(quarantine) = self.consensus.quarantine() {
-            return Err(NodeError::Quarantined(quarantine));
-        }
+        let file = self.covering(min_index).await?;
         tracing::info!(node = caller, bytes = file.bytes(), "sending a snapshot to a node that asked for it");
         let header = OfferHeader { bytes: file.bytes(), sha256: file.sha256() };
         let chunks = file_chunks(format::encode(&header), file);
@@ -145,6 +126,48 @@ impl SnapshotOffers {
         let (task, chunks) = send_chunks(chunks, timeouts, permit);
         self.consensus.spawn(task);
         Ok(chunks)
+    }
+
+    /// A snapshot that covers `min_index`: the newest one, or a new one if that is too old.
+    ///
+    /// # Errors
+    /// [`NodeError::Quarantined`] if this node's state is wrong, and [`PeerError::Transfer`] if it may be.
+    /// [`NodeError::Behind`] if this node has not applied `min_index` yet. [`NodeError::Store`] if no snapshot
+    /// can be written.
+    pub async fn covering(&self, min_index: u64) -> Result<SnapshotFile, NodeError> {
+        self.check_state()?;
+        if self.consensus.applied() < min_index {
+            return Err(NodeError::Behind { applied: self.consensus.applied(), wanted: min_index });
+        }
+        let Storage { machine, has_unreported_snapshot, .. } = self.consensus.storage();
+        let covers =
+            |file: &SnapshotFile| file.position().is_some_and(|position| position.index >= min_index);
+        if let Some(newest) = machine.snapshots().newest().filter(covers) {
+            return Ok(newest);
+        }
+        let (needed, free) = (room_for_snapshot(&machine.applied()), machine.snapshots().free_bytes()?);
+        if free < needed {
+            return Err(StoreError::NoRoom { needed, free }.into());
+        }
+        let file = machine.snapshot().await?;
+        // The state may have been found wrong while the snapshot was written.
+        self.check_state()?;
+        // openraft purges the log only up to a snapshot that it knows, and with frequent backups no other one
+        // would ever be due.
+        has_unreported_snapshot.store(true, Ordering::Relaxed);
+        self.consensus.raft().trigger().snapshot().await.map_err(fatal)?;
+        Ok(file)
+    }
+
+    fn check_state(&self) -> Result<(), NodeError> {
+        if let Some(quarantine) = self.consensus.quarantine() {
+            return Err(NodeError::Quarantined(quarantine));
+        }
+        if self.divergence.agreement() == Agreement::Differs {
+            let why = "this node differs from others, and its own state may be the wrong one";
+            return Err(PeerError::Transfer(why.to_owned()).into());
+        }
+        Ok(())
     }
 }
 

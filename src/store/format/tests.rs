@@ -17,6 +17,7 @@ use uuid::Uuid;
 use self::compliance::PINNED;
 use super::*;
 use crate::domain::audit::ChainHead;
+use crate::domain::backup::{BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
 use crate::domain::command::{
     Action, AdmitNode, ApprovalAsked, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow,
     EscrowAnswer, Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, Refusal, RemoveNode,
@@ -335,6 +336,7 @@ fn commands_keep_decoding() {
             made_at: Some(Timestamp(7)),
         }]),
         Action::SignOut(7),
+        Action::Backup(BackupAction::Export),
         Action::Enrolment(EnrolmentAction::RevokeDevice { machine: machine() }),
         Action::Review(vec![ReviewedMachine {
             machine: "pc-1".parse().unwrap(),
@@ -362,6 +364,24 @@ fn commands_of_enrolment_keep_decoding() {
             EnrolmentAction::Enrol { enrolment_key: id, machine: machine(), public_key: [5; 32] },
         ),
         ("enrolment revoke-device", EnrolmentAction::RevokeDevice { machine: machine() }),
+    ];
+    check_every(actions, |action| action);
+}
+
+const BACKUP: BackupPoint = BackupPoint { index: 300, at: Timestamp(7) };
+
+fn drill() -> DrillOutcome {
+    DrillOutcome { backup_index: 300, keys_opened: 2, fault: Some("no".to_owned()) }
+}
+
+#[test]
+fn commands_about_backups_keep_decoding() {
+    let restore = RestoreCluster { cluster: cluster().id, backup: BACKUP, node: node(), keyring: keyring() };
+    let actions = vec![
+        ("backup verified", BackupAction::Verified(BACKUP)),
+        ("backup export", BackupAction::Export),
+        ("backup drilled", BackupAction::Drilled(drill())),
+        ("backup restore", BackupAction::Restore(restore.into())),
     ];
     check_every(actions, |action| action);
 }
@@ -482,6 +502,10 @@ fn rows_of_every_table_keep_decoding() {
             enrolled_at: Timestamp(7),
             is_revoked: true,
         },
+    );
+    rows.check(
+        "row backup",
+        &BackupRecord { node: 2, verified: Some(BACKUP), drill: Some((Timestamp(8), drill())) },
     );
     rows.check("row review", &ReviewRecord { done_at: Timestamp(7) });
     let missing: Vec<_> = variants_of::<Table>().difference(&rows.0).cloned().collect();
@@ -649,6 +673,19 @@ fn audit_records_keep_decoding() {
             },
         ),
         ("row audit device-revoked", AuditEvent::DeviceRevoked { machine: machine() }),
+        ("row audit backup-exported", AuditEvent::BackupExported),
+        (
+            "row audit backup-drilled",
+            AuditEvent::BackupDrilled { backup_index: 300, keys_opened: 2, fault: drill().fault },
+        ),
+        (
+            "row audit cluster-restored",
+            AuditEvent::ClusterRestored {
+                previous: cluster().id,
+                backup_index: 300,
+                backup_at: Timestamp(7),
+            },
+        ),
     ];
     check_every(events, audit_record);
 }
@@ -728,6 +765,7 @@ fn remembered_replies_keep_decoding() {
         ("reply reviewed", Reply::Reviewed),
         ("reply signed-out", Reply::SignedOut),
         ("reply enrolment-changed", Reply::EnrolmentChanged),
+        ("reply backup-recorded", Reply::BackupRecorded),
     ];
     check_every(replies, request_row);
     let refusals = vec![

@@ -25,6 +25,8 @@ pub struct SnapshotFile {
     file: Arc<File>,
     path: PathBuf,
     sha256: [u8; 32],
+    /// Where the snapshot begins in the file: behind the heading of a backup, and otherwise at 0.
+    start: u64,
     /// Set until the file gets its final name.
     _temporary: Option<Arc<TemporaryPath>>,
 }
@@ -74,27 +76,41 @@ impl SnapshotFile {
     pub async fn chunk(&self, offset: u64, length: usize) -> io::Result<Bytes> {
         let length =
             usize::try_from(self.bytes.saturating_sub(offset)).map_or(length, |rest| rest.min(length));
-        let file = self.file.clone();
-        let read = move || {
-            let mut chunk = vec![0; length];
-            file.read_exact_at(&mut chunk, offset)?;
-            Ok(chunk.into())
-        };
-        spawn_blocking(read).await.map_err(io::Error::other)?
+        let snapshot = self.clone();
+        spawn_blocking(move || snapshot.read_at(offset, length)).await.map_err(io::Error::other)?
+    }
+
+    /// Exactly `length` bytes from `offset` on. Blocks.
+    pub fn read_at(&self, offset: u64, length: usize) -> io::Result<Bytes> {
+        let mut chunk = vec![0; length];
+        self.file.read_exact_at(&mut chunk, self.start + offset)?;
+        Ok(chunk.into())
+    }
+
+    /// The offset of the first row.
+    pub(super) fn rows_offset(&self) -> u64 {
+        self.bytes - HASH_BYTES - self.applied.bytes - 8 * self.applied.rows
     }
 
     /// Opens the file at `path` and reads its header and its end, but not its rows.
     pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
+        Self::within(File::open(path).map_err(StoreError::io("reading", path))?, path, 0)
+    }
+
+    /// The snapshot that fills `file` from `start` on. Reads its header and its end, but not its rows.
+    ///
+    /// # Errors
+    /// [`StoreError::Snapshot`] if it is damaged; [`StoreError::Newer`]; [`StoreError::Io`].
+    pub fn within(file: File, path: &Path, start: u64) -> Result<Self, StoreError> {
         let io = StoreError::io("reading", path);
         let too_short = |error: io::Error| match error.kind() {
             io::ErrorKind::UnexpectedEof => damaged(path, "it is too short"),
             _ => io(error),
         };
-        let file = File::open(path).map_err(io)?;
-        let bytes = file.metadata().map_err(io)?.len();
-        let mut start = [0; 12];
-        file.read_exact_at(&mut start, 0).map_err(too_short)?;
-        let (magic, length) = start.split_at(8);
+        let bytes = file.metadata().map_err(io)?.len().saturating_sub(start);
+        let mut first = [0; 12];
+        file.read_exact_at(&mut first, start).map_err(too_short)?;
+        let (magic, length) = first.split_at(8);
         if magic != MAGIC {
             return Err(damaged(path, "it is not a snapshot"));
         }
@@ -103,7 +119,7 @@ impl SnapshotFile {
             return Err(damaged(path, "its header is too long"));
         }
         let mut header = vec![0; length];
-        file.read_exact_at(&mut header, 12).map_err(too_short)?;
+        file.read_exact_at(&mut header, start + 12).map_err(too_short)?;
         let applied: Applied = format::decode(&header).map_err(|error| match error {
             // Not damage: the release that wrote it can read it.
             FormatError::Newer { found } => StoreError::newer(path, "is a snapshot", found),
@@ -113,9 +129,9 @@ impl SnapshotFile {
             return Err(damaged(path, "its length is not what its header says"));
         }
         let mut sha256 = [0; 32];
-        file.read_exact_at(&mut sha256, bytes - HASH_BYTES).map_err(io)?;
+        file.read_exact_at(&mut sha256, start + bytes - HASH_BYTES).map_err(io)?;
         let (applied, file, path) = (applied.into(), file.into(), path.to_owned());
-        Ok(Self { applied, bytes, file, path, sha256, _temporary: None })
+        Ok(Self { applied, bytes, file, path, sha256, start, _temporary: None })
     }
 
     pub(super) fn open_temporary(path: TemporaryPath) -> Result<Self, StoreError> {
@@ -137,10 +153,9 @@ impl SnapshotFile {
         &self,
         mut each: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut reader = Hashing::new(BufReader::with_capacity(BUFFER_BYTES, FromStart::new(&*self.file)));
+        let mut reader = self.reader();
         let cut = StoreError::io("reading", &self.path);
-        let body = self.bytes - HASH_BYTES - self.applied.bytes - 8 * self.applied.rows;
-        io::copy(&mut (&mut reader).take(body), &mut io::sink()).map_err(cut)?;
+        io::copy(&mut (&mut reader).take(self.rows_offset()), &mut io::sink()).map_err(cut)?;
         let mut counted = Applied::default();
         for _ in 0..self.applied.rows {
             let key_length = format::read_length(&mut reader, KEY_MAX_BYTES).map_err(cut)?;
@@ -153,9 +168,7 @@ impl SnapshotFile {
             counted.change(&key, None, Some(&value));
             each(key, value)?;
         }
-        if reader.finish() != self.sha256 {
-            return Err(damaged(&self.path, "its hash does not match"));
-        }
+        self.compare_hash(reader)?;
         if !self.applied.describes(&counted) {
             return Err(damaged(&self.path, "its rows do not have the digest its header says"));
         }
@@ -165,6 +178,28 @@ impl SnapshotFile {
     /// Reads and checks the whole file.
     pub(in crate::store) fn verify(&self) -> Result<(), StoreError> {
         self.read_rows(|_, _| Ok(()))
+    }
+
+    /// Checks the hash of the file, but not the digest of its rows. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Snapshot`] if it does not match; [`StoreError::Io`].
+    pub fn verify_hash(&self) -> Result<(), StoreError> {
+        let mut reader = self.reader().take(self.bytes - HASH_BYTES);
+        io::copy(&mut reader, &mut io::sink()).map_err(StoreError::io("reading", &self.path))?;
+        self.compare_hash(reader.into_inner())
+    }
+
+    fn reader(&self) -> Hashing<impl Read> {
+        Hashing::new(BufReader::with_capacity(BUFFER_BYTES, FromStart::new(&*self.file).skipping(self.start)))
+    }
+
+    fn compare_hash(&self, read: Hashing<impl Read>) -> Result<(), StoreError> {
+        if read.finish() == self.sha256 {
+            Ok(())
+        } else {
+            Err(damaged(&self.path, "its hash does not match"))
+        }
     }
 }
 

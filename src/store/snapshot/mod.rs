@@ -19,6 +19,7 @@
 mod file;
 mod receive;
 mod replace;
+mod rows;
 mod write;
 
 use std::fs;
@@ -30,7 +31,8 @@ use tokio::sync::watch;
 
 pub use self::file::SnapshotFile;
 use self::file::TemporaryPath;
-pub use self::receive::SnapshotReceiver;
+pub use self::receive::{SnapshotHash, SnapshotReceiver};
+pub use self::rows::SnapshotRows;
 use super::StoreError;
 use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone};

@@ -19,7 +19,7 @@ const SPARE_BYTES: u64 = 32 * 1024 * 1024;
 pub struct SnapshotReceiver {
     announced_bytes: u64,
     announced_sha256: [u8; 32],
-    context: Context,
+    hash: SnapshotHash,
     file: File,
     path: TemporaryPath,
     received: u64,
@@ -44,7 +44,7 @@ impl Snapshots {
         Ok(SnapshotReceiver {
             announced_bytes: bytes,
             announced_sha256: sha256,
-            context: Context::new(&SHA256),
+            hash: SnapshotHash::new(bytes),
             file: File::from_std(file),
             path,
             received: 0,
@@ -67,12 +67,15 @@ impl SnapshotReceiver {
         if end > self.announced_bytes {
             return Err(damaged(&self.path.0, "it is longer than was announced"));
         }
-        let hashed_end = self.announced_bytes.saturating_sub(HASH_BYTES);
-        let hashed = usize::try_from(hashed_end.saturating_sub(self.received)).unwrap_or(usize::MAX);
-        self.context.update(&chunk[..hashed.min(chunk.len())]);
+        self.hash.update(chunk);
         self.received = end;
         let written = self.file.write_all(chunk).await;
         written.map_err(StoreError::io("writing", &self.path.0))
+    }
+
+    /// Brings the bytes so far to the disk. One large sync at the end would delay those of a log beside it.
+    pub async fn sync(&mut self) -> Result<(), StoreError> {
+        self.file.sync_data().await.map_err(StoreError::io("writing", &self.path.0))
     }
 
     /// Ends the file, which must have the announced length and hash. It may then be installed; its rows are
@@ -84,7 +87,7 @@ impl SnapshotReceiver {
         if self.received != self.announced_bytes {
             return Err(damaged(&self.path.0, "it ended before its announced length"));
         }
-        if self.context.finish().as_ref() != self.announced_sha256 {
+        if !self.hash.is(&self.announced_sha256) {
             return Err(damaged(&self.path.0, "its hash is not the one announced"));
         }
         let io = StoreError::io("writing", &self.path.0);
@@ -96,5 +99,31 @@ impl SnapshotReceiver {
             return Err(damaged(file.path(), "the hash in it is not the one announced"));
         }
         Ok(file)
+    }
+}
+
+/// The hash of a snapshot, computed while its bytes pass.
+pub struct SnapshotHash {
+    context: Context,
+    /// Bytes that are still to come before the hash at the end of the file.
+    left: u64,
+}
+
+impl SnapshotHash {
+    /// For a file of this length.
+    pub fn new(bytes: u64) -> Self {
+        Self { context: Context::new(&SHA256), left: bytes.saturating_sub(HASH_BYTES) }
+    }
+
+    /// Takes the next bytes.
+    pub fn update(&mut self, chunk: &[u8]) {
+        let hashed = self.left.min(chunk.len() as u64);
+        self.context.update(&chunk[..hashed as usize]);
+        self.left -= hashed;
+    }
+
+    /// Whether the bytes so far have the hash `sha256`.
+    pub fn is(self, sha256: &[u8; 32]) -> bool {
+        self.context.finish().as_ref() == sha256
     }
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::texts::Text;
 use super::visit::Visit;
 use super::{APPROVERS, DESK, END_USER, PageResult};
-use crate::domain::ids::{Identity, Timestamp};
+use crate::domain::ids::{Identity, Role, Timestamp};
 use crate::domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use crate::metadata::TraceId;
 use crate::rpc::{now, wire};
@@ -72,6 +72,15 @@ impl Visit {
             (true, ..) => self.t("common.some_away"),
         };
         text.with("node", node.options().id).with("away", down.join(", "))
+    }
+
+    /// The age of the last verified backup, for those who answer for the cluster.
+    pub fn backup_state(&self) -> Option<Text> {
+        self.identity(&[Role::Officer, Role::Auditor, Role::Operator]).ok()?;
+        Some(match self.context().backup_status().ok()?.0 {
+            Some(backup) => self.t("common.backup").nested("age", &self.ago(&Timestamp(backup.at_ms))),
+            None => self.t("common.no_backup"),
+        })
     }
 
     /// Whether this node has lost its quorum, and is not merely slow.

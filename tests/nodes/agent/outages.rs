@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::device::*;
+use crate::backup;
 use crate::common::*;
 
 async fn until(holds: impl Fn() -> bool) {
@@ -70,4 +71,18 @@ async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
     device.agent("encrypt disk", 0);
     device.check_is_protected(&test).await;
     device.check_has_its_data();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_restore_the_agent_replaces_the_key_that_the_cluster_lost() {
+    let mut test = backup::cluster_of(1, "").await;
+    backup::done(&test, "backup create saved");
+    let device = Device::certified(&test, "LNX-1", "");
+    device.agent("encrypt disk", 0);
+    backup::lose_all(&mut test).await;
+    backup::done(&test, backup::RESTORE);
+    test.cluster.form().await.expect("formed");
+    device.agent("run --once", 0);
+    device.check_is_protected(&test).await;
+    assert_eq!(device.questions(), 0);
 }

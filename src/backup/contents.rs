@@ -1,0 +1,104 @@
+//! The state in a backup: checked, and read straight from the file.
+
+use super::{Backup, BackupError};
+use crate::domain::audit::{self, ChainHead};
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::KeyId;
+use crate::domain::lookup::{self, AUDIT_PAGE_MAX};
+use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
+use crate::domain::rows::ONLY_ROW;
+use crate::domain::state::Rows as _;
+use crate::seal::Keyring;
+use crate::store::snapshot::SnapshotRows;
+
+/// Keys that are read at once.
+const PAGE_KEYS: usize = 512;
+/// Most keys that an error names.
+const NAMED_MAX: usize = 5;
+
+/// A backup whose state has the digest that its manifest names.
+pub struct BackupContents {
+    /// The backup.
+    pub backup: Backup,
+    /// Its state.
+    pub rows: SnapshotRows,
+    /// The cluster in that state.
+    pub cluster: ClusterRecord,
+    /// The sealed keyring.
+    pub keyring: KeyringRecord,
+    /// The end of the audit trail.
+    pub audit: ChainHead,
+}
+
+impl BackupContents {
+    /// Checks the hash of the file and the digest of all rows. Blocks.
+    ///
+    /// # Errors
+    /// [`BackupError::Damaged`], [`BackupError::Newer`]; others if the file cannot be read.
+    pub fn verify(backup: Backup) -> Result<Self, BackupError> {
+        let rows = SnapshotRows::open(backup.snapshot.clone()).map_err(BackupError::of_snapshot)?;
+        if lookup::feature_level(&rows)? > FeatureLevel::SUPPORTED {
+            return Err(BackupError::Newer);
+        }
+        let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
+        if (cluster.id, &cluster.name) != (backup.manifest.cluster, &backup.manifest.node.cluster) {
+            return Err(BackupError::Damaged("it holds another cluster than its manifest names".to_owned()));
+        }
+        Ok(Self {
+            keyring: rows.required(ONLY_ROW)?,
+            audit: lookup::heads(&rows)?.audit,
+            cluster,
+            rows,
+            backup,
+        })
+    }
+
+    /// Follows the chain of the audit trail to its end. Blocks.
+    ///
+    /// # Errors
+    /// [`BackupError::Damaged`] if it is broken.
+    pub fn verify_audit_chain(&self) -> Result<(), BackupError> {
+        let mut head = ChainHead::default();
+        while head != self.audit {
+            let page = lookup::audit(&self.rows, head.sequence, AUDIT_PAGE_MAX)?;
+            let followed = if page.is_empty() {
+                Err(audit::BrokenChain(head.sequence))
+            } else {
+                audit::follow(&page, head)
+            };
+            head = followed.map_err(|broken| BackupError::Damaged(broken.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Opens every key, and compares it with its fingerprint. Blocks.
+    ///
+    /// # Errors
+    /// [`BackupError::Damaged`] with the number of those that do not open.
+    pub fn verify_keys(&self, keyring: &Keyring) -> Result<(), BackupError> {
+        let (mut closed, mut named) = (0, Vec::new());
+        self.for_each_key(|key| {
+            if keyring.check_kept(key).is_err() {
+                closed += 1;
+                named.extend((closed <= NAMED_MAX).then(|| key.id.to_string()));
+            }
+        })?;
+        if closed == 0 {
+            return Ok(());
+        }
+        Err(BackupError::Damaged(format!(
+            "{closed} of its keys do not open, among them {}",
+            named.join(", ")
+        )))
+    }
+
+    pub(super) fn for_each_key(&self, mut visit: impl FnMut(&KeyRecord)) -> Result<(), BackupError> {
+        let mut after: Option<KeyId> = None;
+        loop {
+            let page = lookup::keys_after(&self.rows, after, PAGE_KEYS)?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after = Some(last.id);
+            page.iter().for_each(&mut visit);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! A drill: restores a backup into a scratch directory, and compares the result with the running cluster.
+//!
+//! The restored node never starts, so it can neither serve a key nor call a member.
+
+use std::path::Path;
+
+use uuid::Uuid;
+
+use super::folder::check_room;
+use super::{Backup, BackupContents, BackupError, FirstMember, apart, restore};
+use crate::domain::audit::ChainHead;
+use crate::domain::ids::KeyId;
+use crate::domain::lookup;
+use crate::domain::records::KeyRecord;
+use crate::domain::rows::ONLY_ROW;
+use crate::domain::state::{Rows as _, Table};
+use crate::raft::Node;
+use crate::raft::storage::{Storage, StorageOptions};
+use crate::raft::types::Member;
+use crate::store::directory::DataDir;
+use crate::store::view::View;
+
+/// Most keys that a drill opens.
+const SAMPLE_KEYS: u64 = 1_000;
+
+/// Restores `backup` in the new directory `scratch`, and returns how many keys were opened and compared. The caller
+/// removes the directory.
+pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Result<u64, BackupError> {
+    let scratch = scratch.to_owned();
+    let (sample, contents, directory) = apart(move || {
+        // More than a restore needs: the node may write a snapshot and a backup meanwhile.
+        check_room(&scratch, 6 * backup.snapshot.bytes())?;
+        let contents = BackupContents::verify(backup)?;
+        contents.verify_audit_chain()?;
+        Ok((draw_sample(&contents)?, contents, DataDir::open_or_create(scratch)?))
+    })
+    .await?;
+    let keyring = node.keyring_cache().open_another(&contents.keyring)?;
+    let member = Member { storage: directory.storage(), ..node.options().member.clone() };
+    let first = FirstMember { id: node.options().id, member, recipient: node.recipient() };
+    restore(&contents, &keyring, &directory, first).await?;
+
+    // Opened anew, as the first start of the restored node would.
+    let restored = Storage::open(&directory, StorageOptions::default()).await?;
+    let node = node.clone();
+    apart(move || {
+        compare(&restored.machine.view()?, &node, &sample, contents.audit)?;
+        Ok(sample.len() as u64)
+    })
+    .await
+}
+
+/// Every n-th key from a random one on, so that drills cover all keys over time.
+fn draw_sample(contents: &BackupContents) -> Result<Vec<KeyId>, BackupError> {
+    let stride = contents.rows.count(Table::Key).div_ceil(SAMPLE_KEYS).max(1);
+    let (mut place, mut sample) = (Uuid::new_v4().as_u64_pair().1 % stride, Vec::new());
+    contents.for_each_key(|key| {
+        sample.extend(place.is_multiple_of(stride).then_some(key.id));
+        place += 1;
+    })?;
+    Ok(sample)
+}
+
+/// Keys are never deleted and the trail only grows, so the cluster must still have both.
+fn compare(restored: &View, node: &Node, sample: &[KeyId], audit: ChainHead) -> Result<(), BackupError> {
+    let keyring = node.keyring_cache().open_another(&restored.required(ONLY_ROW)?)?;
+    for id in sample {
+        let key: KeyRecord = restored.required(&id.row_key())?;
+        keyring.check_kept(&key)?;
+        if lookup::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
+            return Err(BackupError::Differs(format!(
+                "the cluster lacks key {id}, or has another secret for it"
+            )));
+        }
+    }
+    let live = lookup::audit(&node.view()?, audit.sequence.saturating_sub(1), 1)?;
+    if live.first().map(ChainHead::of) != Some(audit) {
+        return Err(BackupError::Differs(format!("audit record {} is not the same", audit.sequence)));
+    }
+    Ok(())
+}

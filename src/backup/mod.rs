@@ -1,0 +1,103 @@
+//! Backups: a snapshot of the whole state behind a signed manifest, in one file.
+//!
+//! A backup is the snapshot that a node writes for Raft anyway. So it holds everything at one index, its secrets
+//! are sealed as in the state, and making it holds up no write.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `file` | the format: makes a backup, and checks that one is whole and signed |
+//! | `contents` | checks the state in a backup, and reads it |
+//! | `restore` | makes the data directory of a new cluster from it |
+//! | `drill` | restores one for practice, and compares it with the running cluster |
+//! | `folder` | the files that a node keeps, and their bounds |
+//! | `keeper` | a node's part: writes and tests backups, and freezes for an image of its machine |
+//! | `schedule` | decides when |
+
+mod contents;
+mod drill;
+mod file;
+mod folder;
+mod keeper;
+mod restore;
+mod schedule;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub use self::contents::BackupContents;
+pub use self::file::Backup;
+pub use self::keeper::{BackupKeeper, FREEZE_MAX};
+pub use self::restore::{FirstMember, restore};
+use crate::domain::state::StateError;
+use crate::raft::NodeError;
+use crate::seal::{SealError, StatementError};
+use crate::store::StoreError;
+use crate::tls::TlsError;
+
+/// Why a backup was not made, or cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum BackupError {
+    #[error("the file is not a backup of Strongroom")]
+    NotABackup,
+    #[error("the backup is damaged: {0}")]
+    Damaged(String),
+    /// The file is a true copy of a state that has a fault.
+    #[error("{why}; all else is saved in {}", path.display())]
+    Flawed { why: String, path: PathBuf },
+    #[error("the backup was made by a newer release: install that one")]
+    Newer,
+    #[error("the signature of the backup: {0}")]
+    Signature(#[from] StatementError),
+    #[error("the backup differs from the running cluster: {0}")]
+    Differs(String),
+    #[error("this node has no backup in {}", .0.display())]
+    Missing(PathBuf),
+    #[error("the last backup and the next one take {needed} bytes, and backup.max_bytes is {max}")]
+    TooLarge { needed: u64, max: u64 },
+    #[error("{}: {source}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+impl BackupError {
+    /// Makes an error out of one of the file system, for `map_err`.
+    fn io(path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::Io { path: path.to_owned(), source }
+    }
+
+    /// Rewords an error about the snapshot inside a backup.
+    fn of_snapshot(error: StoreError) -> Self {
+        match error {
+            StoreError::Snapshot { reason, .. } => Self::Damaged(reason),
+            StoreError::Newer { .. } => Self::Newer,
+            error if error.is_damage() => Self::Damaged(error.to_string()),
+            error => error.into(),
+        }
+    }
+}
+
+impl From<StoreError> for BackupError {
+    fn from(error: StoreError) -> Self {
+        Self::Node(error.into())
+    }
+}
+
+/// Runs blocking work on a thread that a stopping process does not wait for. A large backup takes longer than a
+/// node may take to stop, and its folder may be on a network that hangs.
+async fn apart<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> Result<T, BackupError> {
+    let (done, result) = tokio::sync::oneshot::channel();
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
+    // A thread that does not start drops its work, and with it the sender.
+    drop(std::thread::Builder::new().name("strongroom-backup".to_owned()).spawn(work));
+    result.await.map_err(|_| StoreError::Stopped("the thread for the backup failed".to_owned()))?
+}

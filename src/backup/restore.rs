@@ -1,0 +1,103 @@
+//! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
+
+use uuid::Uuid;
+
+use super::file::CHUNK_BYTES;
+use super::{BackupContents, BackupError};
+use crate::domain::backup::{BackupAction, RestoreCluster};
+use crate::domain::command::{Action, Command};
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{ClusterId, Identity, NodeId, RequestId, Role};
+use crate::domain::records::{NodeRecord, Source};
+use crate::raft::now;
+use crate::raft::recovery::next_keyring;
+use crate::raft::storage::{Storage, StorageOptions};
+use crate::raft::types::Member;
+use crate::seal::Keyring;
+use crate::store::StoreError;
+use crate::store::directory::{DataDir, Owner};
+use crate::store::snapshot::SnapshotFile;
+
+/// The only member of a restored cluster.
+pub struct FirstMember {
+    /// Its id.
+    pub id: NodeId,
+    /// Its addresses, its zone and the identity of its data directory.
+    pub member: Member,
+    /// The public half of its private identity.
+    pub recipient: String,
+}
+
+/// Fills the new `directory` with the state of a backup, whose `keyring` is open. Returns the id of the new
+/// cluster. After an error the directory must not be used.
+///
+/// # Errors
+/// [`BackupError::Node`] if the disk has no room or fails, or the id of the member was removed.
+pub async fn restore(
+    contents: &BackupContents,
+    keyring: &Keyring,
+    directory: &DataDir,
+    first: FirstMember,
+) -> Result<ClusterId, BackupError> {
+    contents.check_room(directory.path())?;
+    let cluster = ClusterId(Uuid::new_v4());
+    let commands = first_commands(contents, keyring, &first, cluster)?;
+    directory.claim(&Owner { cluster: contents.cluster.name.clone(), node: first.id })?;
+    let storage = Storage::open(directory, StorageOptions::default()).await?;
+    install(&contents.backup.snapshot, &storage).await?;
+    storage.begin_history(first.id, first.member, &commands).await?;
+    storage.close().await?;
+    Ok(cluster)
+}
+
+impl BackupContents {
+    /// Checks that the file system of `path` has room for a restore: two snapshots, a base of twice that size,
+    /// and some log.
+    ///
+    /// # Errors
+    /// [`StoreError::NoRoom`], [`StoreError::Io`].
+    pub fn check_room(&self, path: &std::path::Path) -> Result<(), StoreError> {
+        super::folder::check_room(path, 4 * self.backup.snapshot.bytes())
+    }
+}
+
+/// Copies the snapshot as if a peer had sent it. That checks its hash again, in case the file has changed.
+async fn install(snapshot: &SnapshotFile, storage: &Storage) -> Result<(), BackupError> {
+    let mut copy = storage.machine.snapshots().receive(snapshot.bytes(), snapshot.sha256()).await?;
+    while copy.received() < snapshot.bytes() {
+        let chunk = snapshot.chunk(copy.received(), CHUNK_BYTES).await;
+        copy.write(&chunk.map_err(BackupError::io(snapshot.path()))?).await?;
+        copy.sync().await?;
+    }
+    storage.machine.install(copy.finish().await?).await?;
+    Ok(())
+}
+
+fn first_commands(
+    contents: &BackupContents,
+    keyring: &Keyring,
+    first: &FirstMember,
+    cluster: ClusterId,
+) -> Result<[Command; 2], BackupError> {
+    let (id, at, recipient) = (first.id, now(), first.recipient.clone());
+    let Member { peer_address, api_address, zone, storage } = first.member.clone();
+    let recipients = vec![recipient.clone(), contents.cluster.offline_recipient.clone()];
+    let restore = RestoreCluster {
+        cluster,
+        backup: contents.backup.manifest.point(),
+        node: NodeRecord { id, peer_address, api_address, zone, storage, recipient, admitted_at: at },
+        keyring: next_keyring(keyring, &contents.keyring, recipients)?,
+    };
+    // A backup from the middle of an upgrade is of a lower level.
+    let actions = [
+        Action::RaiseFeatureLevel(FeatureLevel::BACKUPS),
+        Action::Backup(BackupAction::Restore(restore.into())),
+    ];
+    Ok(actions.map(|action| Command {
+        request: RequestId(Uuid::new_v4()),
+        at,
+        by: Identity { cluster: contents.cluster.name.clone(), role: Role::Node, name: id.to_string() },
+        source: Source { node: id, address: String::new() },
+        action,
+    }))
+}

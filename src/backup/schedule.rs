@@ -1,0 +1,195 @@
+//! Decides when a node makes and tests backups.
+//!
+//! The times come from the newest file and from the replicated record of the last drill. So a restart neither
+//! repeats nor postpones anything, and a folder that was emptied is filled again.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{BackupError, BackupKeeper, apart};
+use crate::config::Period;
+use crate::domain::backup::{BackupAction, BackupRecord};
+use crate::domain::command::Action;
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::Timestamp;
+use crate::domain::rows::number_key;
+use crate::domain::state::Rows as _;
+use crate::error::chain;
+use crate::mutex::lock;
+use crate::raft::{Consensus, now};
+use crate::seal::Manifest;
+
+/// Between two looks at what is in memory.
+const TICK: Duration = Duration::from_millis(500);
+/// Longest time between two looks at the folder.
+const LOOK_EVERY_MAX: Duration = Duration::from_secs(60);
+/// Longest that a starting node waits for a leader before it makes a backup alone.
+const LEADER_PATIENCE: Duration = Duration::from_secs(60);
+/// The pause after a failure doubles up to this, or up to the period.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+/// Backup software that is told to exclude caches skips a directory with this file.
+const TAG_FILE: &str = "CACHEDIR.TAG";
+const TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55\n# A running Strongroom node. Save its backup.folder instead.\n";
+
+impl BackupKeeper {
+    /// Follows the schedule, for ever.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(
+            self.stay_aside(),
+            self.keep_record(),
+            self.keep_writing(),
+            Box::pin(self.keep_drilling())
+        );
+    }
+
+    /// A frozen node may win an election, or have found no successor at first.
+    async fn stay_aside(&self) {
+        loop {
+            sleep(TICK).await;
+            if self.is_frozen() {
+                self.node.membership.step_aside().await;
+            }
+        }
+    }
+
+    async fn keep_writing(&self) {
+        let Some(Period(every)) = self.settings.every else { return self.tag_data_dir(false).await };
+        let began = Instant::now();
+        while !self.is_member().await || (!self.has_leader() && began.elapsed() < LEADER_PATIENCE) {
+            sleep(TICK).await;
+        }
+        let usual = (every / 20).clamp(TICK, LOOK_EVERY_MAX);
+        let mut pause = usual;
+        while self.node.removal().reason().is_none() {
+            let newest = self.newest().await.ok().flatten().and_then(|(_, backup)| backup.ok());
+            let current = newest
+                .map(|backup| backup.manifest.statement)
+                .filter(|newest| self.is_current(newest, every));
+            let wait = if let Some(manifest) = current {
+                // The process that wrote it may have ended before it was recorded.
+                lock(&self.unrecorded).get_or_insert(manifest);
+                self.tag_data_dir(true).await;
+                pause = usual;
+                usual
+            } else {
+                // The error is logged, and shown in the status.
+                let is_written = self.write().await.is_ok();
+                self.tag_data_dir(is_written).await;
+                let longer = (2 * pause).min(every).min(RETRY_AFTER_MAX);
+                std::mem::replace(&mut pause, longer)
+            };
+            sleep(wait).await;
+        }
+    }
+
+    /// A backup without a quorum may lack writes, so it is repeated once there is a leader. One that is ahead of the
+    /// node must be set aside before the node's index passes it.
+    fn is_current(&self, newest: &Manifest, every: Duration) -> bool {
+        !is_due(newest.at, every, now())
+            && (newest.quorum || !self.has_leader())
+            && newest.index <= self.node.applied()
+            && self.fault().is_none()
+    }
+
+    /// Tells the cluster of each verified backup. One without a quorum or from the future does not count,
+    /// because its age is unknown.
+    async fn keep_record(&self) {
+        loop {
+            sleep(TICK).await;
+            let Some(manifest) = lock(&self.unrecorded).take().filter(|made| made.quorum && made.at <= now())
+            else {
+                continue;
+            };
+            let command = self.node.own_command(Action::Backup(BackupAction::Verified(manifest.point())));
+            let is_recorded = match self.own_record().await {
+                Some(record) => {
+                    record.verified == Some(manifest.point()) || self.record(&command).await.is_ok()
+                }
+                None => false,
+            };
+            if !is_recorded {
+                lock(&self.unrecorded).get_or_insert(manifest);
+            }
+        }
+    }
+
+    async fn keep_drilling(&self) {
+        let no_drill_meanwhile = self.drilling.lock().await;
+        if let Err(error) = self.clear_scratch().await {
+            tracing::warn!(error = chain(&error), "the remains of a drill cannot be removed");
+        }
+        drop(no_drill_meanwhile);
+        let Some(Period(every)) = self.settings.drill_every else { return };
+        loop {
+            sleep(TICK).await;
+            let Some(BackupRecord { verified: Some(backup), drill, .. }) = self.own_record().await else {
+                continue;
+            };
+            // A failed drill is repeated with the next backup.
+            if drill
+                .is_none_or(|(at, last)| is_due(at, every, now()) || (last.fault.is_some() && backup.at > at))
+            {
+                if let Err(error) = self.drill(&|action| self.node.own_command(action)).await {
+                    tracing::warn!(error = chain(&error), "a drill is postponed");
+                }
+                sleep(every.min(RETRY_AFTER_MAX)).await;
+            }
+        }
+    }
+
+    /// The record of this node's backups, if the cluster can change it now.
+    async fn own_record(&self) -> Option<BackupRecord> {
+        let read = self.node.read_briefly(|node| {
+            let record = node.view()?.row(&number_key(node.options().id))?.unwrap_or_default();
+            // A leader of an older release could not decode the command.
+            Ok((node.feature_level()? >= FeatureLevel::BACKUPS).then_some(record))
+        });
+        read.await.ok()?.filter(|_| self.has_leader())
+    }
+
+    /// A node that is being added has no use for the state before the keyring is sealed to it.
+    async fn is_member(&self) -> bool {
+        self.node.read_briefly(Consensus::keyring).await.is_ok()
+    }
+
+    fn has_leader(&self) -> bool {
+        self.node.leader_in_contact().is_some()
+    }
+
+    /// Asks backup software to skip the data directory, as long as scheduled backups lie elsewhere. A copy that is
+    /// made file by file may not open, and would put the node's identity beside the backups that it opens.
+    async fn tag_data_dir(&self, has_backups: bool) {
+        let (data_dir, folder) = (self.data_dir.clone(), self.settings.folder.clone());
+        let tag = data_dir.join(TAG_FILE);
+        let update = move || match (
+            has_backups && !folder.canonicalize()?.starts_with(data_dir.canonicalize()?),
+            fs::read(&tag),
+        ) {
+            (true, Err(_)) => fs::write(&tag, TAG),
+            (false, Ok(found)) if found == TAG.as_bytes() => fs::remove_file(&tag),
+            _ => Ok(()),
+        };
+        if let Err(error) = apart(move || update().map_err(BackupError::io(TAG_FILE.as_ref()))).await {
+            tracing::warn!(error = chain(&error), "the data directory is not marked for backup software");
+        }
+    }
+}
+
+/// The distance counts in both directions: a time from a clock that was far ahead must not stop the schedule.
+fn is_due(last: Timestamp, every: Duration, now: Timestamp) -> bool {
+    Duration::from_millis(now.0.abs_diff(last.0)) >= every
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_from_the_future_does_not_stop_the_schedule() {
+        let due_at = |now| is_due(Timestamp(5_000), Duration::from_secs(1), Timestamp(now));
+        assert_eq!([0, 4_999, 5_999, 6_000].map(due_at), [true, false, false, true]);
+    }
+}

@@ -1,0 +1,136 @@
+//! `strongroom backup create`: receives a fresh backup from any node.
+
+use std::io::{self, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::BackupReport;
+use crate::backup::{Backup, BackupContents};
+use crate::cli::output::facts;
+use crate::cli::whole_file::{IfExists, WholeFile};
+use crate::cli::{Exit, Failure, Global, Printer};
+use crate::client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
+use crate::seal::Manifest;
+use crate::store::snapshot::SnapshotHash;
+
+/// Most attempts at a file, if nodes go away while they send it.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Save keys, compliance and the audit trail in one file.
+///
+/// Any node makes it, without holding up writes. Without a quorum the backup is marked so. Secrets stay sealed;
+/// names and the audit trail are readable. A file gets its name once it is verified. Needs the role operator.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct CreateBackupCommand {
+    /// The new file, or - for standard output.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Replace the file if it exists, once the new backup is verified.
+    #[arg(long)]
+    replace: bool,
+}
+
+impl CreateBackupCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        if self.file == Path::new("-") {
+            return to_standard_output(global, printer).await;
+        }
+        let trust = global.identity()?.trust();
+        let if_exists = if self.replace { IfExists::Replace } else { IfExists::Refuse };
+        let mut attempts = 1..ATTEMPTS_MAX;
+        let mut file = loop {
+            let mut file = WholeFile::prepare("file", &self.file, if_exists)?;
+            match receive(begin(global).await?, file.unfinished().as_file_mut(), printer).await {
+                Ok(_) => break file,
+                Err(failure) if failure.exit == Exit::Unavailable && attempts.next().is_some() => {
+                    printer.note(&format!("{failure}; beginning again"));
+                }
+                Err(failure) => return Err(failure),
+            }
+        };
+        let contents = BackupContents::verify(Backup::open(file.unfinished().path(), Some(&trust))?)?;
+        if let Err(flaw) = contents.verify_audit_chain() {
+            printer.note(&format!("warning: {flaw}"));
+        }
+        check_is_not_behind(&contents.backup.manifest, &self.file)?;
+        file.finish().map_err(unwritten)?;
+        let report = BackupReport::of(&contents);
+        printer.result(&report, || facts(&report.facts()))
+    }
+}
+
+/// Asks the nearest node. If that has no quorum, it may be cut off, and the node with most of the log is asked.
+async fn begin(global: &Global) -> Result<BackupDownload, Failure> {
+    let download = global.client()?.backup().await?;
+    let manifest = Backup::manifest_in(&download.heading)?;
+    if manifest.quorum {
+        return Ok(download);
+    }
+    let ask = |endpoint| async {
+        let client = global.client_preferring(Preference::AsGiven, vec![endpoint]).ok()?;
+        let status = timeout(ATTEMPT_TIMEOUT, client.status()).await.ok()?.ok()?;
+        let own = status.nodes.iter().find(|node| node.id == status.answered_by)?;
+        Some(((status.leader.is_some(), own.applied), client))
+    };
+    let answers = join_all(global.endpoints().into_iter().map(ask)).await.into_iter().flatten();
+    match answers.max_by_key(|(rank, _)| *rank).filter(|(rank, _)| *rank > (false, manifest.index)) {
+        Some((_, better)) => Ok(better.backup().await.unwrap_or(download)),
+        None => Ok(download),
+    }
+}
+
+fn check_is_not_behind(new: &Manifest, path: &Path) -> Result<(), Failure> {
+    match Backup::open(path, None).map(|old| old.manifest) {
+        Ok(old) if old.cluster == new.cluster && old.index > new.index => {
+            let why =
+                format!("file: it goes up to entry {}, and the new backup only to {}", old.index, new.index);
+            Err(Failure::new(Exit::Conflict, why).with_hint("keep it, and name a new file"))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn to_standard_output(global: &Global, printer: Printer) -> Result<(), Failure> {
+    if io::stdout().is_terminal() {
+        return Err(Failure::new(Exit::Invalid, "file: standard output is a terminal")
+            .with_hint("name a file, or use a pipe"));
+    }
+    let manifest = receive(begin(global).await?, &mut io::stdout(), printer).await?;
+    if printer.is_watched() {
+        printer.note(&facts(&BackupReport::of_manifest(&manifest).facts()));
+    }
+    Ok(())
+}
+
+async fn receive(
+    mut download: BackupDownload,
+    to: &mut dyn Write,
+    printer: Printer,
+) -> Result<Manifest, Failure> {
+    let manifest = Backup::manifest_in(&download.heading)?.statement;
+    if !manifest.quorum {
+        printer.note("warning: no quorum confirms this backup: it may lack acknowledged writes");
+    }
+    let bar = printer.progress_bar(Some(manifest.bytes), "{wide_bar} {bytes} of {total_bytes}");
+    let mut hash = SnapshotHash::new(manifest.bytes);
+    to.write_all(&download.heading).map_err(unwritten)?;
+    while let Some(chunk) = download.next().await? {
+        hash.update(&chunk);
+        to.write_all(&chunk).map_err(unwritten)?;
+        bar.inc(chunk.len() as u64);
+    }
+    to.flush().map_err(unwritten)?;
+    if !hash.is(&manifest.sha256) {
+        return Err(Failure::failed(format!("{} has sent a damaged backup", manifest.node))
+            .with_hint("ask another node"));
+    }
+    Ok(manifest)
+}
+
+/// A reader that closes the pipe early is an error too: it has no backup.
+fn unwritten(error: io::Error) -> Failure {
+    Failure::failed(format!("writing the backup: {error}"))
+}

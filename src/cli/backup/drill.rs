@@ -1,0 +1,37 @@
+//! `strongroom backup drill`: has a node restore its newest backup for practice.
+
+use crate::cli::output::facts;
+use crate::cli::{Failure, Global, Printer};
+use crate::client::{ClientError, Preference};
+use crate::proto::DrillResponse;
+
+pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
+    let drill = at_first_node_with_a_backup(global).await?;
+    let DrillResponse { node, file, backup_index, cluster_index, keys_opened, fault } = &drill;
+    printer.result(&drill, || {
+        let mut pairs = vec![("node", node.to_string()), ("backup", file.clone())];
+        if fault.is_empty() {
+            pairs.push((
+                "restored",
+                format!("up to entry {backup_index}; the cluster was at {cluster_index}"),
+            ));
+            pairs.push(("keys", format!("{keys_opened} opened, and the same as in the cluster")));
+        }
+        pairs.push((
+            "drill",
+            format!("{}; it is in the audit trail", if fault.is_empty() { "passed" } else { "FAILED" }),
+        ));
+        facts(&pairs)
+    })?;
+    if fault.is_empty() { Ok(()) } else { Err(Failure::failed(format!("the drill failed: {fault}"))) }
+}
+
+async fn at_first_node_with_a_backup(global: &Global) -> Result<DrillResponse, Failure> {
+    let mut endpoints = global.endpoints();
+    loop {
+        match global.client_preferring(Preference::AsGiven, endpoints.clone())?.drill().await {
+            Err(ClientError::NotFound(_)) if endpoints.len() > 1 => endpoints.remove(0),
+            answer => return Ok(answer?),
+        };
+    }
+}

@@ -1,0 +1,92 @@
+//! `strongroom backup hook`: what backup software calls before and after it makes an image of a node's machine.
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use serde_json::json;
+use tokio::net::TcpStream;
+
+use crate::backup::FREEZE_MAX;
+use crate::cli::node_config::NodeConfig;
+use crate::cli::{Exit, Failure, Global, Printer};
+use crate::client::{Client, ClientOptions};
+use crate::server::load_tls;
+
+/// Time beyond `--timeout` for connecting and for handing over the leadership.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Prepare the node on this machine for an image of its disks, or end that.
+///
+/// Freeze writes a fresh backup to the node's folder, waits for it up to --timeout, and hands over the leadership.
+/// The node goes on serving, and thaws by itself after a minute. The command needs the node's certificate files.
+/// If no node runs, it succeeds.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct HookCommand {
+    /// The step of the backup software.
+    #[arg(value_enum, ignore_case = true)]
+    step: HookStep,
+    #[command(flatten)]
+    node: NodeConfig,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum HookStep {
+    /// Before the image.
+    Freeze,
+    /// After the image, or after it failed (freezeFail).
+    #[value(alias = "freezeFail")]
+    Thaw,
+}
+
+impl HookCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let timeout = Duration::from_secs(global.timeout);
+        let late = |_| {
+            Failure::new(Exit::Unavailable, format!("the node did not answer within {} s", global.timeout))
+        };
+        tokio::time::timeout(timeout + GRACE, self.call(timeout, printer)).await.map_err(late)?
+    }
+
+    async fn call(self, timeout: Duration, printer: Printer) -> Result<(), Failure> {
+        let Some(client) = self.connect(timeout).await? else {
+            return printer.result(&json!({ "running": false }), || "no node runs here".to_owned());
+        };
+        if self.step == HookStep::Thaw {
+            client.thaw().await?;
+            return printer.result(&json!({ "running": true }), || "thawed".to_owned());
+        }
+        let frozen = client.freeze(timeout.as_secs() * 1_000).await?;
+        if !frozen.fault.is_empty() {
+            return Err(Failure::failed(format!("the backup failed: {}", frozen.fault)));
+        }
+        let file = Some(&frozen.file).filter(|file| !file.is_empty());
+        printer.result(&json!({ "running": true, "file": file, "remarks": frozen.remarks }), || {
+            let lines = file.map(|file| format!("wrote {file}")).into_iter().chain(frozen.remarks.clone());
+            lines
+                .chain([format!("frozen for {} s at most", FREEZE_MAX.as_secs())])
+                .collect::<Vec<_>>()
+                .join("\n")
+        })
+    }
+
+    /// A client of the node on this machine; `None` if nothing listens on its port.
+    async fn connect(&self, timeout: Duration) -> Result<Option<Client>, Failure> {
+        let config = self.node.load_unchecked()?;
+        let mut address = config.listen.api;
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                IpAddr::V4(Ipv4Addr::LOCALHOST)
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        if TcpStream::connect(address).await.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        {
+            return Ok(None);
+        }
+        let options = ClientOptions { timeout, ..ClientOptions::default() };
+        Ok(Some(Client::new(vec![address.to_string().parse()?], load_tls(&config)?, options)?))
+    }
+}

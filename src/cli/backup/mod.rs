@@ -1,0 +1,138 @@
+//! `strongroom backup`: makes, checks, reads and restores backups.
+
+mod create;
+mod drill;
+mod hook;
+mod restore;
+mod show;
+mod verify;
+
+use std::path::Path;
+
+use clap::Subcommand;
+use indicatif::HumanBytes;
+use serde::Serialize;
+
+use super::output::age;
+use super::{Exit, Failure, Global, Printer};
+use crate::backup::BackupContents;
+use crate::domain::ids::{ClusterId, ClusterName, NodeId};
+use crate::domain::state::Table;
+use crate::error::chain;
+use crate::raft::now;
+use crate::seal::{Keyring, Manifest, NodeKey, SealError};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum BackupCommand {
+    Create(create::CreateBackupCommand),
+    Verify(verify::VerifyBackupCommand),
+    Show(show::ShowBackupCommand),
+    Restore(restore::RestoreCommand),
+    /// Have a node restore its newest backup for practice.
+    ///
+    /// The first endpoint that has a backup restores it in a scratch directory, opens a sample of its keys, and
+    /// compares them with the running cluster. The outcome goes to the audit trail. Needs the role operator.
+    Drill,
+    Hook(hook::HookCommand),
+}
+
+impl BackupCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        match self {
+            Self::Create(create) => create.run(global, printer).await,
+            Self::Verify(verify) => verify.run(global, printer),
+            Self::Show(show) => show.run(global, printer),
+            Self::Restore(restore) => Box::pin(restore.run(global, printer)).await,
+            Self::Drill => drill::run(global, printer).await,
+            Self::Hook(hook) => hook.run(global, printer).await,
+        }
+    }
+}
+
+/// A backup for output. Scripts rely on the names.
+#[derive(Serialize)]
+struct BackupReport {
+    cluster: ClusterId,
+    cluster_name: ClusterName,
+    node: Option<NodeId>,
+    at: String,
+    age_ms: u64,
+    quorum: bool,
+    index: u64,
+    digest: String,
+    state_bytes: u64,
+    /// Known once the state is read.
+    #[serde(flatten)]
+    counts: Option<BackupCounts>,
+}
+
+#[derive(Serialize)]
+struct BackupCounts {
+    keys: u64,
+    machines: u64,
+    compliance_reports: u64,
+    audit_records: u64,
+}
+
+impl BackupReport {
+    fn of_manifest(manifest: &Manifest) -> Self {
+        Self {
+            cluster: manifest.cluster,
+            cluster_name: manifest.node.cluster.clone(),
+            node: manifest.node.node_id(),
+            at: manifest.at.to_string(),
+            age_ms: now().0.saturating_sub(manifest.at.0),
+            quorum: manifest.quorum,
+            index: manifest.index,
+            digest: manifest.digest.clone(),
+            state_bytes: manifest.bytes,
+            counts: None,
+        }
+    }
+
+    fn of(contents: &BackupContents) -> Self {
+        let [keys, machines, compliance_reports, audit_records] =
+            [Table::Key, Table::Machine, Table::Compliance, Table::Audit]
+                .map(|table| contents.rows.count(table));
+        let counts = Some(BackupCounts { keys, machines, compliance_reports, audit_records });
+        Self { counts, ..Self::of_manifest(&contents.backup.manifest) }
+    }
+
+    fn facts(&self) -> Vec<(&'static str, String)> {
+        let quorum =
+            if self.quorum { "" } else { "\nWITHOUT A QUORUM: it may lack writes from before that time" };
+        let mut facts = vec![
+            ("cluster", format!("{} ({})", self.cluster_name, self.cluster)),
+            (
+                "made",
+                format!("{}, {} ago, by node {}{quorum}", self.at, age(self.age_ms), self.node.unwrap_or(0)),
+            ),
+            (
+                "state",
+                format!("entry {}, digest {:.12}, {}", self.index, self.digest, HumanBytes(self.state_bytes)),
+            ),
+        ];
+        if let Some(BackupCounts { keys, machines, compliance_reports, audit_records }) = self.counts {
+            facts.push(("holds", format!("keys: {keys}, machines: {machines}\ncompliance reports: {compliance_reports}, audit records: {audit_records}")));
+        }
+        facts
+    }
+}
+
+/// Read before the backup, so that a wrong path is found at once.
+fn load_identity(path: &Path) -> Result<NodeKey, Failure> {
+    NodeKey::load(path).map_err(wrong_identity)
+}
+
+fn open_keyring(contents: &BackupContents, identity: &NodeKey) -> Result<Keyring, Failure> {
+    Keyring::open(&contents.keyring.age_file, identity).map_err(|error| {
+        wrong_identity(error).with_hint(format!(
+            "give --identity FILE with the offline identity of {}",
+            contents.cluster.offline_recipient
+        ))
+    })
+}
+
+fn wrong_identity(error: SealError) -> Failure {
+    Failure::new(Exit::Invalid, format!("identity: {}", chain(&error)))
+}

@@ -1,0 +1,158 @@
+//! `strongroom backup restore`: shows what a restore brings back and what it loses, and does it.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::{BackupReport, load_identity, open_keyring};
+use crate::backup::{Backup, BackupContents};
+use crate::cli::node_config::NodeConfig;
+use crate::cli::output::{facts, line, shell_word, wrapped};
+use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
+use crate::config::Config;
+use crate::domain::ids::{ClusterId, MachineId, NodeId};
+use crate::server::restore::{self, OldMember, RestorePlan};
+
+/// Most machines that the text names.
+const NAMED_MAX: usize = 10;
+
+/// Begin a new cluster from a backup, in an empty data directory.
+///
+/// Run it on one machine only, with the configuration of its node. The other nodes join with `member add`. It never
+/// changes a running cluster. If it is interrupted, run it again.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct RestoreCommand {
+    /// The backup.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    node: NodeConfig,
+    /// Show what comes back and what is lost, and change nothing.
+    #[arg(long)]
+    plan: bool,
+    /// The file of the offline identity; not needed if the node's own identity has survived.
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    /// The certificate of the CA at the time of the backup; by default that of the configuration.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+}
+
+/// A restore for output. Scripts rely on the names.
+#[derive(Serialize)]
+struct RestoreReport {
+    backup: BackupReport,
+    node: NodeId,
+    data_dir: String,
+    #[serde(flatten)]
+    plan: RestorePlan,
+    lost: Vec<String>,
+    /// The new cluster; `None` in a plan.
+    cluster: Option<ClusterId>,
+    next: Vec<String>,
+}
+
+impl RestoreCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let config = self.node.load_unchecked()?;
+        let own = Some(&config.identity.node_key).filter(|path| path.exists());
+        let identity = self.identity.as_ref().or(own).map(|path| load_identity(path)).transpose()?;
+        let trust = global.trust(Some(self.ca.clone().unwrap_or_else(|| config.tls.ca.clone())))?;
+        let contents = BackupContents::verify(Backup::open(&self.file, Some(&trust))?)?;
+        let mut report = RestoreReport::new(&config, &contents, restore::plan(&config, &contents).await?);
+        if printer.format() == OutputFormat::Table {
+            line(&report.plan_text())?;
+        }
+        if !report.plan.objections.is_empty() {
+            if self.plan {
+                printer.result(&report, String::new)?;
+            }
+            return Err(Failure::new(
+                Exit::Conflict,
+                format!("nothing was changed: {}", report.plan.objections.join("; ")),
+            ));
+        }
+        let keyring = match identity {
+            Some(identity) => open_keyring(&contents, &identity),
+            None => Err(Failure::new(
+                Exit::Invalid,
+                "identity: the keys in a backup are sealed; nothing was changed",
+            )
+            .with_hint("give --identity FILE with the offline identity")),
+        };
+        // A plan can be made before the identity is fetched from the safe.
+        if self.plan && (keyring.is_ok() || self.identity.is_none()) {
+            let identity = if keyring.is_ok() { "" } else { ", and with --identity FILE" };
+            report.next = vec![format!("the same command without --plan{identity}")];
+        } else {
+            report.cluster = Some(restore::restore(&config, &contents, &keyring?).await?);
+            report.next = self.next_steps(&report.plan.survivors);
+        }
+        printer.result(&report, || report.result_text())
+    }
+
+    fn next_steps(&self, survivors: &[OldMember]) -> Vec<String> {
+        let start = format!("strongroom server --config {}", shell_word(&self.node.config));
+        let rest = [
+            "strongroom member add HOST:PORT, for each other node, started empty",
+            "strongroom salvage --data DIR --identity FILE, for each old disk",
+            "repeat the revocations and changes of policy since the backup",
+            "wipe the old nodes; revoke the certificates of machines that are gone",
+        ];
+        let stop = survivors.iter().map(|old| format!("stop node {} of the old cluster", old.node));
+        stop.chain([start]).chain(rest.map(str::to_owned)).collect()
+    }
+}
+
+impl RestoreReport {
+    fn new(config: &Config, contents: &BackupContents, plan: RestorePlan) -> Self {
+        let backup = BackupReport::of(contents);
+        let mut lost = vec![
+            format!(
+                "Keys and reports after entry {}. Agents escrow again by themselves; `salvage` reads old disks.",
+                backup.index
+            ),
+            format!(
+                "Audit records after number {}, and the rotations owed for reveals among them.",
+                contents.audit.sequence
+            ),
+            "Later revocations, enrolments, exemptions and policies, and all open approvals.".to_owned(),
+        ];
+        if plan.rotations_owed > 0 {
+            let named: Vec<_> = plan.machines_owing.iter().take(NAMED_MAX).map(MachineId::as_str).collect();
+            let more = plan.rotations_owed - named.len() as u64;
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            lost.push(format!(
+                "Probably the current keys of machines that owed a rotation: {}{more}.",
+                named.join(", ")
+            ));
+        }
+        if let Some(OldMember { node, entries_ahead }) =
+            plan.survivors.iter().max_by_key(|old| old.entries_ahead)
+        {
+            lost.push(format!(
+                "Node {node} of the old cluster STILL RUNS (entries after the backup: {entries_ahead}). `recover-cluster` \
+                 there loses none of them."
+            ));
+        }
+        let data_dir = config.data_dir.display().to_string();
+        Self { backup, node: config.node_id, data_dir, plan, lost, cluster: None, next: Vec::new() }
+    }
+
+    fn plan_text(&self) -> String {
+        let mut pairs = self.backup.facts();
+        pairs.push(("becomes", format!("a new cluster of node {} alone\nin {}", self.node, self.data_dir)));
+        let lost: Vec<_> = self.lost.iter().map(|lost| wrapped("  - ", lost)).collect();
+        format!("{}\n\nlost:\n{}", facts(&pairs), lost.join("\n"))
+    }
+
+    fn result_text(&self) -> String {
+        let done = self
+            .cluster
+            .map_or("nothing was changed".to_owned(), |cluster| format!("restored as cluster {cluster}"));
+        let steps: String =
+            self.next.iter().zip(1..).map(|(step, number)| format!("\n  {number}. {step}")).collect();
+        format!("\n{done}\nnext:{steps}")
+    }
+}

@@ -1,0 +1,81 @@
+//! `strongroom backup verify`: checks a file, without any node.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use super::{BackupReport, load_identity, open_keyring};
+use crate::backup::{Backup, BackupContents};
+use crate::cli::output::facts;
+use crate::cli::{Failure, Global, Printer};
+
+/// Check a backup, without any node.
+///
+/// Ends with 1 if the backup is damaged, or not signed by a node of the CA. It writes nothing, and shows no secret.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct VerifyBackupCommand {
+    /// The backup.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// How much to check; by default keys with --identity, and otherwise state.
+    #[arg(long, value_enum)]
+    depth: Option<VerifyDepth>,
+    /// The file of the offline identity.
+    #[arg(long, value_name = "FILE", required_if_eq_any = [("depth", "keys"), ("depth", "3")])]
+    identity: Option<PathBuf>,
+    /// The certificate of the CA; by default that of the profile.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum VerifyDepth {
+    /// The file is whole and signed.
+    #[value(alias = "1")]
+    File,
+    /// Also: its state has the digest that it names, and its audit chain holds.
+    #[value(alias = "2")]
+    State,
+    /// Also: every key opens.
+    #[value(alias = "3")]
+    Keys,
+}
+
+#[derive(Serialize)]
+struct VerifiedBackup {
+    #[serde(flatten)]
+    backup: BackupReport,
+    verified: VerifyDepth,
+}
+
+impl VerifyBackupCommand {
+    pub(super) fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let identity = self.identity.filter(|_| self.depth.is_none_or(|depth| depth == VerifyDepth::Keys));
+        let identity = identity.as_deref().map(load_identity).transpose()?;
+        let backup = Backup::open(&self.file, Some(&global.trust(self.ca)?))?;
+        let mut passed = vec!["the file is whole and signed"];
+        let report = if self.depth == Some(VerifyDepth::File) {
+            backup.verify_hash()?;
+            VerifiedBackup {
+                backup: BackupReport::of_manifest(&backup.manifest),
+                verified: VerifyDepth::File,
+            }
+        } else {
+            let contents = BackupContents::verify(backup)?;
+            contents.verify_audit_chain()?;
+            passed.push("the state has its digest, and the audit chain holds");
+            let mut verified = VerifyDepth::State;
+            if let Some(identity) = identity {
+                contents.verify_keys(&open_keyring(&contents, &identity)?)?;
+                passed.push("every key opens");
+                verified = VerifyDepth::Keys;
+            }
+            VerifiedBackup { backup: BackupReport::of(&contents), verified }
+        };
+        printer.result(&report, || {
+            facts(&[report.backup.facts(), vec![("verified", passed.join("\n"))]].concat())
+        })
+    }
+}

@@ -1,0 +1,178 @@
+//! The backup service, and what the status says about backups.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, stream};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Request, Response, Status};
+
+use super::guard::{Caller, stopping};
+use super::serving::{ResponseStream, Serving, spawn};
+use super::{Context, now};
+use crate::backup::{Backup, BackupError};
+use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, backup_records};
+use crate::domain::command::Action;
+use crate::domain::features::FeatureLevel;
+use crate::domain::policy::Operation;
+use crate::error::chain;
+use crate::proto::backup_service_server::BackupService;
+use crate::proto::{
+    BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
+    FreezeResponse, ThawRequest, ThawResponse,
+};
+use crate::raft::NodeError;
+
+/// Most backups that a node sends at once. Each may keep an old snapshot on its disk.
+pub(super) const BACKUPS_SENT_MAX: usize = 2;
+/// Most freezes whose backups are not finished. A further one makes none.
+pub(super) const FREEZES_MAX: usize = 2;
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Chunks that are read before the client asks for them.
+const CHUNKS_AHEAD: usize = 2;
+const FREEZE_WAIT_MAX: Duration = Duration::from_secs(3_600);
+
+#[tonic::async_trait]
+impl BackupService for Context {
+    type CreateStream = ResponseStream<BackupChunk>;
+    type DrillStream = ResponseStream<DrillResponse>;
+    type FreezeStream = ResponseStream<FreezeResponse>;
+
+    async fn create(
+        &self,
+        request: Request<CreateBackupRequest>,
+    ) -> Result<Response<Self::CreateStream>, Status> {
+        let caller = self.admit(&request, Operation::BackUp)?;
+        let (serving, chunks) = Serving::begin(self, &request, self.streams.backups.take()?, CHUNKS_AHEAD);
+        let context = self.clone();
+        spawn(async move {
+            if let Err(why) = context.send_backup(&caller, &serving).await {
+                serving.end(why);
+            }
+        });
+        Ok(Response::new(chunks))
+    }
+
+    async fn drill(&self, request: Request<DrillRequest>) -> Result<Response<Self::DrillStream>, Status> {
+        let caller = self.admit(&request, Operation::BackUp)?;
+        self.require_level(FeatureLevel::BACKUPS)?;
+        let cluster_index = self.fresh(Consistency::Quorum.into()).await?.applied;
+        let (backups, node) = (self.backups.clone(), self.node.options().id);
+        let answer = self.finish_anyway(async move {
+            let (path, DrillOutcome { backup_index, keys_opened, fault }) =
+                backups.drill(&|action| caller.bulk_command(action)).await?;
+            let (file, fault) = (path.display().to_string(), fault.unwrap_or_default());
+            Ok(DrillResponse { node, file, backup_index, cluster_index, keys_opened, fault })
+        });
+        Ok(Response::new(Box::pin(stream::once(answer))))
+    }
+
+    async fn freeze(&self, request: Request<FreezeRequest>) -> Result<Response<Self::FreezeStream>, Status> {
+        self.admit_self(&request)?;
+        let deadline = Instant::now() + Duration::from_millis(request.get_ref().wait_ms).min(FREEZE_WAIT_MAX);
+        Ok(Response::new(Box::pin(stream::once(self.clone().freeze_by(deadline)))))
+    }
+
+    async fn thaw(&self, request: Request<ThawRequest>) -> Result<Response<ThawResponse>, Status> {
+        self.admit_self(&request)?;
+        self.backups.thaw();
+        tracing::info!("thawed");
+        Ok(Response::new(ThawResponse {}))
+    }
+}
+
+impl Context {
+    /// The newest verified backup of any member, and a warning for each member whose last drill failed.
+    ///
+    /// # Errors
+    /// [`NodeError::State`] if the replica cannot be read.
+    pub fn backup_status(&self) -> Result<(Option<BackupStatus>, Vec<String>), NodeError> {
+        let (mut newest, mut drilled_at_ms, mut warnings) = (None, None, Vec::new());
+        for BackupRecord { node, verified, drill } in backup_records(&self.node.view()?)? {
+            newest = newest.max(verified.map(|backup| (backup.index, backup.at.0, node)));
+            match drill.map(|(at, outcome)| (at, outcome.fault)) {
+                Some((_, Some(fault))) => {
+                    warnings.push(format!("the last drill of node {node} failed: {fault}"))
+                }
+                Some((at, None)) => drilled_at_ms = drilled_at_ms.max(Some(at.0)),
+                None => {}
+            }
+        }
+        let status = |(index, at_ms, node)| BackupStatus {
+            node,
+            index,
+            at_ms,
+            age_ms: now().0.saturating_sub(at_ms),
+            drilled_at_ms,
+        };
+        Ok((newest.map(status), warnings))
+    }
+
+    /// A backup shows no secret, and is needed most without a quorum or before the end of an upgrade. Then only the
+    /// log tells of it.
+    async fn send_backup(&self, caller: &Caller, serving: &Serving<BackupChunk>) -> Result<(), Status> {
+        let backup = Backup::take(&self.node, &self.tls).await?;
+        let audited = self.require_level(FeatureLevel::BACKUPS).is_ok()
+            && (backup.manifest.quorum || self.node.leader_in_contact().is_some());
+        if audited {
+            self.backups.record(&caller.bulk_command(Action::Backup(BackupAction::Export))).await?;
+        }
+        tracing::info!(by = %caller.identity, audited, "a backup is sent");
+        serving.send(BackupChunk { data: backup.heading(), last: false }).await?;
+        for offset in (0..backup.snapshot.bytes()).step_by(CHUNK_BYTES) {
+            serving.check()?;
+            let data = backup.snapshot.chunk(offset, CHUNK_BYTES).await;
+            let data = data.map_err(|error| Status::internal(format!("reading the snapshot: {error}")))?;
+            serving
+                .send(BackupChunk { last: offset + data.len() as u64 == backup.snapshot.bytes(), data })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Only a backup that fails is a fault, which some backup software takes as a veto. A node that cannot make
+    /// one, or not in time, must not prevent the image: that is as good as its disk after a power loss.
+    async fn freeze_by(self, deadline: Instant) -> Result<FreezeResponse, Status> {
+        let mut frozen = FreezeResponse::default();
+        match self.check_serves().and_then(|()| self.streams.freezes.take()) {
+            Ok(slot) => {
+                let backups = self.backups.clone();
+                let written = self.finish_anyway(async move {
+                    let _slot = slot;
+                    Ok(backups.write().await)
+                });
+                match timeout_at(deadline, written).await.ok().transpose()? {
+                    Some(Ok(path)) => frozen.file = path.display().to_string(),
+                    Some(Err(flawed @ BackupError::Flawed { .. })) => frozen.remarks.push(flawed.to_string()),
+                    Some(Err(failed)) => frozen.fault = chain(&failed),
+
+                    None => frozen.remarks.push("the backup is not finished yet, and goes on".to_owned()),
+                }
+            }
+            Err(why) => frozen.remarks.push(format!("no backup is made: {}", why.message())),
+        }
+        // Last, so that the whole minute is left for the image.
+        self.backups.freeze().await;
+        if self.node.vitals().role == "leader" {
+            frozen
+                .remarks
+                .push("no other node takes the leadership, so writes wait for the image".to_owned());
+        }
+        tracing::info!("frozen");
+        Ok(frozen)
+    }
+
+    /// Starts `work`, which goes on if the client leaves, and ends when the node stops.
+    fn finish_anyway<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Status>> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, Status>> {
+        let task = spawn(self.draining.clone().run_until_cancelled_owned(work.boxed()));
+        async {
+            task.await
+                .map_err(|panic| Status::internal(panic.to_string()))?
+                .unwrap_or_else(|| Err(stopping()))
+        }
+        .boxed()
+    }
+}

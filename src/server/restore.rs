@@ -1,0 +1,137 @@
+//! `backup restore`: begins a new cluster from a backup, in the empty data directory of its first node.
+//!
+//! It opens no port. A crash leaves a directory in which no node starts, and the command can be repeated: see
+//! [`staging`](crate::store::staging).
+
+use std::path::Path;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use super::{ServerError, load_tls, member};
+use crate::backup::{self, BackupContents, BackupError, FirstMember};
+use crate::config::Config;
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{ClusterId, MachineId, NodeId};
+use crate::domain::lookup;
+use crate::domain::records::{MachineRecord, NodeRecord};
+use crate::domain::state::{Rows as _, StateError};
+use crate::error::chain;
+use crate::raft::network::peers::Peers;
+use crate::raft::recovery::ask;
+use crate::seal::{Keyring, NodeKey};
+use crate::store::staging::Staging;
+
+/// Machines that are read at once.
+const PAGE_MACHINES: usize = 1_024;
+/// Most machines that a plan names.
+const NAMED_MAX: usize = 1_000;
+
+/// What is known before a restore. Scripts rely on the names.
+#[derive(Debug, Default, Serialize)]
+pub struct RestorePlan {
+    /// Members of the old cluster that still answer.
+    pub survivors: Vec<OldMember>,
+    /// How many machines owed a rotation. They are the most likely to have a key now that the backup lacks.
+    pub rotations_owed: u64,
+    /// The first thousand of them.
+    pub machines_owing: Vec<MachineId>,
+    /// The reasons why this node cannot restore the backup.
+    pub objections: Vec<String>,
+}
+
+/// A member of the old cluster that still answers.
+#[derive(Debug, Serialize)]
+pub struct OldMember {
+    /// Its id.
+    pub node: NodeId,
+    /// Committed entries that it has, and the backup lacks.
+    pub entries_ahead: u64,
+}
+
+/// Finds out what a restore would lose, and what forbids it. Changes nothing.
+///
+/// # Errors
+/// [`ServerError`] if the node's certificate cannot be used, or the backup cannot be read.
+pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestorePlan, ServerError> {
+    let peers = Peers::new(load_tls(config)?, Arc::default());
+    let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
+    let answers = join_all(members.iter().map(|member| ask(&peers, member.id, &member.peer_address))).await;
+    for (member, answer) in members.iter().zip(answers) {
+        if let Some(found) = answer.ok().filter(|found| found.cluster == Some(contents.cluster.id)) {
+            let entries_ahead = found.committed.saturating_sub(contents.backup.manifest.index);
+            plan.survivors.push(OldMember { node: member.id, entries_ahead });
+        }
+    }
+    Ok(plan)
+}
+
+/// Restores a backup, whose `keyring` is open and whose [`plan`] has no objections. Returns the id of the new
+/// cluster.
+///
+/// # Errors
+/// [`ServerError::Store`], [`ServerError::Backup`] if the disk fails; [`ServerError::Seal`] if the node's identity
+/// cannot be read or made.
+pub async fn restore(
+    config: &Config,
+    contents: &BackupContents,
+    keyring: &Keyring,
+) -> Result<ClusterId, ServerError> {
+    let key_file = config.identity.node_key.as_path();
+    let staging = Staging::begin(&config.data_dir, &[key_file, &config.backup_settings().folder])?;
+    let is_ours = key_file.starts_with(&config.data_dir) || !key_file.exists();
+    let recipient = NodeKey::load_or_create(key_file)?.recipient();
+    let first = FirstMember { id: config.node_id, member: member(config, staging.stage()), recipient };
+    let cluster = backup::restore(contents, keyring, staging.stage(), first).await?;
+    staging.finish(is_ours.then_some(key_file).as_slice())?;
+    Ok(cluster)
+}
+
+/// The plan without the survivors, and the members to ask.
+fn read_plan(
+    config: &Config,
+    contents: &BackupContents,
+) -> Result<(RestorePlan, Vec<NodeRecord>), StateError> {
+    let rows = &contents.rows;
+    let mut plan = RestorePlan { objections: objections(config, contents)?, ..RestorePlan::default() };
+    let mut machines: Vec<MachineRecord> = rows.rows(&[], None, PAGE_MACHINES)?;
+    while let Some(after) = machines.last().map(|last| last.id.row_key()) {
+        for owing in machines.into_iter().filter(|machine| machine.rotation_owed_since.is_some()) {
+            plan.rotations_owed += 1;
+            plan.machines_owing.push(owing.id);
+        }
+        plan.machines_owing.truncate(NAMED_MAX);
+        machines = rows.rows(&[], Some(&after), PAGE_MACHINES)?;
+    }
+    let (mut members, departed) = (lookup::nodes(rows)?, lookup::departed(rows)?);
+    members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
+    Ok((plan, members))
+}
+
+fn objections(config: &Config, contents: &BackupContents) -> Result<Vec<String>, StateError> {
+    let Config { cluster, node_id, data_dir, .. } = config;
+    let mut objections = Vec::new();
+    if contents.cluster.name != *cluster {
+        objections.push(format!(
+            "the backup is of cluster {}, and the configuration of {cluster}",
+            contents.cluster.name
+        ));
+    }
+    if lookup::has_departed(&contents.rows, *node_id)? {
+        objections.push(format!("node {node_id} was removed from that cluster: choose another node_id"));
+    }
+    let level = lookup::feature_level(&contents.rows)?.max(FeatureLevel::BACKUPS);
+    if config.upgrade.feature_level() < level {
+        objections.push(format!("a restore needs feature level {level}: remove upgrade.hold_feature_level"));
+    }
+    let kept: [&Path; 2] = [&config.identity.node_key, &config.backup_settings().folder];
+    if let Err(error) = Staging::check(data_dir, &kept) {
+        objections.push(format!("{}: move it aside, and keep it for `salvage`", chain(&error)));
+    }
+    // The remains of an earlier attempt take room that the next one frees.
+    if !Staging::is_unfinished(data_dir) {
+        objections.extend(contents.check_room(data_dir).err().map(|error| chain(&error)));
+    }
+    Ok(objections)
+}

@@ -1,0 +1,137 @@
+//! Reads the state in a snapshot file without loading it into a base.
+
+use std::ops::{Bound, RangeBounds};
+
+use bytes::{Buf as _, Bytes};
+
+use super::SnapshotFile;
+use super::file::damaged;
+use crate::domain::state::{Row, Rows, StateError, Table};
+use crate::store::StoreError;
+use crate::store::view::{PrefixRange, decode, row_key};
+
+/// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
+const BLOCK_BYTES: usize = 32 * 1024;
+
+/// The rows of a snapshot file, which was checked completely.
+pub struct SnapshotRows {
+    file: SnapshotFile,
+    blocks: Vec<FileBlock>,
+    /// The number of rows, by the number of their table.
+    counts: Vec<u64>,
+}
+
+struct FileBlock {
+    first_key: Bytes,
+    offset: u64,
+    length: usize,
+}
+
+impl SnapshotRows {
+    /// Reads the whole file once, and checks its hash and the digest of its rows. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Snapshot`] if it is damaged; [`StoreError::Io`].
+    pub fn open(file: SnapshotFile) -> Result<Self, StoreError> {
+        let (mut blocks, mut counts) = (Vec::<FileBlock>::new(), vec![0; 256]);
+        let (mut offset, mut last_key) = (file.rows_offset(), Bytes::new());
+        file.read_rows(|key, value| {
+            if key <= last_key {
+                return Err(damaged(file.path(), "its rows are not in order"));
+            }
+            counts[usize::from(key[0])] += 1;
+            let length = 8 + key.len() + value.len();
+            match blocks.last_mut().filter(|block| block.length < BLOCK_BYTES) {
+                Some(block) => block.length += length,
+                None => blocks.push(FileBlock { first_key: key.clone(), offset, length }),
+            }
+            (offset, last_key) = (offset + length as u64, key);
+            Ok(())
+        })?;
+        Ok(Self { file, blocks, counts })
+    }
+
+    /// The number of rows in `table`.
+    pub fn count(&self, table: Table) -> u64 {
+        self.counts[table as usize]
+    }
+
+    /// At most `limit` rows whose keys are in `range`.
+    fn read<R: Row>(&self, range: &PrefixRange, limit: usize) -> Result<Vec<R>, StateError> {
+        let from = (range.lower.as_ref().map(Vec::as_slice), Bound::<&[u8]>::Unbounded);
+        let has_begun = |key: &[u8]| RangeBounds::<[u8]>::contains(&from, key);
+        let first = self.blocks.partition_point(|block| !has_begun(&block.first_key)).saturating_sub(1);
+        let (path, mut rows) = (self.file.path(), Vec::new());
+        for block in &self.blocks[first..] {
+            let block =
+                self.file.read_at(block.offset, block.length).map_err(StoreError::io("reading", path))?;
+            let mut rest = &block[..];
+            while !rest.is_empty() {
+                let (key, value) =
+                    next_row(&mut rest).ok_or_else(|| damaged(path, "it changed while it was read"))?;
+                if rows.len() == limit || *key >= *range.end {
+                    return Ok(rows);
+                }
+                if has_begun(key) {
+                    rows.push(decode(value)?);
+                }
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Rows for SnapshotRows {
+    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
+        let key = row_key::<R>(key);
+        Ok(self.read(&PrefixRange { end: [&key[..], &[0]].concat(), lower: Bound::Included(key) }, 1)?.pop())
+    }
+
+    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
+        self.read(&PrefixRange::new::<R>(prefix, after), limit)
+    }
+}
+
+fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let (key, value) = (rest.try_get_u32_le().ok()?, rest.try_get_u32_le().ok()?);
+    Some((rest.split_off(..key as usize)?, rest.split_off(..value as usize)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::memory::Memory;
+    use crate::domain::records::SessionGeneration;
+    use crate::domain::state::State as _;
+    use crate::store::applied::Applied;
+    use crate::store::format;
+    use crate::store::snapshot::Snapshots;
+
+    #[test]
+    fn a_file_answers_like_the_state_it_was_made_from_at_every_edge_of_a_block() {
+        let person = |number: u64| format!("{number:03}{}", "-".repeat(1_000));
+        let (mut memory, mut applied, mut rows) = (Memory::default(), Applied::default(), Vec::new());
+        for current in (2..120).step_by(2) {
+            let row = SessionGeneration { person: person(current), current };
+            let (key, value) = (row_key::<SessionGeneration>(&row.key()), format::encode(&row));
+            memory.put(&row);
+            applied.change(&key, None, Some(&value));
+            rows.push(Ok((key.into(), value.into())));
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let file = Snapshots::open(dir.path()).unwrap().write(&applied, rows.into_iter()).unwrap();
+        let file = SnapshotRows::open(file).unwrap();
+        assert_eq!((file.blocks.len(), file.count(Table::SessionGeneration)), (4, 59));
+        for key in (0..122).map(|number| person(number).into_bytes()) {
+            for key in [&key[..], &key[..3]] {
+                assert_eq!(file.row::<SessionGeneration>(key).unwrap(), memory.row(key).unwrap());
+            }
+            for (prefix, after, limit) in
+                [(&key[..0], Some(&key[..]), 20), (&key[..2], None, 9), (&key[..1], None, 0)]
+            {
+                let found: Vec<SessionGeneration> = file.rows(prefix, after, limit).unwrap();
+                assert_eq!(found, memory.rows(prefix, after, limit).unwrap());
+            }
+        }
+    }
+}

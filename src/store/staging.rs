@@ -1,0 +1,139 @@
+//! Fills an empty data directory completely or not at all.
+//!
+//! The data is built in a data directory of its own inside the empty one, which may be a mount point. Then its
+//! entries move up, the identity last. No node starts in a directory that has entries and no identity, so a crash
+//! leaves nothing that could serve. The next attempt recognises the remains, and begins again.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+
+use super::directory::{DataDir, IDENTITY_FILE, LOCK_FILE, holds_data};
+use super::files::{create_dir, entries, lock_file, sync_dir, unless_gone};
+use super::{StoreError, removal};
+
+/// The folder in which the data is built.
+pub(super) const STAGE: &str = "unfinished-restore";
+/// The entries that move up, in this order.
+const MOVED: [&str; 6] = ["base", "log", "snapshots", "promises", "owner.json", IDENTITY_FILE];
+
+/// An empty data directory that is being filled.
+pub struct Staging {
+    path: PathBuf,
+    stage: DataDir,
+    _lock: File,
+}
+
+impl Staging {
+    /// Whether `path` holds the remains of an attempt.
+    pub fn is_unfinished(path: &Path) -> bool {
+        path.join(STAGE).exists() && !holds_data(path)
+    }
+
+    /// Checks that `path` is missing or empty, apart from the entries `kept` and the remains of an earlier attempt.
+    /// Changes nothing.
+    ///
+    /// # Errors
+    /// [`StoreError::Directory`] if it holds anything else; [`StoreError::Io`].
+    pub fn check(path: &Path, kept: &[&Path]) -> Result<(), StoreError> {
+        let was_begun = Self::is_unfinished(path);
+        let is_ours = |name: &str| {
+            [LOCK_FILE, STAGE, "lost+found"].contains(&name) || (was_begun && MOVED.contains(&name))
+        };
+        let others =
+            entries(path, |name| !is_ours(name)).or_else(|error| unless_gone(error).map(|()| Vec::new()));
+        let others = others.map_err(StoreError::io("listing", path))?;
+        let Some(other) = others.iter().find(|other| !kept.contains(&other.as_path())) else { return Ok(()) };
+        let reason = format!("is not empty (it holds {})", other.file_name().unwrap_or_default().display());
+        Err(StoreError::Directory { path: path.to_owned(), reason })
+    }
+
+    /// Locks the directory, and removes the remains of an earlier attempt.
+    ///
+    /// # Errors
+    /// As [`Staging::check`]; [`StoreError::Locked`].
+    pub fn begin(path: &Path, kept: &[&Path]) -> Result<Self, StoreError> {
+        create_dir(path).map_err(StoreError::io("creating", path))?;
+        let lock = lock_file(&path.join(LOCK_FILE), path)?;
+        Self::check(path, kept)?;
+        MOVED.iter().chain(&[STAGE]).try_for_each(|name| discard(&path.join(name)))?;
+        Ok(Self { path: path.to_owned(), stage: DataDir::open_or_create(path.join(STAGE))?, _lock: lock })
+    }
+
+    /// The directory to build the data in.
+    pub fn stage(&self) -> &DataDir {
+        &self.stage
+    }
+
+    /// Moves the data up. If root has built it, the owner of the directory gets it, and the files `beside` it.
+    pub fn finish(self, beside: &[&Path]) -> Result<(), StoreError> {
+        let (path, stage) = (&self.path, self.stage.path());
+        let move_up = || -> io::Result<()> {
+            if rustix::process::geteuid().is_root() {
+                let owner = fs::metadata(path)?;
+                [stage, &path.join(LOCK_FILE)]
+                    .iter()
+                    .chain(beside)
+                    .try_for_each(|made| give(made, &owner))?;
+            }
+            for name in MOVED {
+                fs::rename(stage.join(name), path.join(name))?;
+                // Or a power loss could keep the identity, and lose an entry before it.
+                sync_dir(path)?;
+            }
+            Ok(())
+        };
+        move_up().map_err(StoreError::io("completing", path))?;
+        discard(stage)
+    }
+}
+
+/// Removes a file or a folder, if it exists, without delaying the syncs of a log on the same disk. Blocks.
+pub fn discard(path: &Path) -> Result<(), StoreError> {
+    let remove = |found: fs::Metadata| {
+        if found.is_dir() { removal::remove_dir(path) } else { removal::remove_file(path) }
+    };
+    path.symlink_metadata().and_then(remove).or_else(unless_gone).map_err(StoreError::io("removing", path))
+}
+
+fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
+    if path.symlink_metadata()?.is_dir() {
+        entries(path, |_| true)?.iter().try_for_each(|entry| give(entry, owner))?;
+    }
+    lchown(path, Some(owner.uid()), Some(owner.gid()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(path: &Path) -> Staging {
+        let staging = Staging::begin(path, &[]).unwrap();
+        for name in MOVED.into_iter().filter(|name| *name != IDENTITY_FILE) {
+            assert!(!path.join(name).exists(), "{name} is left");
+            fs::write(staging.stage().path().join(name), "").unwrap();
+        }
+        staging
+    }
+
+    #[test]
+    fn after_a_crash_at_any_step_no_node_starts_and_the_next_attempt_succeeds() {
+        for moved in 0..MOVED.len() {
+            let root = tempfile::tempdir().unwrap();
+            let path = root.path();
+            // A child process of another test may hold a copy of the file for a moment.
+            filled(path)._lock.unlock().unwrap();
+            for name in &MOVED[..moved] {
+                fs::rename(path.join(STAGE).join(name), path.join(name)).unwrap();
+            }
+            assert!(DataDir::inspect(path).unwrap_err().to_string().contains("run `backup restore` again"));
+            let staging = filled(path);
+            assert!(matches!(Staging::begin(path, &[]), Err(StoreError::Locked(_))));
+            staging.finish(&[]).unwrap();
+            assert!(holds_data(path) && !path.join(STAGE).exists());
+            fs::create_dir(path.join(STAGE)).unwrap();
+            assert!(Staging::check(path, &[]).is_err(), "complete data is never taken for remains");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! A cluster comes back from a backup.
+
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use strongroom::client::Deposit;
+use strongroom::secret::Secret;
+
+use super::*;
+use crate::membership::steps::escrow;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_under_load_and_the_loss_of_the_leader_restores_every_key_up_to_its_index() {
+    let mut test = cluster_of(3, "").await;
+    // More than pipe and connection hold, so that the node is still sending when the leader dies.
+    let importer = test.client("importer", &ALL);
+    for number in 900_000..900_100 {
+        let large = Deposit { package: Some(Secret::new(vec![7; 60_000])), ..deposit(number) };
+        importer.escrow(&large).await.expect("kept");
+    }
+    let (load, leader) = (Load::start(&test, 32), test.leader().await);
+    load.progress(200).await;
+    let follower = test.cluster.layout().node(others(leader)[0]).expect("a node").api_address();
+    let mut create = command(&test, &format!("backup create - --endpoints {follower}"));
+    let mut create = create.stdout(Stdio::piped()).spawn().expect("it starts");
+    test.logs(others(leader)[0], "a backup is sent").await;
+    test.cluster.kill(leader).await.expect("killed");
+    load.progress(200).await;
+    assert!(create.try_wait().expect("asked").is_none(), "writes went on while nobody read the backup");
+    let created = create.wait_with_output().expect("it ends");
+    assert!(created.status.success());
+    load.progress(50).await;
+    let (kept, _) = load.finish().await;
+    fs::write(test.dir.path().join("saved"), created.stdout).expect("written");
+    let backup = done(&test, "backup verify saved --identity offline-identity.txt");
+    let (before, after): (Vec<_>, Vec<_>) =
+        kept.into_iter().partition(|(_, receipt)| Some(receipt.index) <= backup["index"].as_u64());
+    assert!(before.len() >= 200 && !after.is_empty());
+
+    lose_all(&mut test).await;
+    let restored = done(&test, RESTORE);
+    assert_ne!(restored["cluster"], backup["cluster"]);
+    assert_eq!(restored["next"][0], "strongroom server --config node-1/node.toml");
+    test.cluster.form().await.expect("the other two join under their old ids");
+    for node in ALL {
+        assert_all_held(&test, node, &before).await;
+        assert_all_readable(&test, node, &before[..3]).await;
+    }
+    refused(&test, &format!("custody {}", after[0].1.key_id), 3, "");
+    let is_restore = |event: &AuditEvent| matches!(event, AuditEvent::ClusterRestored { backup_index, .. } if backup["index"] == *backup_index);
+    assert!(events(&test).await.iter().any(is_restore));
+
+    for node in others(leader) {
+        done(
+            &test,
+            &format!(
+                "salvage --data disk-{node} --identity offline-identity.txt --apply --profile profiles/officer"
+            ),
+        );
+    }
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    assert_all_held(&test, 2, &after).await;
+    // A rotation retires only keys at earlier positions, however many elections the old cluster had.
+    let new = escrow(&test, &ALL, 800_000, 1).await[0].1.term;
+    assert!(after.iter().all(|(_, salvaged)| salvaged.term + 1_000 < new));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_node_makes_a_marked_backup_and_the_old_cluster_never_mixes_with_the_new() {
+    let mut test = cluster_of(3, "").await;
+    let kept = escrow(&test, &ALL, 1, 3).await;
+    assert_all_readable(&test, 1, &kept[..1]).await;
+    let old = test.cluster.wait_settled(&ALL).await.expect("settled").cluster;
+    for node in [1, 2] {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    assert_eq!(done(&test, "backup create saved")["quorum"], false);
+    let text = run(command(&test, "backup verify saved --output table"), "").stdout;
+    assert!(String::from_utf8_lossy(&text).contains("WITHOUT A QUORUM"));
+    test.cluster.start(2).await.expect("started");
+    escrow(&test, &[2, 3], 10, 2).await;
+
+    refused(&test, RESTORE, 5, "is not empty");
+    fs::remove_dir_all(trail::data(&test, 1)).expect("removed");
+    let sealed = "backup restore saved --config node-1/node.toml";
+    let plan = done(&test, &format!("{sealed} --plan"));
+    assert!(
+        plan["survivors"][0]["entries_ahead"].as_u64() > Some(0)
+            && plan["lost"].to_string().contains("STILL RUNS"),
+        "{plan}"
+    );
+    assert_eq!(plan["machines_owing"], serde_json::json!([kept[0].0.machine]));
+    refused(&test, sealed, 2, "--identity");
+    strongroom::seal::NodeKey::load_or_create(&test.dir.path().join("stranger")).expect("made");
+    refused(&test, &format!("{sealed} --identity stranger --plan"), 2, "identity");
+    refused(&test, &format!("{RESTORE} --set upgrade.hold_feature_level=10"), 5, "feature level");
+    assert!(!trail::data(&test, 1).exists(), "nothing was changed");
+
+    // The old cluster goes on calling node 1 at its address.
+    let new = done(&test, RESTORE)["cluster"].clone();
+    test.cluster.start(1).await.expect("started");
+    test.logs(1, "calls from the cluster are refused").await;
+    let later = escrow(&test, &[1], 20, 1).await;
+    assert_all_readable(&test, 1, &kept).await;
+    assert_all_readable(&test, 1, &later).await;
+    for (node, cluster) in [(1, new), (2, old.into())] {
+        assert_eq!(cluster, test.client("operator", &[node]).status().await.expect("answered").cluster);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_is_killed_or_has_no_room_serves_nothing_and_can_be_repeated() {
+    // The backup of a cluster in the middle of an upgrade.
+    let mut test =
+        laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("[upgrade]\nhold_feature_level = 4\n") });
+    test.cluster.form().await.expect("formed");
+    let kept = escrow(&test, &[1], 1, 3).await;
+    done(&test, "backup create saved");
+    lose_all(&mut test).await;
+    let (data, config) = (trail::data(&test, 1), test.dir.path().join("node-1/node.toml"));
+    fs::write(&config, fs::read_to_string(&config).expect("read").replace("hold_feature_level = 4", ""))
+        .expect("written");
+    fs::create_dir(&data).expect("made");
+    if let Some(_small) = SmallDisk::over(data.clone(), "4m") {
+        refused(&test, RESTORE, 5, "free disk");
+    }
+    for reached in ["", "log", "base", "promises"] {
+        drop(fs::remove_dir_all(&data));
+        let mut restore = command(&test, RESTORE).stdout(Stdio::null()).spawn().expect("it starts");
+        let deadline = Instant::now() + SOON;
+        while !data.join("unfinished-restore").join(reached).exists()
+            && restore.try_wait().expect("asked").is_none()
+        {
+            assert!(Instant::now() < deadline);
+            std::thread::sleep(Duration::from_micros(200));
+        }
+        restore.kill().and_then(|()| restore.wait()).expect("killed");
+        if !data.join("storage.json").exists() {
+            refused(&test, "server --config node-1/node.toml", 2, "unfinished restore");
+            done(&test, RESTORE);
+        }
+        assert_eq!(
+            done(&test, "keyring open --data node-1/data --identity offline-identity.txt")["opened"],
+            3
+        );
+    }
+
+    // The node's own identity serves too. Root restores for the user of the service.
+    fs::remove_dir_all(&data).and_then(|()| fs::create_dir(&data)).expect("emptied");
+    fs::copy(test.dir.path().join("disk-1/node.key"), data.join("node.key")).expect("copied");
+    let is_root = chown(&data, Some(4_242), None).is_ok();
+    done(&test, "backup restore saved --config node-1/node.toml");
+    for name in ["lock", "log", "node.key", "storage.json"].into_iter().filter(|_| is_root) {
+        assert_eq!(data.join(name).metadata().expect("there").uid(), 4_242, "{name}");
+    }
+    test.cluster.form().await.expect("formed");
+    assert_all_readable(&test, 1, &kept).await;
+}
