@@ -80,6 +80,19 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: strongroom}
+      # Before Velero saves the volume, the node writes a fresh backup to it. The shell is there to expand the pod's
+      # name. A failed thaw does no harm: the node thaws by itself after a minute.
+      annotations:
+        pre.hook.backup.velero.io/container: node
+        pre.hook.backup.velero.io/command: >-
+          ["/bin/sh", "-c", "exec strongroom backup hook freeze --config /etc/strongroom/config/$POD_NAME.toml"]
+        pre.hook.backup.velero.io/on-error: Fail
+        pre.hook.backup.velero.io/timeout: 30s
+        post.hook.backup.velero.io/container: node
+        post.hook.backup.velero.io/command: >-
+          ["/bin/sh", "-c", "exec strongroom backup hook thaw --config /etc/strongroom/config/$POD_NAME.toml"]
+        post.hook.backup.velero.io/on-error: Continue
+        post.hook.backup.velero.io/timeout: 30s
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
