@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `main.rs` | flags to command to exit code; the only exit point |
 //! | [`cli`] | one file per command; prints, asks nothing, holds no domain logic |
+//! | [`install`] | puts the program, its units and hooks on a machine, completely or not at all |
 //! | [`local_cluster`] | a cluster of processes on this machine: for `dev`, `demo`, tests and benches |
 //! | [`agent`] | the side of a Linux device: encrypts, takes over, rotates and proves LUKS2 volumes |
 //! | [`import`] | keys and machines out of other systems' files; pure |
@@ -45,6 +46,7 @@ pub mod domain;
 pub mod error;
 pub mod http;
 pub mod import;
+pub mod install;
 pub mod local_cluster;
 pub mod metadata;
 pub mod metrics;

@@ -13,6 +13,7 @@ use crate::backup::BackupError;
 use crate::client::ClientError;
 use crate::domain::ids::Invalid;
 use crate::error::chain;
+use crate::install::InstallError;
 use crate::local_cluster::LocalClusterError;
 use crate::raft::NodeError;
 use crate::server::ServerError;
@@ -159,6 +160,19 @@ impl From<ClientError> for Failure {
         };
         let request_id = error.request_id().map(ToString::to_string);
         Self { exit, message: error.to_string(), hint: error.hint(), request_id }
+    }
+}
+
+impl From<InstallError> for Failure {
+    fn from(error: InstallError) -> Self {
+        let exit = match error {
+            InstallError::Busy => Exit::Unavailable,
+            InstallError::Refused(_) => Exit::Conflict,
+            InstallError::Root(_) => Exit::Invalid,
+            InstallError::Undone(_) | InstallError::Unfinished(_) => Exit::Failed,
+        };
+        // No hint: the reason must be the last line of the output.
+        Self::new(exit, error.to_string())
     }
 }
 

@@ -15,10 +15,15 @@ pub(super) struct CompletionsCommand {
 
 impl CompletionsCommand {
     pub(super) fn run(self) -> Result<(), Failure> {
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut command(), "strongroom", &mut script);
-        line(String::from_utf8_lossy(&script).trim_end())
+        line(String::from_utf8_lossy(&completions(self.shell)).trim_end())
     }
+}
+
+/// The completion script for `shell`.
+pub(super) fn completions(shell: Shell) -> Vec<u8> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "strongroom", &mut script);
+    script
 }
 
 /// Prints a roff page of all commands with their flags.
@@ -27,7 +32,8 @@ pub(super) fn print() -> Result<(), Failure> {
     line(String::from_utf8_lossy(&page).trim_end())
 }
 
-fn page() -> std::io::Result<Vec<u8>> {
+/// The manual page, in roff.
+pub(super) fn page() -> std::io::Result<Vec<u8>> {
     let mut root = command();
     root.build();
     let mut page = Vec::new();

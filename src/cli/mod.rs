@@ -24,6 +24,7 @@ mod health;
 mod import;
 mod init;
 mod input;
+mod install;
 mod keyring;
 mod lines;
 mod manual;
@@ -184,6 +185,8 @@ enum RootCommand {
     Import(import::ImportCommand),
     /// Create a new cluster on its first node.
     Init(init::InitCommand),
+    /// Install or upgrade this program with its services and backup hooks.
+    Install(install::InstallCommand),
     /// Manage the data keys that seal all secrets.
     #[command(subcommand)]
     Keyring(keyring::KeyringCommand),
@@ -216,6 +219,8 @@ enum RootCommand {
     Server(server::ServerCommand),
     /// Show nodes, roles, lag, digests and the failure tolerance.
     Status,
+    /// Remove the installed files; keeps configuration, data and backups.
+    Uninstall(install::UninstallCommand),
 }
 
 /// Runs the command in `arguments`, the program's name first. Returns the exit code.
@@ -262,6 +267,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Health(health) => health.run(printer),
         RootCommand::Import(import) => wait(Box::pin(import.run(&global, printer))),
         RootCommand::Init(init) => wait(Box::pin(init.run(printer))),
+        RootCommand::Install(install) => wait(Box::pin(install.run(printer))),
         RootCommand::Keyring(keyring) => wait(Box::pin(keyring.run(&global, printer))),
         RootCommand::Man => manual::print(),
         RootCommand::Member(member) => wait(Box::pin(member.run(&global, printer))),
@@ -275,6 +281,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Salvage(salvage) => wait(Box::pin(salvage.run(&global, printer))),
         RootCommand::Server(server) => wait(Box::pin(server.run(printer))),
         RootCommand::Status => wait(Box::pin(status::run(&global, printer))),
+        RootCommand::Uninstall(uninstall) => wait(Box::pin(uninstall.run(printer))),
     }
 }
 
@@ -435,8 +442,8 @@ fn command() -> clap::Command {
     // Adds the global flags to the commands.
     command.build();
     command.mut_subcommands(|subcommand| match subcommand.get_name() {
-        "cert" | "completions" | "demo" | "dev" | "health" | "init" | "man" | "receipt"
-        | "recover-cluster" | "server" => offline(subcommand),
+        "cert" | "completions" | "demo" | "dev" | "health" | "init" | "install" | "man" | "receipt"
+        | "recover-cluster" | "server" | "uninstall" => offline(subcommand),
         "compliance" => subcommand.mut_subcommand("schema", offline),
         "backup" => subcommand.mut_subcommands(|command| match command.get_name() {
             "hook" | "restore" | "show" | "verify" => offline(command),

@@ -1,0 +1,146 @@
+//! Puts the program and its files on a machine, and takes them off again: completely or not at all.
+//!
+//! `files` lists what is installed; the Debian package and the archive are made from that list too. `plan`
+//! compares the list with the machine, and yields `step`s. `journal` takes all of them or none.
+//!
+//! Configuration, keys, data and backups are not on the list, so no step changes them.
+
+mod account;
+mod files;
+mod journal;
+mod plan;
+mod services;
+mod step;
+mod tool;
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub use self::files::ProgramFiles;
+pub use self::step::InstallStep;
+
+/// dpkg's list of the files of the package.
+const PACKAGE_LIST: &str = "/var/lib/dpkg/info/strongroom.list";
+
+/// Why the installer failed. Each message is one line.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    /// The root is not a folder that can be opened.
+    #[error("root: {0}")]
+    Root(io::Error),
+    /// Another installer is at work on the same root.
+    #[error("another installer is running; try again when it has finished")]
+    Busy,
+    /// The state of the machine forbids the change.
+    #[error("{0}; nothing was changed")]
+    Refused(String),
+    /// A step failed, and all steps were taken back.
+    #[error("{0}; the machine is as it was before")]
+    Undone(String),
+    /// Steps could not be taken back. The journal stays for the next run.
+    #[error("{0}; remove the cause and run the command again")]
+    Unfinished(String),
+}
+
+/// What the installer did, or would do.
+#[derive(Debug)]
+pub struct InstallReport {
+    /// The changes, in order. Empty if the machine needs none.
+    pub steps: Vec<InstallStep>,
+    /// What the operator should know or do next.
+    pub notes: Vec<String>,
+}
+
+/// The only installer at work on a machine, or on the tree of one.
+#[derive(Debug)]
+pub struct Installer {
+    root: PathBuf,
+    /// The root folder itself is locked, because a lock file would be left behind.
+    _lock: File,
+}
+
+impl Installer {
+    /// Locks `root`, unless the Debian package manages it.
+    pub fn open(root: &Path) -> Result<Self, InstallError> {
+        let root = root.canonicalize().map_err(InstallError::Root)?;
+        if !root.is_dir() {
+            return Err(InstallError::Root(io::ErrorKind::NotADirectory.into()));
+        }
+        let lock = File::open(&root).map_err(InstallError::Root)?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => InstallError::Busy,
+            TryLockError::Error(error) => InstallError::Root(error),
+        })?;
+        let packaged = fs::read_to_string(under(&root, PACKAGE_LIST)).unwrap_or_default();
+        if packaged.lines().any(|path| path == files::PROGRAM) {
+            let reason = "the Debian package manages this installation: use apt or dpkg";
+            return Err(InstallError::Refused(reason.to_owned()));
+        }
+        Ok(Self { root, _lock: lock })
+    }
+
+    /// The steps that [`Installer::install`] would take. Changes nothing.
+    pub fn plan(&self, program: &ProgramFiles) -> Result<InstallReport, InstallError> {
+        let mut notes = Vec::new();
+        if journal::is_interrupted(&self.root) {
+            notes.push("An interrupted run will be taken back first, which may add steps.".to_owned());
+        }
+        Ok(InstallReport { steps: plan::install(&self.root, program)?, notes })
+    }
+
+    /// Installs or upgrades. Enables, starts and restarts no service.
+    pub fn install(&self, program: &ProgramFiles) -> Result<InstallReport, InstallError> {
+        let mut notes = self.recover()?;
+        let steps = plan::install(&self.root, program)?;
+        notes.extend(journal::run(&self.root, &steps, &|path| program.open(path))?);
+        if !account::has_database(&self.root) {
+            notes.push(format!("The root has no /etc/passwd, so it got no user and no {}.", files::BACKUPS));
+        }
+        if !steps.is_empty() {
+            notes.extend(services::reload(&self.root));
+            notes.extend(services::advice(&self.root));
+        }
+        Ok(InstallReport { steps, notes })
+    }
+
+    /// Removes the installed files, unless a service is running or enabled.
+    pub fn uninstall(&self) -> Result<InstallReport, InstallError> {
+        if let Some(unit) = services::in_use(&self.root) {
+            let reason = format!("{unit} is running or enabled: run `systemctl disable --now {unit}` first");
+            return Err(InstallError::Refused(reason));
+        }
+        let mut notes = self.recover()?;
+        let steps = plan::uninstall(&self.root)?;
+        notes.extend(journal::run(&self.root, &steps, &|_| Err(io::ErrorKind::NotFound.into()))?);
+        for folder in files::OWN_FOLDERS {
+            if plan::has_folder(&self.root, Path::new(folder)).unwrap_or(false) {
+                // This fails if the folder holds anything, and then it must stay.
+                let _ = fs::remove_dir(under(&self.root, folder));
+            }
+        }
+        if !steps.is_empty() {
+            notes.extend(services::reload(&self.root));
+            notes.push("Configuration, keys, data, backups and the user who owns them were kept.".to_owned());
+        }
+        Ok(InstallReport { steps, notes })
+    }
+
+    /// Cleans up after a run that was killed, and returns a note if that changed the installation.
+    fn recover(&self) -> Result<Vec<String>, InstallError> {
+        let was_interrupted = journal::is_interrupted(&self.root);
+        journal::recover(&self.root)?;
+        Ok(Vec::from_iter(was_interrupted.then(|| "An interrupted run was taken back first.".to_owned())))
+    }
+}
+
+/// The place of a machine's absolute `path`, if its tree is at `root`.
+fn under(root: &Path, path: impl AsRef<Path>) -> PathBuf {
+    let path = path.as_ref();
+    root.join(path.strip_prefix("/").unwrap_or(path))
+}
+
+/// Whether `root` is the running machine, and not the tree of another one.
+fn is_live(root: &Path) -> bool {
+    root == Path::new("/")
+}
