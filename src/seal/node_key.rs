@@ -117,7 +117,11 @@ pub fn offline_identity() -> (Secret, String) {
 
 fn parse(text: &[u8]) -> Result<NodeKey, &'static str> {
     let text = std::str::from_utf8(text).map_err(|_| "it is not text")?;
-    let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let mut lines = text
+        .trim_start_matches('\u{feff}')
+        .split(['\r', '\n'])
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     let line = lines.next().ok_or("there is no AGE-SECRET-KEY-1… line in it")?;
     if lines.next().is_some() {
         return Err("there is more in it than one AGE-SECRET-KEY-1… line");

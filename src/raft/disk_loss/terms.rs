@@ -55,12 +55,16 @@ impl NewTerm {
         let Some(raft) = self.0.raft.get().filter(|_| !self.0.is_done.swap(true, Ordering::Relaxed)) else {
             return false;
         };
-        let term = now().0.saturating_sub(TERM_EPOCH_MS) / 1_000;
-        if let Err(error) = raft.vote(for_nobody(term)).await {
+        if let Err(error) = raft.vote(for_nobody(term_of_the_clock())).await {
             tracing::debug!(%error, "cannot move to a new term");
         }
         true
     }
+}
+
+/// A term that is later than every one that has had a leader so far.
+pub fn term_of_the_clock() -> u64 {
+    now().0.saturating_sub(TERM_EPOCH_MS) / 1_000
 }
 
 /// A request for a vote that counts for no node. It claims the longest log possible, so that it

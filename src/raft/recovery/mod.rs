@@ -35,19 +35,18 @@ use crate::tls::ExpectedPeer;
 
 use super::admission::feature_level;
 use super::consensus::Consensus;
+use super::disk_loss::terms::term_of_the_clock;
 use super::error::NodeError;
 use super::network::peers::{Peers, describe};
 use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
-use super::{now, on_own_thread, unexpected};
+use super::{on_own_thread, unexpected};
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest this node may take to become the leader and to apply its log.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(120);
-/// Terms that a restored cluster skips at least, whatever the clock says.
-const RESTORE_SKIPS_TERMS: u64 = 1 << 20;
 
 /// Asks every member that `local`, or any node that answers, knows of. Set `running` if `local`
 /// was reported by the running node.
@@ -263,10 +262,10 @@ impl Storage {
         member: Member,
         commands: &[Command],
     ) -> Result<(), NodeError> {
-        // Salvaged keys keep their positions, and must count as older than every new key. So the term is far beyond
-        // any that the old cluster has reached since, and that of an earlier restore of the same backup.
+        // Salvaged keys keep their positions, and must count as older than every new key. So the term is beyond
+        // any that the old cluster has reached since the backup.
         let next = self.next_position()?;
-        let first = LogPosition { term: (next.term + RESTORE_SKIPS_TERMS).max(now().0 / 1_000), ..next };
+        let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
         let (machine, membership) = (self.machine.clone(), sole_voter(id, member)?);
         let commands: Vec<_> = commands.iter().map(format::encode).collect();
         let apply = move || {

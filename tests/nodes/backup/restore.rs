@@ -39,6 +39,7 @@ async fn a_backup_under_load_and_the_loss_of_the_leader_restores_every_key_up_to
     assert!(before.len() >= 200 && !after.is_empty());
 
     lose_all(&mut test).await;
+    let lost_in = strongroom::raft::disk_loss::terms::term_of_the_clock();
     let restored = done(&test, RESTORE);
     assert_ne!(restored["cluster"], backup["cluster"]);
     assert_eq!(restored["next"][0], "strongroom server --config node-1/node.toml");
@@ -63,7 +64,7 @@ async fn a_backup_under_load_and_the_loss_of_the_leader_restores_every_key_up_to
     assert_all_held(&test, 2, &after).await;
     // A rotation retires only keys at earlier positions, however many elections the old cluster had.
     let new = escrow(&test, &ALL, 800_000, 1).await[0].1.term;
-    assert!(after.iter().all(|(_, salvaged)| salvaged.term + 1_000 < new));
+    assert!(new >= lost_in && after.iter().all(|(_, salvaged)| salvaged.term < new));
 }
 
 #[tokio::test(flavor = "multi_thread")]
