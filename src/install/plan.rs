@@ -1,5 +1,6 @@
 //! Compares a machine with the list of files, and yields the steps between the two. Only reads.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
@@ -15,7 +16,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 pub(super) fn install(root: &Path, program: &ProgramFiles) -> Result<Vec<InstallStep>, InstallError> {
     let mut steps = Vec::new();
     add_folders(root, Path::new(files::CONFIGURATION).ancestors(), &mut steps)?;
-    for (path, mode) in files::all() {
+    for (path, mode) in distinct_files(root) {
         add_folders(root, path.ancestors().skip(1), &mut steps)?;
         let Some(found) = regular_file(root, path)? else {
             steps.push(InstallStep::CreateFile { path: path.into(), mode });
@@ -43,12 +44,21 @@ pub(super) fn install(root: &Path, program: &ProgramFiles) -> Result<Vec<Install
 /// The steps that remove the installed files.
 pub(super) fn uninstall(root: &Path) -> Result<Vec<InstallStep>, InstallError> {
     let mut steps = Vec::new();
-    for (path, _) in files::all() {
+    for (path, _) in distinct_files(root) {
         if has_folder(root, path.parent().unwrap_or(path))? && regular_file(root, path)?.is_some() {
             steps.push(InstallStep::RemoveFile { path: path.into() });
         }
     }
     Ok(steps)
+}
+
+/// The files, each once: one of their folders may be a link to another.
+fn distinct_files(root: &Path) -> impl Iterator<Item = (&'static Path, u32)> {
+    let mut seen = BTreeSet::new();
+    files::all().filter(move |(path, _)| {
+        let folder = under(root, path.parent().unwrap_or(path));
+        seen.insert((folder.canonicalize().unwrap_or(folder), path.file_name()))
+    })
 }
 
 /// Whether the folder exists. Anything else in its place is an error.

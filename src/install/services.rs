@@ -4,9 +4,10 @@
 //! costs the quorum.
 
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use super::{files, is_live, tool, under};
+use super::{account, files, is_live, tool, under};
 
 const SERVICES: [&str; 2] = ["strongroom.service", "strongroom-agent.service"];
 const LOCAL_UNITS: &str = "/etc/systemd/system";
@@ -31,6 +32,13 @@ pub(super) fn advice(root: &Path) -> Vec<String> {
         let (from, to) = (files::EXAMPLES, files::CONFIGURATION);
         notes.push(format!("Next, copy node.toml or agent.toml from {from} to {to}, and edit it."));
     }
+    let owner = under(root, files::BACKUPS).metadata().ok().map(|folder| folder.uid());
+    if owner.zip(account::user(root).ok().flatten()).is_some_and(|(owner, (user, _))| owner != user) {
+        notes.push(format!(
+            "Run `chown strongroom: {}`, so that the node can write its backups.",
+            files::BACKUPS
+        ));
+    }
     if is_live(root) && !has_systemd(root) {
         notes.push("systemd is not running: start or restart Strongroom with your service manager.".into());
     }
@@ -39,7 +47,7 @@ pub(super) fn advice(root: &Path) -> Vec<String> {
     }
     for unit in SERVICES.into_iter().chain(["strongroom-init@.service"]) {
         if under(root, LOCAL_UNITS).join(unit).is_file() {
-            notes.push(format!("{LOCAL_UNITS}/{unit} overrides the installed unit."));
+            notes.push(format!("{LOCAL_UNITS}/{unit} overrides the installed unit: delete it, and run `systemctl reenable {unit}`."));
         }
     }
     notes

@@ -71,6 +71,17 @@ fn the_backup_folder_belongs_to_the_service_alone() {
 }
 
 #[test]
+fn linked_folders_get_one_file_and_a_backup_folder_of_root_is_named() {
+    let Some(root) = Root::with_users() else { return };
+    root.write("/etc/qemu/fsfreeze-hook.d/database", "kept");
+    root.write("/var/backups/strongroom/lost+found", "");
+    std::os::unix::fs::symlink("qemu", root.at("/etc/qemu-ga")).unwrap();
+    assert!(root.json("install")["notes"].to_string().contains("chown strongroom:"));
+    root.json("uninstall");
+    assert_eq!(fs::read_dir(root.at("/etc/qemu-ga/fsfreeze-hook.d")).unwrap().count(), 1);
+}
+
+#[test]
 fn the_build_of_the_image_gets_every_embedded_file() {
     let read = |path: &str| fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let allowed = read("cluster/compose/Dockerfile.dockerignore");
