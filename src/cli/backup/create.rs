@@ -1,5 +1,6 @@
 //! `strongroom backup create`: receives a fresh backup from any node.
 
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
@@ -18,6 +19,8 @@ use crate::store::snapshot::SnapshotHash;
 
 /// Most attempts at a file, if nodes go away while they send it.
 const ATTEMPTS_MAX: usize = 3;
+/// A file is synced in steps of this size. One large sync at the end would stall a node on the same disk.
+const SYNC_BYTES: usize = 4 << 20;
 
 /// Save keys, compliance and the audit trail in one file.
 ///
@@ -43,7 +46,7 @@ impl CreateBackupCommand {
         let mut attempts = 1..ATTEMPTS_MAX;
         let mut file = loop {
             let mut file = WholeFile::prepare("file", &self.file, if_exists)?;
-            match receive(begin(global).await?, file.unfinished().as_file_mut(), printer).await {
+            match receive(begin(global).await?, syncing(file.unfinished().as_file()), printer).await {
                 Ok(_) => break file,
                 Err(failure) if failure.exit == Exit::Unavailable && attempts.next().is_some() => {
                     printer.note(&format!("{failure}; beginning again"));
@@ -98,16 +101,30 @@ async fn to_standard_output(global: &Global, printer: Printer) -> Result<(), Fai
         return Err(Failure::new(Exit::Invalid, "file: standard output is a terminal")
             .with_hint("name a file, or use a pipe"));
     }
-    let manifest = receive(begin(global).await?, &mut io::stdout(), printer).await?;
+    let manifest = receive(begin(global).await?, |bytes| io::stdout().write_all(bytes), printer).await?;
+    io::stdout().flush().map_err(unwritten)?;
     if printer.is_watched() {
         printer.note(&facts(&BackupReport::of_manifest(&manifest).facts()));
     }
     Ok(())
 }
 
+fn syncing(mut file: &File) -> impl FnMut(&[u8]) -> io::Result<()> {
+    let mut unsynced = 0;
+    move |bytes| {
+        file.write_all(bytes)?;
+        unsynced += bytes.len();
+        if unsynced >= SYNC_BYTES {
+            unsynced = 0;
+            file.sync_data()?;
+        }
+        Ok(())
+    }
+}
+
 async fn receive(
     mut download: BackupDownload,
-    to: &mut dyn Write,
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
     printer: Printer,
 ) -> Result<Manifest, Failure> {
     let manifest = Backup::manifest_in(&download.heading)?.statement;
@@ -116,13 +133,12 @@ async fn receive(
     }
     let bar = printer.progress_bar(Some(manifest.bytes), "{wide_bar} {bytes} of {total_bytes}");
     let mut hash = SnapshotHash::new(manifest.bytes);
-    to.write_all(&download.heading).map_err(unwritten)?;
+    write(&download.heading).map_err(unwritten)?;
     while let Some(chunk) = download.next().await? {
         hash.update(&chunk);
-        to.write_all(&chunk).map_err(unwritten)?;
+        write(&chunk).map_err(unwritten)?;
         bar.inc(chunk.len() as u64);
     }
-    to.flush().map_err(unwritten)?;
     if !hash.is(&manifest.sha256) {
         return Err(Failure::failed(format!("{} has sent a damaged backup", manifest.node))
             .with_hint("ask another node"));
