@@ -55,8 +55,17 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 23] = [
     ("SignInLinkResponse", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
-const API_MESSAGES: [&str; 6] =
-    ["ConfirmKeyResponse", "FindResponse", "Freshness", "Key", "RotationKey", "RotationResponse"];
+const API_MESSAGES: [&str; 9] = [
+    "BackupStatus",
+    "ConfirmKeyResponse",
+    "Exemption",
+    "FindResponse",
+    "Freshness",
+    "Key",
+    "ListExemptionsResponse",
+    "RotationKey",
+    "RotationResponse",
+];
 const DOCUMENT: &str = r#"serialize_with = "json::document""#;
 const TEXT_OR_NULL: &str = r#"serialize_with = "json::text_or_null""#;
 

@@ -1,6 +1,7 @@
 //! Generated from `proto/`: the messages and services on the wire.
 #![allow(missing_docs, clippy::all)]
 
+pub mod csv;
 pub mod json;
 
 use std::fmt;

@@ -4,7 +4,7 @@ use super::{Backup, BackupError};
 use crate::domain::audit::{self, ChainHead};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::KeyId;
-use crate::domain::lookup::{self, AUDIT_PAGE_MAX};
+use crate::domain::lookup;
 use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::Rows as _;
@@ -60,13 +60,8 @@ impl BackupContents {
     pub fn verify_audit_chain(&self) -> Result<(), BackupError> {
         let mut head = ChainHead::default();
         while head != self.audit {
-            let page = lookup::audit(&self.rows, head.sequence, AUDIT_PAGE_MAX)?;
-            let followed = if page.is_empty() {
-                Err(audit::BrokenChain(head.sequence))
-            } else {
-                audit::follow(&page, head)
-            };
-            head = followed.map_err(|broken| BackupError::Damaged(broken.to_string()))?;
+            head = audit::follow_stored(&self.rows, head)?
+                .map_err(|broken| BackupError::Damaged(broken.to_string()))?;
         }
         Ok(())
     }

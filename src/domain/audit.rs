@@ -24,6 +24,9 @@ use serde::{Deserialize, Serialize};
 pub use event::{AuditEvent, AuditRecord};
 pub use hash::record_hash;
 
+use super::lookup;
+use super::state::{Rows, StateError};
+
 /// The newest record of a chain, or of a part of it. All zeros before the first record.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChainHead {
@@ -64,6 +67,19 @@ pub fn follow<'a>(
         let follows = record.sequence == head.sequence + 1 && record.previous == head.hash;
         if follows { Ok(ChainHead::of(record)) } else { Err(BrokenChain(head.sequence + 1)) }
     })
+}
+
+/// Follows the next page of stored records after `from`. At the end of the chain the head stays the same.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn follow_stored<S: Rows>(
+    rows: &S,
+    from: ChainHead,
+) -> Result<Result<ChainHead, BrokenChain>, StateError> {
+    let page = lookup::audit(rows, from.sequence, lookup::AUDIT_PAGE_MAX)?;
+    let is_cut = page.is_empty() && lookup::heads(rows)?.audit != from;
+    Ok(if is_cut { Err(BrokenChain(from.sequence)) } else { follow(&page, from) })
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::raft::network::peers::describe;
 use crate::raft::types::Member;
 
 use super::guard::Caller;
+use super::remedy::{Concern, Remedy};
 use super::serving::ResponseStream;
 use super::{Context, health, now, wire};
 
@@ -29,36 +30,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 #[tonic::async_trait]
 impl ClusterService for Context {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        self.admit(&request, Operation::Status)?;
-        let cluster = self.node.cluster()?;
-        let vitals = self.node.vitals();
-        let mut members = self.node.members();
-        if members.is_empty() {
-            // Not added to a cluster yet: only this node can be listed.
-            let options = self.node.options();
-            members.insert(options.id, (options.member.clone(), false));
-        }
-        let nodes =
-            join_all(members.iter().map(|(id, (member, voter))| self.node_status(*id, member, *voter))).await;
-        let feature_level = self.node.feature_level()?;
-        let (backup, failed_drills) = self.backup_status()?;
-        let warnings = [feature_level_warnings(feature_level, &nodes), failed_drills].concat();
-        let mut status = StatusResponse {
-            cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
-            cluster_name: self.tls.identity().cluster.to_string(),
-            leader: vitals.leader,
-            term: vitals.term,
-            nodes,
-            failure_tolerance: self.node.failure_tolerance(),
-            answered_by: self.node.options().id,
-            feature_level: feature_level.0,
-            warnings,
-            backup,
-            keyring: wire::keyring_status(&self.node.view()?)?,
-            ..StatusResponse::default()
-        };
-        health::judge(&mut status, now().0 / 1_000);
-        Ok(Response::new(status))
+        Ok(Response::new(self.status_with_concerns(request).await?.0))
     }
 
     async fn rotate_keyring(
@@ -85,6 +57,49 @@ impl ClusterService for Context {
 }
 
 impl Context {
+    /// The status of the cluster, and what to do about each of its warnings.
+    ///
+    /// # Errors
+    /// As [`Context::admit`].
+    pub async fn status_with_concerns(
+        &self,
+        request: Request<StatusRequest>,
+    ) -> Result<(StatusResponse, Vec<Concern>), Status> {
+        self.admit(&request, Operation::Status)?;
+        let cluster = self.node.cluster()?;
+        let vitals = self.node.vitals();
+        let mut members = self.node.members();
+        if members.is_empty() {
+            // Not added to a cluster yet: only this node can be listed.
+            let options = self.node.options();
+            members.insert(options.id, (options.member.clone(), false));
+        }
+        let nodes =
+            join_all(members.iter().map(|(id, (member, voter))| self.node_status(*id, member, *voter))).await;
+        let feature_level = self.node.feature_level()?;
+        let (backup, failed_drills) = self.backup_status()?;
+        let held =
+            feature_level_warnings(feature_level, &nodes).into_iter().map(|held| Remedy::Upgrade.of(held));
+        let mut concerns: Vec<_> =
+            held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
+        let mut status = StatusResponse {
+            cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
+            cluster_name: self.tls.identity().cluster.to_string(),
+            leader: vitals.leader,
+            term: vitals.term,
+            nodes,
+            failure_tolerance: self.node.failure_tolerance(),
+            answered_by: self.node.options().id,
+            feature_level: feature_level.0,
+            warnings: concerns.iter().map(|concern| concern.warning.clone()).collect(),
+            backup,
+            keyring: wire::keyring_status(&self.node.view()?)?,
+            ..StatusResponse::default()
+        };
+        concerns.extend(health::judge(&mut status, now().0 / 1_000));
+        Ok((status, concerns))
+    }
+
     /// This node's own status.
     pub(super) fn describe_self(&self) -> Result<DescribeResponse, Status> {
         let (options, vitals) = (self.node.options(), self.node.vitals());

@@ -3,6 +3,7 @@
 //! The node that answers derives them from what all nodes report. A warning is a sentence that names the node
 //! and its fault; docs/monitoring.md says what to do about each.
 
+use super::remedy::{Concern, Remedy};
 use crate::proto::{NodeStatus, StatusResponse};
 use crate::tls::{CertificateKind, Urgency};
 
@@ -20,14 +21,14 @@ const LAG_WARNING_ENTRIES: u64 = 4_096;
 /// for the disk.
 const OVERLAY_WARNING_PERCENT: u64 = 80;
 
-/// Fills in the health and the warnings of a status, as of `now` (Unix seconds).
-pub(super) fn judge(status: &mut StatusResponse, now: u64) {
+/// Fills in the health and the warnings of a status, as of `now` (Unix seconds). Returns the new warnings.
+pub(super) fn judge(status: &mut StatusResponse, now: u64) -> Vec<Concern> {
     // A node that waits to be added to a cluster is neither healthy nor unhealthy.
     if status.cluster.is_empty() {
-        return;
+        return Vec::new();
     }
     let found = warnings(status, now);
-    status.warnings.extend(found);
+    status.warnings.extend(found.iter().map(|concern| concern.warning.clone()));
     status.health = match () {
         () if !has_quorum(status) => "no-quorum",
         () if !status.warnings.is_empty() => "degraded",
@@ -36,6 +37,7 @@ pub(super) fn judge(status: &mut StatusResponse, now: u64) {
     .to_owned();
     let unfit = u32::try_from(voters(status).filter(|node| is_unfit(node)).count());
     status.failure_tolerance = status.failure_tolerance.saturating_sub(unfit.unwrap_or(u32::MAX));
+    found
 }
 
 fn voters(status: &StatusResponse) -> impl Iterator<Item = &NodeStatus> {
@@ -54,25 +56,25 @@ fn has_quorum(status: &StatusResponse) -> bool {
     status.leader.is_some() && away <= tolerated
 }
 
-fn warnings(status: &StatusResponse, now: u64) -> Vec<String> {
+fn warnings(status: &StatusResponse, now: u64) -> Vec<Concern> {
     let mut warnings = Vec::new();
     if status.leader.is_none() {
-        warnings.push("no leader is in contact: nothing can be written".to_owned());
+        warnings.push(Remedy::Quorum.of("no leader is in contact: nothing can be written".to_owned()));
     }
     let voters = voters(status).count();
     if voters > 0 && voters.is_multiple_of(2) {
         let instead = voters - 1;
         let tolerated = status.failure_tolerance;
-        warnings.push(format!(
+        warnings.push(Remedy::AddVoter.of(format!(
             "{voters} voters, an even number: they tolerate {tolerated} failures, as {instead} would"
-        ));
+        )));
     }
     if let Some(left) =
         status.keyring.as_ref().map(|keyring| keyring.keys_not_resealed).filter(|left| *left > 0)
     {
-        warnings.push(format!(
+        warnings.push(Remedy::LeaderLog.of(format!(
             "{left} keys could not be sealed under the current data key: the leader's log names them"
-        ));
+        )));
     }
     let version =
         status.nodes.iter().find(|node| node.id == status.answered_by).map(|node| node.version.as_str());
@@ -86,7 +88,7 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<String> {
                 || format!("not heard from since node {} started", status.answered_by),
                 |ms| format!("last heard from {} s ago", ms / 1_000),
             );
-            warnings.push(format!("{what} {} is away: {since}", node.id));
+            warnings.push(Remedy::Start(node.id).of(format!("{what} {} is away: {since}", node.id)));
         }
     }
     warnings
@@ -98,83 +100,103 @@ fn node_warnings(
     version: Option<&str>,
     committed: u64,
     now: u64,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Concern>,
 ) {
     let id = node.id;
     if !node.quarantine.is_empty() {
-        warnings.push(format!("node {id} is quarantined and serves no reads: {}", node.quarantine));
+        warnings.push(
+            Remedy::Log(id).of(format!("node {id} is quarantined and serves no reads: {}", node.quarantine)),
+        );
     } else if node.agreement == "differs" {
-        warnings.push(format!("the state of node {id} differs from that of the others"));
+        warnings.push(Remedy::Log(id).of(format!("the state of node {id} differs from that of the others")));
     }
     if !node.doubt.is_empty() {
-        warnings.push(format!("node {id} does not vote until it has caught up: {}", node.doubt));
+        warnings.push(
+            Remedy::Log(id).of(format!("node {id} does not vote until it has caught up: {}", node.doubt)),
+        );
     }
     if node.keys_set_aside > 0 {
-        warnings.push(format!(
+        warnings.push(Remedy::Log(id).of(format!(
             "{} keys that the cluster lost are at node {id} and cannot be given back: its log says why; keep its disk",
             node.keys_set_aside
-        ));
+        )));
     } else if node.states_set_aside > 0 {
-        warnings
-            .push(format!("node {id} has keys that the cluster lost, and gives them back; keep its disk"));
+        warnings.push(
+            Remedy::Wait
+                .of(format!("node {id} has keys that the cluster lost, and gives them back; keep its disk")),
+        );
     }
     if let Some(ms) = node.stuck_ms.filter(|_| node.doubt.is_empty()) {
-        warnings.push(format!(
+        warnings.push(Remedy::Restart(id).of(format!(
             "node {id} does not catch up: it stands at entry {} of {committed} for {} s; its log and that of the leader say \
              why",
             node.applied,
             ms / 1_000
-        ));
+        )));
     }
     if node.draining {
-        warnings.push(format!("node {id} is stopping"));
+        warnings.push(Remedy::Wait.of(format!("node {id} is stopping")));
     }
     let behind = committed.saturating_sub(node.applied);
     if behind >= LAG_WARNING_ENTRIES {
-        warnings.push(format!("node {id} lags by {behind} entries"));
+        warnings.push(Remedy::Log(id).of(format!("node {id} lags by {behind} entries")));
     }
     let (free, size) = (node.disk_free_bytes, node.disk_size_bytes);
     // A size of zero is unknown.
     if size > 0 && (free < DISK_LOW_BYTES || free / DISK_LOW_PERCENT < size / 100) {
         let percent = free.saturating_mul(100) / size;
-        warnings.push(format!("the disk of node {id} has {} MiB free, {percent} %", free >> 20));
+        warnings.push(
+            Remedy::Room(id).of(format!("the disk of node {id} has {} MiB free, {percent} %", free >> 20)),
+        );
     }
     if node.overlay_max_bytes > 0
         && node.overlay_bytes.saturating_mul(100) / node.overlay_max_bytes >= OVERLAY_WARNING_PERCENT
     {
-        warnings.push(format!("the disk of node {id} does not keep up: its overlay is nearly full"));
+        warnings.push(
+            Remedy::Log(id).of(format!("the disk of node {id} does not keep up: its overlay is nearly full")),
+        );
     }
     if !node.clock_fault.is_empty() {
-        warnings.push(format!("node {id} takes no commands: {}", node.clock_fault));
+        warnings.push(Remedy::Clock(id).of(format!("node {id} takes no commands: {}", node.clock_fault)));
     }
     if !node.journal_fault.is_empty() {
         let fault = &node.journal_fault;
-        warnings.push(format!("without a quorum node {id} shows no keys, its journal is damaged: {fault}"));
+        warnings.push(
+            Remedy::Journal(id)
+                .of(format!("without a quorum node {id} shows no keys, its journal is damaged: {fault}")),
+        );
     }
     if !node.backup_fault.is_empty() {
-        warnings.push(format!("the last backup of node {id} failed: {}", node.backup_fault));
+        warnings.push(
+            Remedy::Backup(id).of(format!("the last backup of node {id} failed: {}", node.backup_fault)),
+        );
     }
     if node.journal_begun_anew {
-        warnings.push(format!(
+        warnings.push(Remedy::Log(id).of(format!(
             "the journal of node {id} was put back to an older copy, or another node uses it: it has begun a new one"
-        ));
+        )));
     }
     if !node.opening_fault.is_empty() {
-        warnings.push(format!("node {id} can open no key: {}", node.opening_fault));
+        warnings.push(Remedy::NodeKey(id).of(format!("node {id} can open no key: {}", node.opening_fault)));
     } else if node.keys_not_opened > 0 {
         let (count, named) = (node.keys_not_opened, node.not_opened.join(", "));
-        warnings.push(format!("{count} of the kept keys cannot be opened at node {id}: {named}"));
+        warnings.push(
+            Remedy::Custody.of(format!("{count} of the kept keys cannot be opened at node {id}: {named}")),
+        );
     }
     let waiting = node.journal_own + node.journal_told;
     if waiting > 0 {
         let seconds = node.journal_oldest_age_ms.unwrap_or(0) / 1_000;
-        warnings.push(format!(
+        warnings.push(Remedy::Wait.of(format!(
             "{waiting} reveals in the journal of node {id} are not on record, the oldest is {seconds} s old"
-        ));
+        )));
     }
-    warnings.extend(certificate_warning(node, now));
+    warnings.extend(certificate_warning(node, now).map(|warning| Remedy::Renew(id).of(warning)));
     if let Some(version) = version.filter(|version| *version != node.version) {
-        warnings.push(format!("node {id} runs version {}, the node asked runs {version}", node.version));
+        warnings.push(
+            Remedy::Upgrade
+                .of(format!("node {id} runs version {}, the node asked runs {version}", node.version)),
+        );
     }
 }
 

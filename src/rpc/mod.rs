@@ -4,6 +4,7 @@
 
 pub mod audit;
 mod backup;
+pub mod chain;
 pub mod cluster;
 pub mod compliance;
 pub mod custody;
@@ -20,6 +21,7 @@ mod names;
 pub mod peer;
 pub mod policy;
 pub mod recovery;
+pub mod remedy;
 pub mod report;
 mod rotation;
 mod salvage;
@@ -49,6 +51,10 @@ pub use serving::NodeStreams;
 /// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and room for names.
 pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;
 
+/// The figures of the portal are first made this long after a start, when the node has caught up, and then hourly.
+const FIGURES_AFTER: Duration = Duration::from_secs(120);
+const FIGURES_EVERY: Duration = Duration::from_secs(3_600);
+
 /// What every service needs. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
@@ -70,6 +76,10 @@ pub struct Context {
     pub devices: Arc<OnceLock<DeviceAuthority>>,
     /// The backups in the folder of this node.
     pub backups: Arc<BackupKeeper>,
+    /// The figures of the fleet.
+    pub censuses: report::census::Censuses,
+    /// How far the audit chain is known to hold.
+    pub followed_chain: chain::FollowedChain,
 }
 
 impl Context {
@@ -92,6 +102,17 @@ impl Context {
     ) -> Result<T, NodeError> {
         let node = self.node.clone();
         on_own_thread(move || read(&node.view()?)).await
+    }
+
+    /// Counts the fleet and follows the audit chain now and then, so that no visitor waits for that.
+    pub async fn keep_figures(self) {
+        tokio::time::sleep(FIGURES_AFTER).await;
+        loop {
+            if let Err(why) = self.census(None, FIGURES_EVERY).await.and(self.follow_whole_chain().await) {
+                tracing::warn!(why = why.message(), "the figures of the portal are not up to date");
+            }
+            tokio::time::sleep(FIGURES_EVERY).await;
+        }
     }
 
     /// Whether this node is stopping.

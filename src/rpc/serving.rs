@@ -23,7 +23,7 @@ use super::backup::{BACKUPS_SENT_MAX, FREEZES_MAX};
 use super::compliance::UPLOADERS_MAX;
 use super::escrow_many::IMPORTS_MAX;
 use super::guard::{CallerConnection, stopping};
-use super::report::REPORTS_MAX;
+use super::report::{LISTS_MAX, REPORTS_MAX};
 use super::status::with;
 use crate::metadata::{HINT_KEY, carried};
 
@@ -47,6 +47,7 @@ pub struct NodeStreams {
     pub(super) backups: StreamSlots,
     pub(super) freezes: StreamSlots,
     pub(super) imports: StreamSlots,
+    pub(super) lists: StreamSlots,
     pub(super) reports: StreamSlots,
     pub(super) uploads: StreamSlots,
 }
@@ -58,6 +59,7 @@ impl Default for NodeStreams {
             backups: StreamSlots::new("backups", BACKUPS_SENT_MAX),
             freezes: StreamSlots::new("freezes", FREEZES_MAX),
             imports: StreamSlots::new("imports", IMPORTS_MAX),
+            lists: StreamSlots::new("lists of machines", LISTS_MAX),
             reports: StreamSlots::new("reports", REPORTS_MAX),
             uploads: StreamSlots::new("streams of uploads", UPLOADERS_MAX),
         }

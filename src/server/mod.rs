@@ -40,6 +40,7 @@ use crate::raft::storage::StorageOptions;
 use crate::raft::types::Member;
 use crate::raft::{Node, NodeError, NodeOptions, open_storage};
 use crate::rpc::custody::Guesses;
+use crate::rpc::report::census::Censuses;
 use crate::rpc::sessions::Sessions;
 use crate::rpc::{Context, NodeStreams, now};
 use crate::seal::{Keyring, NodeKey, SealError};
@@ -269,6 +270,8 @@ impl Server {
         drop(starting);
         let context = Context {
             backups: BackupKeeper::new(&node, &tls, config),
+            censuses: Censuses::default(),
+            followed_chain: Arc::default(),
             node,
             tls,
             reveal_timeout: config.recovery.quorum_timeout(),
@@ -343,6 +346,7 @@ fn serve_web(listener: TcpListener, setup: WebSetup, context: &Context, limits: 
         spawn(context.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
     }
     spawn(context.draining.clone().run_until_cancelled_owned(context.clone().retry_sign_outs()));
+    spawn(context.draining.clone().run_until_cancelled_owned(context.clone().keep_figures()));
     let metrics = &context.node.options().metrics.connections;
     Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(context.clone(), setup))
 }

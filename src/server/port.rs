@@ -26,7 +26,7 @@ use crate::domain::ids::{Identity, Role};
 use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
 use crate::rpc::guard::CallerConnection;
 use crate::tls::{PeerCertificate, Tls, WebTls};
-use crate::web::WebConnection;
+use crate::web::{LongAnswer, WebConnection};
 
 /// Concurrent handshakes on one port; more connections wait to be accepted. Enough for hundreds of new ones a
 /// second.
@@ -54,6 +54,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this time a connection to the web port ends with its current request. Otherwise a stranger who reads no
 /// answers could hold a slot for ever.
 const WEB_CONNECTION_LIFETIME: Duration = Duration::from_secs(120);
+/// Longest that a [`LongAnswer`], such as a download, may go on after that.
+const LONG_ANSWER_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// One in so many slots of the web port is kept for clients with a certificate.
 const WEB_RESERVED_SHARE: usize = 4;
 /// Flow-control window of a stream from another node: several appends or snapshot chunks in flight. With the
@@ -282,8 +284,9 @@ impl PortState {
     {
         let (requested, expired) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let is_web = matches!(self.access, Access::Visitors(_));
+        let long_answer = LongAnswer::default();
         let service = hyper::service::service_fn({
-            let (requested, expired) = (requested.clone(), expired.clone());
+            let (requested, expired, long_answer) = (requested.clone(), expired.clone(), long_answer.clone());
             move |mut request: hyper::Request<Incoming>| {
                 requested.notify_one();
                 if credentials.as_ref().is_some_and(|(tls, certificate)| tls.check(certificate).is_err()) {
@@ -291,6 +294,7 @@ impl PortState {
                 }
                 let certificate = credentials.as_ref().map(|(_, certificate)| certificate.clone());
                 if is_web {
+                    request.extensions_mut().insert(long_answer.clone());
                     request.extensions_mut().insert(WebConnection { certificate, address });
                 } else if let Some(certificate) = certificate {
                     request.extensions_mut().insert(CallerConnection { certificate, address });
@@ -310,7 +314,8 @@ impl PortState {
             () = silence => return,
             () = tokio::time::sleep(WEB_CONNECTION_LIFETIME), if is_web => {
                 connection.as_mut().graceful_shutdown();
-                tokio::time::timeout(HEAD_TIMEOUT, connection).await.unwrap_or(Ok(()))
+                let grace = if long_answer.is_announced() { LONG_ANSWER_TIMEOUT } else { HEAD_TIMEOUT };
+                tokio::time::timeout(grace, connection).await.unwrap_or(Ok(()))
             }
             () = self.closing.cancelled() => {
                 connection.as_mut().graceful_shutdown();

@@ -1,7 +1,7 @@
 //! A request to the web port, read within bounds.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::{Bytes, to_bytes};
@@ -26,6 +26,17 @@ pub struct WebConnection {
     pub certificate: Option<PeerCertificate>,
     /// The remote address.
     pub address: SocketAddr,
+}
+
+/// Tells the port that an authenticated caller waits for an answer that may take minutes. Clones share it.
+#[derive(Clone, Default)]
+pub struct LongAnswer(Arc<OnceLock<()>>);
+
+impl LongAnswer {
+    /// Whether the connection has had such a request.
+    pub fn is_announced(&self) -> bool {
+        self.0.get().is_some()
+    }
 }
 
 /// A request with its whole body.
@@ -53,6 +64,12 @@ impl Incoming {
             )
         });
         Self { web, head, id, body, connection }
+    }
+
+    pub fn announce_long_answer(&self) {
+        if let Some(LongAnswer(announced)) = self.head.extensions.get() {
+            announced.get_or_init(|| ());
+        }
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

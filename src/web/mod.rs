@@ -8,6 +8,7 @@
 //! | `incoming` | reads a request, within bounds |
 //! | `account` | the roles of a caller |
 //! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
+//! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
 //! | `pages` | the portal, made from `templates/` and `texts.toml`; sessions |
 //! | `api` | the JSON API and its OpenAPI document |
 //! | `failure` | errors as HTTP statuses |
@@ -18,6 +19,7 @@ mod failure;
 pub mod https;
 mod incoming;
 mod oidc;
+mod oversight;
 mod pages;
 
 use std::sync::Arc;
@@ -31,7 +33,7 @@ use axum::response::Response;
 use tonic::Code;
 use tracing::Instrument as _;
 
-pub use self::incoming::WebConnection;
+pub use self::incoming::{LongAnswer, WebConnection};
 use self::oidc::Provider;
 use crate::config::WebSettings;
 use crate::metadata::{REQUEST_ID_KEY, TraceId};

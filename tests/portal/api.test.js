@@ -48,7 +48,7 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
   for (const end of ["crt", "key"])
     fs.renameSync(cluster.profile(`node-9/node.${end}`), cluster.profile(`node-9/client.${end}`));
   /** @type {Record<string, string[]>} */
-  const groups = { anyone: Object.keys(profiles), people: [...staff, "self-service"] };
+  const groups = { anyone: Object.keys(profiles), people: [...staff, "self-service"], staff };
   const enrolment = `${cluster.dir}/walk.key`;
   await cluster.cli("officer", "enrolment", "create", "--out", enrolment);
   const newRequest = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=walk -keyout".split(" ");
@@ -61,6 +61,10 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     "/api/v1/keys/{id}/confirm": { machine },
     "/api/v1/approvals/{id}": { granted: true },
     "/api/v1/compliance": DOCUMENT,
+"/api/v1/policies/{id}": { policy: { grace_days: 1 }, replaces: 0 },
+"/api/v1/policies/{id}/preview": {},
+"/api/v1/exemptions": { machine, reason: "walk" },
+"/api/v1/exemptions/{id}": { machine, decision: "reject" },
   };
   for (const [, method, route, who] of rows) {
     const allowed = [];
@@ -76,10 +80,12 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
         notice: "on",
         approval: key_id,
         granted: "true",
+name: machine, exemption: key_id, decision: "reject",
       });
       const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
-      const query = route === "/api/v1/keys" && !body ? `?machine=${machine}` : "";
-      const path = route.replace("{id}", route.includes("machines") ? machine : key_id) + query;
+      const query = (!body && { "/api/v1/keys": `?machine=${machine}`, "/computer": `?name=${machine}` }[route]) || "";
+const id = /policies|rules/.test(route) ? "compliance" : key_id;
+      const path = route.replace("{id}", route.includes("machines") ? machine : id) + query;
       const { status, text } = await cluster.call(profile, path, { body, headers: { cookie } });
       assert.ok([200, 303, 401, 403, 404].includes(status), `${method} ${route} as ${role}: ${text}`);
       // A way of signing in is open to somebody whom it then asks to sign in.
@@ -89,7 +95,7 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     }
     assert.deepEqual(
       allowed.sort(),
-      (groups[who] ?? who.split(", ")).toSorted(),
+      who.split(", ").flatMap((name) => groups[name] ?? name).sort(),
       `${BROKEN}: ${method} ${route}: ${allowed}`,
     );
   }
@@ -195,9 +201,11 @@ test("the OpenAPI document is valid, and a schema-driven tester finds nothing", 
   const words =
     "--exclude-checks positive_data_acceptance,ignored_auth --max-examples 15 --seed 1 --no-color --suppress-health-check all";
   const devices = "^(escrow|confirm|rotation|report)$";
-  for (const [profile, filter] of [
-    ["importer", "include"],
-    [await cluster.issue("helpdesk-advanced", "tester"), "exclude"],
+  for (const [profile, filter, operations] of [
+    ["importer", "include", devices],
+    ["auditor", "include", "audit"],
+    ["officer", "include", "_policy|decide_exemption"],
+    [await cluster.issue("helpdesk-advanced", "tester"), "exclude", `${devices}|audit|_policy|decide_exemption`],
   ]) {
     const client = `${cluster.profile(profile)}/client`;
     const target = [
@@ -210,7 +218,7 @@ test("the OpenAPI document is valid, and a schema-driven tester finds nothing", 
       "--request-cert-key",
       `${client}.key`,
     ];
-    const flags = [...target, ...words.split(" "), `--${filter}-operation-id-regex`, devices];
+    const flags = [...target, ...words.split(" "), `--${filter}-operation-id-regex`, operations];
     await run("schemathesis", ["run", file, ...flags], { cwd: cluster.dir }).catch(({ stdout, stderr }) =>
       assert.fail(stdout + stderr),
     );

@@ -202,3 +202,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_stored_chain_is_broken_wherever_a_record_is_altered() {
+    use crate::domain::state::State as _;
+
+    let records = chain(&every_event()[..3]);
+    for (place, broken_at) in [(None, None), (Some(0), Some(2)), (Some(2), Some(3))] {
+        let mut state = crate::domain::memory::Memory::default();
+        state.put(&crate::domain::rows::Heads { audit: head(&records), ..Default::default() });
+        records
+            .iter()
+            .cloned()
+            .chain(place.map(|place| altered(&records[place], 0)))
+            .for_each(|record| state.put(&record));
+        let followed = (0..2).try_fold(ChainHead::default(), |from, _| follow_stored(&state, from).unwrap());
+        assert_eq!(followed.err(), broken_at.map(BrokenChain));
+    }
+}

@@ -3,13 +3,15 @@
 //!
 //! Findings do not depend on exemptions: an exempt machine can lose its data, too.
 
+use serde::{Deserialize, Serialize};
+
 use super::facts::DeviceError;
 use super::verdict::{Evidence, is_longer_than};
 use super::words::FindingKind;
 use crate::domain::ids::{KeyId, Timestamp, VolumeId};
 
 /// A finding.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Finding {
     /// The kind.
     pub kind: FindingKind,

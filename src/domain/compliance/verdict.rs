@@ -14,6 +14,8 @@
 //!
 //! The reasons are listed whichever rule decides, so that an auditor sees what an exempt machine lacks.
 
+use serde::{Deserialize, Serialize};
+
 use super::codes::Code;
 use super::exemption::Exemption;
 use super::policy::CompliancePolicy;
@@ -118,7 +120,7 @@ pub(super) fn is_longer_than(days: u32, from: Timestamp, to: Timestamp) -> bool 
 }
 
 /// The verdict on a machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The status.
     pub status: Status,
@@ -130,7 +132,7 @@ pub struct Verdict {
 }
 
 /// A reason against compliance.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reason {
     /// The volume; absent if the reason concerns the machine.
     pub volume: Option<VolumeId>,

@@ -20,7 +20,7 @@ pub(in crate::domain) struct JudgedMachine<'a> {
     pub query: &'a MachineQuery,
     /// From the machine's own report, and for what that leaves out, from imports. `None` if there are
     /// neither.
-    description: Option<Description>,
+    pub description: Option<Description>,
     pub at: Timestamp,
     /// The state at that time.
     pub state_at: StateAt,

@@ -19,9 +19,11 @@
 //! | [`row`] | columns and cells |
 //! | `judged` | one machine at the time in question |
 //! | `computer`, `enterprise`, `findings` | the reports on machines |
+//! | [`census`] | the figures and the list of the portal |
 //! | [`recovery`] | the report on the audit trail |
 
 pub mod bundle;
+pub mod census;
 mod computer;
 mod enterprise;
 mod findings;

@@ -2,6 +2,7 @@
 
 use crate::domain::ids::Timestamp;
 use crate::domain::records::LogPosition;
+use crate::domain::state::Table;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
@@ -38,7 +39,24 @@ impl Reports {
     ) -> Result<(MachineSink, LogPosition), NodeError> {
         let tables = if as_of.is_some() { TABLES_WITH_CHANGES } else { TABLES };
         // This creates a file for each table, and checks the free space each time.
-        let sink = on_own_thread(move || Ok(MachineSink::new(spool, as_of)?)).await?;
+        self.export(tables, on_own_thread(move || Ok(MachineSink::new(spool, as_of)?)).await?).await
+    }
+
+    /// As [`Reports::take_machines`], for every time `since` then.
+    pub async fn take_course(
+        &self,
+        spool: Spool,
+        since: Timestamp,
+    ) -> Result<(MachineSink, LogPosition), NodeError> {
+        let sink = on_own_thread(move || Ok(MachineSink::new(spool, Some(since))?)).await?;
+        self.export(TABLES_WITH_CHANGES, sink.with_later_changes()).await
+    }
+
+    async fn export(
+        &self,
+        tables: &'static [Table],
+        sink: MachineSink,
+    ) -> Result<(MachineSink, LogPosition), NodeError> {
         let (sink, applied) = self.consensus.storage().machine.export(tables, sink).await?;
         Ok((sink, applied.position.unwrap_or_default()))
     }

@@ -8,12 +8,15 @@
 //! The recovery audit instead reads the audit trail page by page, up to its end when the report began.
 //! Records are only appended, so the pages belong to one state.
 
+pub mod census;
+pub mod preview;
 mod query;
 mod send;
 
 use tonic::{Request, Status};
 
 use self::query::ReportQuery;
+pub use self::query::machine_filter;
 use self::send::ReportSender;
 use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
@@ -37,6 +40,8 @@ use crate::store::view::View;
 const BATCHES_AHEAD: usize = 2;
 /// Most reports at once: each takes a pass over the base, disk space and a thread.
 pub const REPORTS_MAX: usize = 4;
+/// Most lists of machines that are read from a census at once.
+pub(super) const LISTS_MAX: usize = 8;
 
 /// The data of a report, and the state it belongs to.
 struct ReportSource {

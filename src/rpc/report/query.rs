@@ -117,7 +117,8 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
     }
 }
 
-fn machine_filter(message: &ReportFilter) -> Result<MachineFilter, Invalid> {
+/// The filter of a report on machines, checked.
+pub fn machine_filter(message: &ReportFilter) -> Result<MachineFilter, Invalid> {
     let filter = MachineFilter {
         statuses: filter_values("status", &message.statuses)?,
         findings: filter_values("finding", &message.findings)?,

@@ -87,11 +87,18 @@ impl MachineSink {
             inventory: spool.file()?,
             compliance: spool.file()?,
             exemptions: spool.file()?,
-            changes: ChangeFilter { as_of, last: None, count: None, taken: spool.file()? },
+            changes: ChangeFilter { as_of, most: AROUND_MAX, last: None, count: None, taken: spool.file()? },
             keys: spool.file()?,
             histories: spool.file()?,
             spool,
         })
+    }
+
+    /// Also takes all later changes, for a report on every time since then.
+    #[must_use]
+    pub fn with_later_changes(mut self) -> Self {
+        self.changes.most = usize::MAX;
+        self
     }
 
     /// The compliance policy, if an officer has set one.
@@ -122,6 +129,8 @@ impl MachineSink {
 /// a hundred times as many bytes.
 struct ChangeFilter {
     as_of: Option<Timestamp>,
+    /// Most changes that are taken of one machine.
+    most: usize,
     /// The latest change by then of the current machine, until a later one comes.
     last: Option<(Vec<u8>, Vec<u8>)>,
     /// The last machine whose changes were taken, and their number.
@@ -144,7 +153,7 @@ impl ChangeFilter {
         }
         if is_by_then {
             self.last = Some((key.to_vec(), value.to_vec()));
-        } else if self.taken_of(machine) < AROUND_MAX {
+        } else if self.taken_of(machine) < self.most {
             self.write(key, value)?;
         }
         Ok(())

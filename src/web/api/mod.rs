@@ -5,6 +5,7 @@
 mod desk;
 mod devices;
 mod openapi;
+mod oversight;
 
 use std::sync::Arc;
 
@@ -48,6 +49,17 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(desk::requests))
         .routes(routes!(desk::approvals))
         .routes(routes!(desk::decide))
+        .routes(routes!(oversight::list_fleet))
+        .routes(routes!(oversight::export_fleet))
+        .routes(routes!(oversight::describe_machine))
+        .routes(routes!(oversight::list_audit))
+        .routes(routes!(oversight::export_audit))
+        .routes(routes!(oversight::audit_chain))
+        .routes(routes!(oversight::describe_cluster))
+        .routes(routes!(oversight::show_policy, oversight::set_policy))
+        .routes(routes!(oversight::preview_policy))
+        .routes(routes!(oversight::list_exemptions, oversight::request_exemption))
+        .routes(routes!(oversight::decide_exemption))
         .routes(routes!(devices::enrol))
         .routes(routes!(devices::confirm))
         .routes(routes!(devices::rotation))

@@ -133,7 +133,7 @@ impl ReasonField {
 
 impl Visit {
     /// A field, to fill its input again. A recovery key in the wrong field is not repeated.
-    fn echo(&self, name: &str) -> &str {
+    pub fn echo(&self, name: &str) -> &str {
         Some(self.field(name)).filter(|text| check_is_none(name, text).is_ok()).unwrap_or_default()
     }
 }

@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use super::texts::Text;
 use super::visit::Visit;
-use super::{APPROVERS, DESK, END_USER, PageResult};
-use crate::domain::ids::{Identity, Role, Timestamp};
+use super::{APPROVERS, AUDITORS, DESK, END_USER, OVERSEERS, PageResult, STAFF};
+use crate::domain::ids::{Identity, Timestamp};
 use crate::domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use crate::metadata::TraceId;
 use crate::rpc::{now, wire};
@@ -42,6 +42,10 @@ impl Visit {
         let all = [
             (DESK, "/", "common.nav_recover"),
             (APPROVERS, "/approvals", "common.nav_approvals"),
+            (STAFF, "/computers", "common.nav_computers"),
+            (AUDITORS, "/audit", "common.nav_audit"),
+            (OVERSEERS, "/rules", "common.nav_rules"),
+            (OVERSEERS, "/cluster", "common.nav_cluster"),
             (END_USER, "/self", "common.nav_self"),
         ];
         let own = all.into_iter().filter(|(roles, ..)| self.identity(roles).is_ok());
@@ -76,7 +80,7 @@ impl Visit {
 
     /// The age of the last verified backup, for those who answer for the cluster.
     pub fn backup_state(&self) -> Option<Text> {
-        self.identity(&[Role::Officer, Role::Auditor, Role::Operator]).ok()?;
+        self.identity(OVERSEERS).ok()?;
         Some(match self.context().backup_status().ok()?.0 {
             Some(backup) => self.t("common.backup").nested("age", &self.ago(&Timestamp(backup.at_ms))),
             None => self.t("common.no_backup"),

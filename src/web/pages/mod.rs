@@ -7,11 +7,13 @@
 //! | [`sign_in`] | begins and ends sessions |
 //! | [`search`], [`ask`], [`key`] | the three steps to a key: find it, give a reason, read it |
 //! | [`approvals`] | both sides of a request that needs a second person |
+//! | [`oversight`] | computers, the audit trail, rules and the cluster |
 
 mod approvals;
 mod ask;
 mod frame;
 mod key;
+mod oversight;
 mod search;
 mod session;
 mod sign_in;
@@ -28,6 +30,7 @@ use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
+use self::oversight::{audit, cluster, exemptions, fleet, machine, rules};
 use self::visit::Visit;
 use super::Web;
 use super::account::PERSONAL_ROLES;
@@ -38,6 +41,12 @@ const DESK: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk];
 const END_USER: &[Role] = &[Role::SelfService];
 const ASKERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::SelfService];
 const APPROVERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer];
+const AUDITORS: &[Role] = &[Role::Auditor];
+const OFFICERS: &[Role] = &[Role::Officer];
+/// Those who answer for the whole.
+const OVERSEERS: &[Role] = &[Role::Officer, Role::Auditor, Role::Operator];
+const STAFF: &[Role] =
+    &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Auditor, Role::Operator];
 /// No session is needed.
 const ANYONE: &[Role] = &[];
 
@@ -61,6 +70,19 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     POST "/requests/{id}", ASKERS, approvals::repeat;
     GET "/approvals", APPROVERS, approvals::list;
     POST "/approvals", APPROVERS, approvals::decide;
+    GET "/computers", STAFF, fleet::page;
+    GET "/computers/export", STAFF, fleet::export;
+    GET "/computer", STAFF, machine::page;
+    POST "/computer", STAFF, machine::request_exemption;
+    GET "/audit", AUDITORS, audit::page;
+    GET "/audit/export", AUDITORS, audit::export;
+    GET "/audit/{id}", AUDITORS, audit::record;
+    GET "/rules", OVERSEERS, rules::page;
+    GET "/rules/{id}", OFFICERS, rules::change;
+    POST "/rules/{id}", OFFICERS, rules::change;
+    GET "/exemptions", OVERSEERS, exemptions::page;
+    POST "/exemptions", OFFICERS, exemptions::decide;
+    GET "/cluster", OVERSEERS, cluster::page;
     GET "/signin/certificate", ANYONE, sign_in::by_certificate;
     GET "/signin/link", ANYONE, sign_in::by_link;
     GET "/signin/oidc", ANYONE, sign_in::to_provider;
@@ -102,11 +124,7 @@ async fn home(visit: &Visit) -> PageResult {
     match visit.pages().first() {
         Some(("/", _)) => search::page(visit).await,
         Some((path, _)) => Ok(redirect(path)),
-        None => Ok(frame::error_page_titled(
-            visit,
-            &Status::permission_denied("no page"),
-            visit.t("error.no_pages"),
-        )),
+        None => Err(Status::permission_denied("no page")),
     }
 }
 

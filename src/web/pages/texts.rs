@@ -174,7 +174,8 @@ mod tests {
         let mut used = BTreeSet::new();
         for folder in ["src/web/pages", "src/web/templates"] {
             for file in fs::read_dir(format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
-                let source = fs::read_to_string(file.unwrap().path()).unwrap();
+                // The pages in folders of their own are not translated.
+                let Ok(source) = fs::read_to_string(file.unwrap().path()) else { continue };
                 let is_word = |word: &str| {
                     !word.is_empty()
                         && word.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_')

@@ -12,8 +12,8 @@ use crate::domain::ids::{Identity, RequestId, Role};
 use crate::rpc::Context;
 use crate::web::incoming::Incoming;
 
-/// Most fields of a form or query that are read. Ours have fewer than ten.
-const FIELDS_MAX: usize = 32;
+/// Most fields of a form or query that are read. That of the rules has up to 43.
+const FIELDS_MAX: usize = 128;
 
 pub(super) struct Visit {
     pub incoming: Incoming,

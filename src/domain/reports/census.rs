@@ -1,0 +1,211 @@
+//! A census of the fleet: the figures of all machines, and a short line about each.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::judged::JudgedMachine;
+use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
+use crate::domain::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, Status, Verdict};
+use crate::domain::ids::{MachineId, Timestamp, UserName};
+use crate::domain::inventory::Description;
+use crate::domain::named::named;
+use crate::domain::records::{KeyRecord, KeyState};
+use crate::domain::tally::DAY_MS;
+
+/// Weeks that the course of the fleet goes back.
+pub const COURSE_WEEKS: u64 = 12;
+/// The findings, the most urgent first.
+pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
+    FindingKind::RecoveryKeyMissing,
+    FindingKind::RecoveryKeyDoesNotOpen,
+    FindingKind::RecoveryKeyMismatch,
+    FindingKind::RotationOverdue,
+    FindingKind::MachineSilent,
+];
+
+/// Counts machines at one time, and at the same time of each week before.
+pub struct Census {
+    /// The policy that judges them.
+    pub policy: CompliancePolicy,
+    /// The machines with each status. The oldest week comes first, and the time of the census last.
+    pub course: Vec<(MachineQuery, BTreeMap<Status, u64>)>,
+    /// The machines with each finding, at the time of the census.
+    pub findings: BTreeMap<FindingKind, u64>,
+}
+
+/// One machine in the list of all.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct MachineLine {
+    /// The machine.
+    pub machine: MachineId,
+    /// The name that its users know; may be empty.
+    pub name: String,
+    /// Its status, with the reasons.
+    pub verdict: Verdict,
+    /// Its findings.
+    pub findings: Vec<Finding>,
+    /// Its users, the one seen last at the end.
+    pub users: Vec<UserName>,
+    /// Its last report.
+    pub reported_at: Option<Timestamp>,
+    /// It reported this state only after the time in question.
+    pub told_later: bool,
+}
+
+/// One machine in detail.
+pub struct MachinePortrait {
+    /// Its line.
+    pub line: MachineLine,
+    /// What it and imports say about it.
+    pub description: Description,
+    /// Its volumes, if it had reported them.
+    pub state: Option<MachineState>,
+    /// The keys in escrow at that time, each with its state then.
+    pub keys: Vec<(KeyRecord, KeyState)>,
+}
+
+/// An order of the list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineOrder {
+    /// Findings about keys first, then by status.
+    Urgency,
+    /// By id, without regard to case.
+    Name,
+    /// The longest without a report first.
+    OldestReport,
+    /// The latest report first.
+    NewestReport,
+}
+
+named!(LineOrder, "sort":
+    Urgency = "urgency",
+    Name = "name",
+    OldestReport = "oldest-report",
+    NewestReport = "newest-report",
+);
+
+impl MachineQuery {
+    /// Asks about all machines: as they were at the time `past`, or else as they are `now`.
+    pub fn of_all(past: Option<Timestamp>, now: Timestamp) -> Self {
+        let (kind, filter) = (ReportKind::EnterpriseDetails, MachineFilter::default());
+        Self {
+            kind,
+            at: past.unwrap_or(now),
+            as_of: past.is_some(),
+            filter,
+            stale_days: None,
+            names_users: true,
+        }
+    }
+
+    /// The same time of an earlier week.
+    pub fn weeks_before(&self, weeks: u64) -> Timestamp {
+        Timestamp(self.at.0.saturating_sub(weeks * 7 * DAY_MS))
+    }
+}
+
+impl Census {
+    /// An empty census.
+    pub fn new(query: &MachineQuery, policy: CompliancePolicy) -> Self {
+        let before = (1..=COURSE_WEEKS)
+            .rev()
+            .map(|weeks| MachineQuery::of_all(Some(query.weeks_before(weeks)), query.at));
+        let course = before.chain([query.clone()]).map(|week| (week, BTreeMap::new())).collect();
+        Self { policy, course, findings: BTreeMap::new() }
+    }
+
+    /// Counts a machine, whose bundle has the changes of all those weeks. Returns its line, unless it was unknown at
+    /// the time of the census.
+    pub fn add(&mut self, bundle: &Bundle) -> Option<MachineLine> {
+        let mut last = None;
+        for (query, counts) in &mut self.course {
+            last = JudgedMachine::new(bundle, query, &self.policy);
+            if let Some(judged) = &last {
+                *counts.entry(judged.verdict.status).or_default() += 1;
+            }
+        }
+        let line = MachineLine::of(last?);
+        for kind in BY_URGENCY.into_iter().filter(|kind| line.has(*kind)) {
+            *self.findings.entry(kind).or_default() += 1;
+        }
+        Some(line)
+    }
+}
+
+impl MachinePortrait {
+    /// `None` if the machine was unknown at that time.
+    pub fn of(bundle: &Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
+        let judged = JudgedMachine::new(bundle, query, policy)?;
+        Some(Self {
+            description: judged.description.clone().unwrap_or_default(),
+            state: judged.state().cloned(),
+            keys: bundle
+                .keys
+                .iter()
+                .filter_map(|known| Some((known.key.clone(), query.key_state(known)?)))
+                .collect(),
+            line: MachineLine::of(judged),
+        })
+    }
+}
+
+impl MachineLine {
+    /// `None` if the machine was unknown at that time.
+    pub fn judge(bundle: &Bundle, query: &MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
+        JudgedMachine::new(bundle, query, policy).map(Self::of)
+    }
+
+    fn of(judged: JudgedMachine<'_>) -> Self {
+        Self {
+            machine: judged.bundle.machine.id.clone(),
+            name: judged.description.map(|known| known.name).unwrap_or_default(),
+            verdict: judged.verdict,
+            findings: judged.findings,
+            users: judged.bundle.machine.users.clone(),
+            reported_at: judged.state_at.reported_at,
+            told_later: judged.state_at.told_later,
+        }
+    }
+
+    /// Whether it has a finding of this kind.
+    pub fn has(&self, kind: FindingKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
+    }
+
+    /// Whether it has the status, finding, name and user of `filter`.
+    pub fn matches(&self, filter: &MachineFilter) -> bool {
+        let MachineFilter { statuses, findings, machine, domains, user, .. } = filter;
+        (statuses.is_empty() || statuses.contains(&self.verdict.status))
+            && (findings.is_empty() || findings.iter().any(|kind| self.has(*kind)))
+            && machine
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(self.machine.as_str()) || pattern.matches(&self.name))
+            && user.as_ref().is_none_or(|user| domains.have(&self.users, user))
+    }
+
+    /// Bytes that sort in `order`. No two machines have the same.
+    pub fn sort_key(&self, order: LineOrder) -> Vec<u8> {
+        let reported = self.reported_at.unwrap_or_default().0;
+        let first = match order {
+            LineOrder::Urgency => self.urgency().to_vec(),
+            LineOrder::Name => Vec::new(),
+            LineOrder::OldestReport => reported.to_be_bytes().to_vec(),
+            LineOrder::NewestReport => (!reported).to_be_bytes().to_vec(),
+        };
+        [first, format!("{}\0{}", self.machine.as_str().to_lowercase(), self.machine).into_bytes()].concat()
+    }
+
+    /// Silence does not count: a machine in a drawer is less urgent than one that is not encrypted.
+    fn urgency(&self) -> [u8; 2] {
+        let finding =
+            BY_URGENCY.into_iter().take_while(|kind| *kind != FindingKind::MachineSilent && !self.has(*kind));
+        let status = match self.verdict.status {
+            Status::NonCompliant => 0,
+            Status::Unknown => 1,
+            Status::Exempt | Status::NotEnforced | Status::TemporarilyExempt => 2,
+            Status::Compliant => 3,
+        };
+        [finding.count() as u8, status]
+    }
+}

@@ -1,0 +1,104 @@
+//! Whether the audit chain holds on this node, and is the same on the others.
+//!
+//! A node follows its whole chain once an hour. A request only follows the records since.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use tonic::{Request, Status};
+use utoipa::ToSchema;
+
+use super::Context;
+use crate::domain::audit::{self, BrokenChain, ChainHead};
+use crate::domain::lookup;
+use crate::mutex::lock;
+use crate::proto::CheckpointsRequest;
+use crate::proto::audit_service_server::AuditService as _;
+use crate::seal::checkpoint::Checkpoint;
+use crate::store::view::View;
+
+/// Longest that a request follows the chain.
+const FOLLOW_FOR: Duration = Duration::from_millis(200);
+
+/// How far this node has followed its chain, and the record at which it found it broken. Clones share it.
+pub type FollowedChain = Arc<Mutex<(ChainHead, Option<BrokenChain>)>>;
+
+/// The state of the audit chain.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct ChainState {
+    /// The newest record of the node that answers.
+    pub head: u64,
+    /// The chain holds from the first record to this one.
+    pub unbroken_to: u64,
+    /// The record at which it is broken.
+    pub broken_at: Option<u64>,
+    /// Members that have signed a record of this very chain as their newest.
+    pub same: Vec<u64>,
+    /// Members that have signed another one.
+    pub different: Vec<u64>,
+    /// Members that do not answer, or are too far ahead to compare.
+    pub unknown: Vec<u64>,
+}
+
+impl Context {
+    /// Follows the chain, and compares it with what each member signs.
+    ///
+    /// # Errors
+    /// As [`Context::admit`].
+    pub async fn chain_state(&self, request: Request<CheckpointsRequest>) -> Result<ChainState, Status> {
+        let (members, mut state) =
+            (self.checkpoints(request).await?.into_inner().nodes, ChainState::default());
+        self.catch_up().await;
+        for member in members {
+            let signed = Checkpoint::parse(&member.checkpoint)
+                .ok()
+                .and_then(|said| said.verify_head(&self.tls.trust()).ok());
+            let signed = signed.filter(|signed| signed.node == member.node).map(|signed| signed.head);
+            let before = signed.unwrap_or_default().sequence.saturating_sub(1);
+            let own = lookup::audit(&self.node.view()?, before, 1)?.first().map(ChainHead::of);
+            match signed.zip(own) {
+                Some((signed, own)) if signed == own => state.same.push(member.node),
+                Some(_) => state.different.push(member.node),
+                None => state.unknown.push(member.node),
+            }
+        }
+        let head = lookup::heads(&self.node.view()?)?.audit.sequence;
+        let before = *lock(&self.followed_chain);
+        let (reached, broken) = self.follow_chain(before.0, FOLLOW_FOR).await?;
+        // The hourly pass may have found something meanwhile.
+        let mut followed = lock(&self.followed_chain);
+        if *followed == before {
+            *followed = (reached, broken);
+        }
+        Ok(ChainState {
+            head: head.max(reached.sequence),
+            unbroken_to: reached.sequence,
+            broken_at: broken.map(|at| at.0),
+            ..state
+        })
+    }
+
+    /// Follows the whole chain again. If a record cannot be read, nothing counts as checked any more.
+    pub(super) async fn follow_whole_chain(&self) -> Result<(), Status> {
+        let followed = self.follow_chain(ChainHead::default(), Duration::MAX).await;
+        *lock(&self.followed_chain) = followed.clone().unwrap_or_default();
+        followed.map(drop)
+    }
+
+    async fn follow_chain(
+        &self,
+        mut head: ChainHead,
+        limit: Duration,
+    ) -> Result<(ChainHead, Option<BrokenChain>), Status> {
+        let began = Instant::now();
+        while began.elapsed() < limit {
+            match self.read_state(move |view: &View| Ok(audit::follow_stored(view, head)?)).await? {
+                Ok(next) if next == head => break,
+                Ok(next) => head = next,
+                Err(broken) => return Ok((head, Some(broken))),
+            }
+        }
+        Ok((head, None))
+    }
+}

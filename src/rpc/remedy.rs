@@ -1,0 +1,121 @@
+//! What to do about each warning of the status. The commands are those of a node that runs under systemd.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::domain::ids::NodeId;
+
+/// A warning with its next steps.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Concern {
+    /// The warning, as `status` prints it.
+    pub warning: String,
+    /// The steps, in the order in which to try them.
+    pub steps: Vec<RemedyStep>,
+}
+
+/// One step.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RemedyStep {
+    /// When and where to run the command.
+    pub advice: String,
+    /// The command. Words in capitals stand for a value.
+    pub command: String,
+}
+
+/// The way to mend a fault, with the node that has it.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Remedy {
+    AddVoter,
+    Backup(NodeId),
+    Clock(NodeId),
+    Custody,
+    Drill,
+    Journal(NodeId),
+    LeaderLog,
+    Log(NodeId),
+    NodeKey(NodeId),
+    Quorum,
+    Renew(NodeId),
+    Restart(NodeId),
+    Room(NodeId),
+    Start(NodeId),
+    Upgrade,
+    Wait,
+}
+
+const LOG: &str = "journalctl -u strongroom -n 200";
+const RESTART: &str = "systemctl restart strongroom";
+
+impl Remedy {
+    pub fn of(self, warning: String) -> Concern {
+        let step = |advice: &str, command: &str| RemedyStep {
+            advice: format!("{advice}:"),
+            command: command.to_owned(),
+        };
+        let at = |node, advice, command| step(&format!("On the host of node {node}, {advice}"), command);
+        let stop_at = |node, advice, command| {
+            step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
+        };
+        let replace = |node| {
+            step(
+                "If that does not help, set up a node with a new ID",
+                &format!("strongroom member replace {node} HOST:PORT"),
+            )
+        };
+        let steps = match self {
+            Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
+            Self::Backup(node) => {
+                vec![at(node, "see to room and rights; it tries again by itself", "df -h BACKUP_FOLDER")]
+            }
+            Self::Clock(node) => vec![at(node, "synchronise the clock", "timedatectl set-ntp true")],
+            Self::Custody => vec![step("Ask which nodes can open the key", "strongroom custody KEY_ID")],
+            Self::Drill => vec![step(
+                "Mend the cause, and drill at that node again",
+                "strongroom backup drill --endpoints HOST:PORT",
+            )],
+            Self::Journal(node) => vec![
+                step(
+                    "Wait until journal_own or journal_told, whichever belongs to the other file, is 0",
+                    "strongroom status --json",
+                ),
+                stop_at(
+                    node,
+                    "stop it, move the named file aside for the auditor, and start it",
+                    "systemctl stop strongroom",
+                ),
+            ],
+            Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
+            Self::Log(node) => vec![at(node, "read why", LOG)],
+            Self::NodeKey(node) => {
+                vec![stop_at(node, "put its node.key back, and restart it", RESTART), replace(node)]
+            }
+            Self::Quorum => vec![step(
+                "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
+                "strongroom recover-cluster --plan --config /etc/strongroom/node.toml",
+            )],
+            Self::Renew(node) => vec![
+                step(
+                    "Where the certificate authority is kept",
+                    &format!("strongroom cert renew --dir ca node-{node}/tls/node.crt"),
+                ),
+                stop_at(node, "put the new files in place", RESTART),
+            ],
+            Self::Restart(node) => vec![stop_at(node, "restart it", RESTART), replace(node)],
+            Self::Room(node) => vec![at(
+                node,
+                "make room, but delete nothing in its data directory",
+                "df -h /var/lib/strongroom",
+            )],
+            Self::Start(node) => vec![at(node, "start it", "systemctl start strongroom"), replace(node)],
+            Self::Upgrade => vec![step(
+                "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",
+                RESTART,
+            )],
+            Self::Wait => {
+                vec![step("This ends by itself while a majority runs. Watch it", "strongroom status")]
+            }
+        };
+        Concern { warning, steps }
+    }
+}

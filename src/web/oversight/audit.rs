@@ -1,0 +1,186 @@
+//! The audit trail: a page of records, the export, and the state of the chain.
+
+use std::time::{Duration, Instant};
+
+use axum::response::Response;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use serde::Serialize;
+use serde_json::Value;
+use tonic::Status;
+use utoipa::ToSchema;
+
+use super::download::{csv_heading, csv_rows, download};
+use super::{Overseer, UtcTime, given, moment, words};
+use crate::domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use crate::domain::audit::line;
+use crate::domain::ids::{Invalid, MachineId, UserName};
+use crate::domain::policy::Operation;
+use crate::domain::tally::DAY_MS;
+use crate::proto::audit_part::Part;
+use crate::proto::audit_service_server::AuditService as _;
+use crate::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
+use crate::rpc::chain::ChainState;
+
+/// The parameters that select records, in the order in which they are passed.
+pub const FILTERS: [&str; 8] = ["since", "until", "actor", "machine", "user", "key", "outcome", "source"];
+/// Records on a page.
+const PAGE_RECORDS: u64 = 50;
+/// Longest search for one page. The next page goes on from there.
+const SEARCH_FOR: Duration = Duration::from_secs(2);
+const CSV_COLUMNS: [&str; 11] =
+    ["seq", "time", "event", "what", "actor", "machine", "user", "key_id", "reason", "outcome", "source"];
+
+#[derive(Default, Serialize, ToSchema)]
+pub struct TrailAnswer {
+    /// Up to 50, the newest first.
+    pub records: Vec<RecordAnswer>,
+    /// The parameter `to` of the next page. A long search may end a page early, even without a record.
+    pub next: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct RecordAnswer {
+    pub seq: u64,
+    /// When it happened. Without a quorum, that is before it was recorded.
+    pub at: UtcTime,
+    /// What happened, in words.
+    pub what: &'static str,
+    pub actor: String,
+    pub machine: Option<String>,
+    pub user: Option<String>,
+    pub key_id: Option<String>,
+    pub reason: Option<String>,
+    pub denied: bool,
+    /// One node decided it without a quorum.
+    pub degraded: bool,
+    /// The record, as a line of an export has it.
+    #[schema(value_type = Object)]
+    pub record: Value,
+}
+
+impl RecordAnswer {
+    fn of(stored: &AuditLine) -> Result<Self, Status> {
+        let unreadable = || Status::internal(format!("record {} cannot be read", stored.seq));
+        let parsed = line::parse(&stored.line).map_err(|_| unreadable())?.record;
+        let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
+        let (facts, details) = (Facts::of(&parsed.event), &record["details"]);
+        let reason = [details, &details["reveal"], &details["ask"]]
+            .into_iter()
+            .find_map(|part| part["reason"].as_str());
+        let denied = facts.outcome == AuditOutcome::Denied;
+        Ok(Self {
+            seq: parsed.sequence,
+            at: UtcTime(facts.decided_at.unwrap_or(parsed.at)),
+            what: words::event(&parsed.event, denied),
+            actor: facts.actor.unwrap_or(&parsed.by).to_string(),
+            machine: facts.machine.map(ToString::to_string),
+            user: facts.user.map(ToString::to_string),
+            key_id: facts.key_id.map(|id| id.to_string()),
+            reason: reason.map(str::to_owned),
+            denied,
+            degraded: facts.source == AnsweredBy::Degraded,
+            record,
+        })
+    }
+
+    /// In the order of [`CSV_COLUMNS`].
+    fn cells(self) -> Vec<String> {
+        let [event, outcome, source] = ["event", "outcome", "source"]
+            .map(|name| self.record[name].as_str().unwrap_or_default().to_owned());
+        let [machine, user, key_id, reason] =
+            [self.machine, self.user, self.key_id, self.reason].map(Option::unwrap_or_default);
+        vec![
+            self.seq.to_string(),
+            self.at.0.to_string(),
+            event,
+            self.what.to_owned(),
+            self.actor,
+            machine,
+            user,
+            key_id,
+            reason,
+            outcome,
+            source,
+        ]
+    }
+}
+
+/// The newest records up to number `to`, which may be empty.
+pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<TrailAnswer, Status> {
+    let to =
+        given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of a record")))?.unwrap_or(0);
+    let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filters)? };
+    let mut parts = by.context().read(by.request(Operation::ReadAudit, message)).await?.into_inner();
+    let (began, mut answer) = (Instant::now(), TrailAnswer::default());
+    while let Some(part) = parts.try_next().await? {
+        let Some(Part::Page(page)) = part.part else { continue };
+        for stored in &page.records {
+            answer.records.push(RecordAnswer::of(stored)?);
+        }
+        answer.next = Some(page.reached).filter(|reached| *reached > 0);
+        if began.elapsed() > SEARCH_FOR {
+            break;
+        }
+    }
+    Ok(answer)
+}
+
+/// The selected records as CSV, or the whole trail with its signature, which `audit verify` checks.
+pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Result<Response, Status> {
+    let is_csv = match format {
+        "csv" => true,
+        "" | "jsonl" if filters.concat().is_empty() => false,
+        _ => {
+            return Err(
+                Invalid::new("format", "csv, or jsonl without filters: a signed export has no gaps").into()
+            );
+        }
+    };
+    let parts =
+        by.context().read(by.request(Operation::ReadAudit, read_filter(filters)?)).await?.into_inner();
+    let mut head = 0;
+    let pieces = parts.map(move |part| {
+        let part = part?.part;
+        if let Some(Part::Begin(begin)) = &part {
+            head = begin.head;
+        }
+        let is_last = matches!(&part, Some(Part::Page(page)) if page.reached == head);
+        Ok((piece_of(part, is_csv)?, is_last))
+    });
+    download(by, if is_csv { "audit.csv" } else { "audit.jsonl" }, pieces.boxed()).await
+}
+
+fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, Status> {
+    match part {
+        Some(Part::Begin(_)) if is_csv => Ok(csv_heading(CSV_COLUMNS.map(str::to_owned).into())),
+        Some(Part::Page(page)) if is_csv => {
+            let records: Result<Vec<_>, _> = page.records.iter().map(RecordAnswer::of).collect();
+            Ok(csv_rows(records?.into_iter().map(RecordAnswer::cells)))
+        }
+        Some(Part::Begin(begin)) => Ok((begin.checkpoint + "\n").into()),
+        Some(Part::Page(page)) => {
+            Ok(page.records.into_iter().map(|stored| stored.line + "\n").collect::<String>().into())
+        }
+        None => Ok(Vec::new()),
+    }
+}
+
+pub async fn chain(by: Overseer<'_>) -> Result<ChainState, Status> {
+    by.context().chain_state(by.request(Operation::ReadAudit, CheckpointsRequest {})).await
+}
+
+fn read_filter(
+    [since, until, actor, machine, user, key, outcome, source]: [&str; 8],
+) -> Result<ReadAuditRequest, Invalid> {
+    let filter = AuditFilter {
+        since_ms: moment("since", since, 0)?.map(|at| at.0),
+        until_ms: moment("until", until, DAY_MS)?.map(|at| at.0),
+        actor: actor.replace('\\', "/"),
+        machine: given(machine, MachineId::called)?.map(String::from).unwrap_or_default(),
+        user: given(user, |user| UserName::typed(user, None))?.map(String::from).unwrap_or_default(),
+        key_id_prefix: key.to_owned(),
+        outcome: outcome.to_owned(),
+        source: source.to_owned(),
+    };
+    Ok(ReadAuditRequest { filter: Some(filter), ..ReadAuditRequest::default() })
+}

@@ -1,0 +1,191 @@
+//! All computers: the figures, a page of the list, and the list as CSV.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::response::Response;
+use data_encoding::BASE64URL_NOPAD;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use serde::Serialize;
+use tonic::Status;
+use utoipa::ToSchema;
+
+use super::download::{csv_heading, csv_rows, download};
+use super::{Overseer, UtcTime, given, past, words};
+use crate::domain::compliance::{self, FindingKind};
+use crate::domain::ids::{Invalid, MachineId, UserName};
+use crate::domain::policy::Operation;
+use crate::domain::reports::ReportKind;
+use crate::domain::reports::census::{BY_URGENCY, LineOrder, MachineLine};
+use crate::domain::secrets::check_is_none;
+use crate::proto::compliance_service_server::ComplianceService as _;
+use crate::proto::report_chunk::Part;
+use crate::proto::{ReportFilter, ReportRequest};
+use crate::rpc::report::census::FleetQuery;
+use crate::rpc::report::machine_filter;
+
+/// The parameters that select computers, in the order in which they are passed.
+pub const FILTERS: [&str; 5] = ["at", "name", "status", "finding", "user"];
+/// Computers on a page.
+const PAGE_LINES: usize = 50;
+
+#[derive(Serialize, ToSchema)]
+pub struct FleetAnswer {
+    /// The time that the answer describes. A large fleet is not counted for each request.
+    pub at: UtcTime,
+    /// The last entry of the log that was counted.
+    pub index: u64,
+    /// Why the figures are out of date, in words.
+    pub outdated: Option<String>,
+    /// The number of all machines. Filters apply only to the list.
+    pub total: u64,
+    /// The most urgent first.
+    pub findings: Vec<FindingCount>,
+    /// One for each of the twelve weeks before, and then one for this time.
+    pub course: Vec<StatusCounts>,
+    /// Up to 50 machines.
+    pub machines: Vec<MachineSummary>,
+    /// The parameter `after` of the next page.
+    pub next: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct FindingCount {
+    #[schema(value_type = String)]
+    pub finding: FindingKind,
+    pub machines: u64,
+    /// The days after which the policy counts it.
+    pub after_days: Option<u32>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct StatusCounts {
+    pub at: UtcTime,
+    /// The number of machines by status. A status that none has is missing.
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub machines: BTreeMap<compliance::Status, u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct MachineSummary {
+    #[schema(value_type = String)]
+    pub machine: MachineId,
+    /// The name that its users know; may be empty.
+    pub name: String,
+    #[schema(value_type = String)]
+    pub status: compliance::Status,
+    /// The end of its exemption or grace period.
+    pub status_until: Option<UtcTime>,
+    /// The reasons against compliance, in words.
+    pub reasons: Vec<String>,
+    #[schema(value_type = Vec<String>)]
+    pub findings: Vec<FindingKind>,
+    /// The one seen last comes first. Empty for the role helpdesk.
+    pub users: Vec<String>,
+    pub reported_at: Option<UtcTime>,
+    /// The device reported this past state only afterwards. Whoever had it by then may have sent that.
+    pub told_later: bool,
+}
+
+impl MachineSummary {
+    pub(super) fn of(line: &MachineLine) -> Self {
+        Self {
+            machine: line.machine.clone(),
+            name: line.name.clone(),
+            status: line.verdict.status,
+            status_until: line.verdict.until.map(UtcTime),
+            reasons: line.verdict.reasons.iter().map(words::reason).collect(),
+            findings: BY_URGENCY.into_iter().filter(|kind| line.has(*kind)).collect(),
+            users: line.users.iter().rev().map(ToString::to_string).collect(),
+            reported_at: line.reported_at.map(UtcTime),
+            told_later: line.told_later,
+        }
+    }
+}
+
+/// `None` if the node has not counted the fleet within `patience`. It goes on counting.
+pub async fn list(
+    by: Overseer<'_>,
+    filters: [&str; 5],
+    sort: &str,
+    after: &str,
+    patience: Duration,
+) -> Result<Option<FleetAnswer>, Status> {
+    let (filter, order) = (read_filter(filters)?, given(sort, str::parse)?.unwrap_or(LineOrder::Urgency));
+    let query = FleetQuery {
+        past: past(filters[0])?,
+        filter: machine_filter(&filter)?,
+        order,
+        after: BASE64URL_NOPAD
+            .decode(after.as_bytes())
+            .map_err(|_| Invalid::new("after", "`next` of the page before"))?,
+        limit: PAGE_LINES + 1,
+        patience,
+    };
+    let Some((census, lines)) = by.context().fleet(by.request(Operation::ReadCompliance, query)).await?
+    else {
+        return Ok(None);
+    };
+    let figures = &census.figures;
+    let count = |finding| FindingCount {
+        finding,
+        machines: figures.findings.get(&finding).copied().unwrap_or(0),
+        after_days: match finding {
+            FindingKind::RotationOverdue => Some(figures.policy.rotation_days),
+            FindingKind::MachineSilent => Some(figures.policy.stale_days),
+            _ => None,
+        },
+    };
+    let course = figures
+        .course
+        .iter()
+        .map(|(week, counts)| StatusCounts { at: UtcTime(week.at), machines: counts.clone() });
+    Ok(Some(FleetAnswer {
+        at: UtcTime(census.at),
+        index: census.index,
+        outdated: by.context().why_outdated(&census)?,
+        total: figures.course.last().map_or(0, |(_, counts)| counts.values().sum()),
+        findings: BY_URGENCY.map(count).into(),
+        course: course.collect(),
+        machines: lines.iter().take(PAGE_LINES).map(MachineSummary::of).collect(),
+        next: (lines.len() > PAGE_LINES)
+            .then(|| BASE64URL_NOPAD.encode(&lines[PAGE_LINES - 1].sort_key(order))),
+    }))
+}
+
+/// A fresh `report enterprise --details` of the selected computers.
+pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, Status> {
+    let message = ReportRequest {
+        report: ReportKind::EnterpriseDetails.to_string(),
+        filter: Some(read_filter(filters)?),
+        as_of_ms: past(filters[0])?.map(|at| at.0),
+        ..ReportRequest::default()
+    };
+    let chunks = by.context().report(by.request(Operation::ReadCompliance, message)).await?.into_inner();
+    let pieces = chunks.map_ok(|chunk| match chunk.part {
+        Some(Part::Header(header)) => {
+            (csv_heading(header.columns.into_iter().map(|column| column.name).collect()), false)
+        }
+        Some(Part::Rows(batch)) => (csv_rows(batch.rows.into_iter().map(|row| row.cells)), false),
+        Some(Part::Totals(_)) => (Vec::new(), true),
+        None => (Vec::new(), false),
+    });
+    download(by, "computers.csv", pieces.boxed()).await
+}
+
+/// A name without wildcards is looked for anywhere in the names of computers.
+fn read_filter([_, name, status, finding, user]: [&str; 5]) -> Result<ReportFilter, Invalid> {
+    check_is_none("name", name)?;
+    let list = |text: &str| text.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
+    Ok(ReportFilter {
+        statuses: list(status),
+        findings: list(finding),
+        machine: if name.is_empty() || name.contains(['*', '?']) {
+            name.to_owned()
+        } else {
+            format!("*{name}*")
+        },
+        user: given(user, |user| UserName::typed(user, None))?.map(String::from).unwrap_or_default(),
+        ..ReportFilter::default()
+    })
+}

@@ -1,0 +1,180 @@
+//! One computer: its disks, its keys and its history.
+
+use std::cmp::Reverse;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use tonic::Status;
+use utoipa::ToSchema;
+
+use super::fleet::MachineSummary;
+use super::{Overseer, UtcTime, past, words};
+use crate::domain::compliance::words::Protector;
+use crate::domain::compliance::{FindingKind, VolumeState};
+use crate::domain::ids::{MachineId, Timestamp};
+use crate::domain::policy::Operation;
+use crate::domain::records::{KeyRecord, KeyState};
+use crate::domain::reports::Bundle;
+use crate::domain::reports::census::{MachineLine, MachinePortrait};
+use crate::proto::CustodyRequest;
+use crate::proto::recovery_service_server::RecoveryService as _;
+
+/// Most keys and most events in an answer. An earlier `at` shows older ones.
+const LISTED_MAX: usize = 100;
+/// Most keys that every node is asked to open.
+const PROVED_MAX: usize = 8;
+
+#[derive(Serialize, ToSchema)]
+pub struct MachineAnswer {
+    pub summary: MachineSummary,
+    /// The time that the answer describes; null for the present.
+    pub as_of: Option<UtcTime>,
+    pub domain: String,
+    pub make: String,
+    pub model: String,
+    pub os: String,
+    pub volumes: Vec<VolumeAnswer>,
+    /// Up to 100: those that are not replaced first, and then the newest.
+    pub keys: Vec<KeptKeyAnswer>,
+    /// The last 100 events, the newest first.
+    pub history: Vec<HistoryEvent>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct VolumeAnswer {
+    pub volume: String,
+    /// os, fixed or removable.
+    pub kind: &'static str,
+    pub conversion: &'static str,
+    pub protection: &'static str,
+    pub cipher: &'static str,
+    #[schema(value_type = Vec<String>)]
+    pub protectors: Vec<Protector>,
+    /// Whether a key in escrow opens it; null if it is not encrypted.
+    pub recoverable: Option<bool>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct KeptKeyAnswer {
+    pub key_id: String,
+    pub volume: String,
+    pub kind: &'static str,
+    /// active, pending, disclosed or retired.
+    pub state: String,
+    pub escrowed_at: UtcTime,
+    /// The members that were asked to open it just now. Only the first 8 keys are tried.
+    pub asked: usize,
+    /// Those that could.
+    pub opened_by: usize,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct HistoryEvent {
+    pub at: UtcTime,
+    /// What happened, in words.
+    pub what: String,
+    pub detail: String,
+}
+
+pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineAnswer, Status> {
+    let past = past(at)?;
+    let request = by.request(Operation::ReadCompliance, (MachineId::called(name)?, past));
+    let (MachinePortrait { line, description, state, mut keys }, bundle) =
+        by.context().portrait(request).await?;
+    keys.sort_by_key(|(key, state)| (*state == KeyState::Retired, Reverse(key.escrowed_at)));
+    let keys = keys.iter().take(LISTED_MAX).enumerate();
+    let keys: Vec<_> =
+        keys.map(|(place, (key, state))| describe_key(by, key, *state, place < PROVED_MAX)).collect();
+    Ok(MachineAnswer {
+        keys: join_all(keys).await,
+        summary: MachineSummary::of(&line),
+        as_of: past.map(UtcTime),
+        domain: description.domain,
+        make: description.make,
+        model: description.model,
+        os: description.os,
+        volumes: state
+            .iter()
+            .flat_map(|state| &state.volumes)
+            .map(|volume| describe_volume(volume, &line))
+            .collect(),
+        history: history(&bundle, past),
+    })
+}
+
+/// The line of the machine with this id, as of now.
+pub async fn summary(by: Overseer<'_>, id: &str) -> Result<MachineSummary, Status> {
+    let (portrait, _) =
+        by.context().portrait(by.request(Operation::ReadCompliance, (id.parse()?, None))).await?;
+    Ok(MachineSummary::of(&portrait.line))
+}
+
+async fn describe_key(by: Overseer<'_>, key: &KeyRecord, state: KeyState, is_tried: bool) -> KeptKeyAnswer {
+    let request =
+        by.request(Operation::Custody, CustodyRequest { key_id: key.id.to_string(), secret: Vec::new() });
+    let custody = if is_tried { by.context().custody(request).await.ok() } else { None };
+    let nodes = custody.map(|custody| custody.into_inner().nodes).unwrap_or_default();
+    KeptKeyAnswer {
+        key_id: key.id.to_string(),
+        volume: key.volume.to_string(),
+        kind: key.kind.as_str(),
+        state: state.to_string(),
+        escrowed_at: UtcTime(key.escrowed_at),
+        asked: nodes.len(),
+        opened_by: nodes.iter().filter(|node| node.outcome == "proven").count(),
+    }
+}
+
+fn describe_volume(volume: &VolumeState, line: &MachineLine) -> VolumeAnswer {
+    let mut missing = line.findings.iter().filter(|finding| finding.kind == FindingKind::RecoveryKeyMissing);
+    VolumeAnswer {
+        volume: volume.volume.to_string(),
+        kind: volume.kind.as_str(),
+        conversion: volume.conversion.as_str(),
+        protection: volume.protection.as_str(),
+        cipher: volume.method.as_str(),
+        protectors: volume.protectors.clone(),
+        recoverable: volume
+            .is_encrypted()
+            .then(|| missing.all(|finding| finding.volume.as_ref() != Some(&volume.volume))),
+    }
+}
+
+/// It names no person: who saw a key is in the audit trail, which fewer roles may read.
+fn history(bundle: &Bundle, past: Option<Timestamp>) -> Vec<HistoryEvent> {
+    let event =
+        |at, what: &str, detail: String| HistoryEvent { at: UtcTime(at), what: what.to_owned(), detail };
+    let mut events = vec![event(bundle.machine.first_seen, "First known to the cluster", String::new())];
+    for known in &bundle.keys {
+        let (key, history) = (&known.key, &known.history);
+        let detail = format!("Disk {}, key {:.8}", key.volume, key.id.to_string().to_uppercase());
+        let steps = [
+            (Some(key.escrowed_at), "Key stored"),
+            (history.disclosed_at, "Key shown"),
+            (history.retired_at, "Key replaced"),
+        ];
+        events.extend(steps.into_iter().filter_map(|(at, what)| Some(event(at?, what, detail.clone()))));
+    }
+    let mut before: &[VolumeState] = &[];
+    for change in &bundle.changes {
+        let now = &change.state.volumes;
+        let gone = before.iter().filter(|old| now.iter().all(|volume| volume.volume != old.volume));
+        let changed = now.iter().filter(|volume| !before.contains(volume)).map(volume_in_words);
+        let details = changed.chain(gone.map(|old| format!("Disk {} is gone", old.volume)));
+        let details: Vec<_> = details.chain(change.state.error.map(|code| format!("Error {code}"))).collect();
+        events.push(event(change.at, "Reported a new state", details.join(". ")));
+        before = now;
+    }
+    events.retain(|event| past.is_none_or(|past| event.at.0 <= past));
+    events.sort_by_key(|event| event.at);
+    events.into_iter().rev().take(LISTED_MAX).collect()
+}
+
+fn volume_in_words(volume: &VolumeState) -> String {
+    let mut parts = vec![format!("Disk {} {}", volume.volume, words::conversion(volume.conversion.as_str()))];
+    if volume.is_encrypted() {
+        parts.extend([volume.method.as_str().to_uppercase(), format!("protection {}", volume.protection)]);
+        parts.extend(volume.protectors.iter().map(|protector| words::protector(*protector).to_owned()));
+    }
+    parts.join(", ")
+}

@@ -1,0 +1,212 @@
+//! The two policies, and exemptions.
+
+use serde::Serialize;
+use serde_json::Value;
+use tonic::Status;
+use utoipa::ToSchema;
+
+use super::{Overseer, UtcTime, given, moment, words};
+use crate::domain::compliance::CompliancePolicy;
+use crate::domain::ids::MachineId;
+use crate::domain::policy::Operation;
+use crate::domain::policy::document::Policy;
+use crate::domain::tally::DAY_MS;
+use crate::proto::compliance_service_server::ComplianceService as _;
+use crate::proto::policy_service_server::PolicyService as _;
+use crate::proto::{
+    DecideExemptionRequest, ListExemptionsRequest, ListExemptionsResponse, RequestExemptionRequest,
+    SetCompliancePolicyRequest, SetPolicyRequest,
+};
+use crate::rpc::report::preview::PolicyEffect;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PolicyKind {
+    Reveals,
+    Compliance,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct PolicyAnswer {
+    /// 0 for the policy that every cluster begins with.
+    pub version: u64,
+    #[schema(value_type = Object)]
+    pub policy: Value,
+    pub set_at: Option<UtcTime>,
+    pub set_by: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct EffectAnswer {
+    /// What changes for these machines, in words.
+    pub effect: String,
+    pub machines: u64,
+    /// Up to five of them.
+    #[schema(value_type = Vec<String>)]
+    pub examples: Vec<MachineId>,
+}
+
+impl PolicyKind {
+    pub const ALL: [Self; 2] = [Self::Reveals, Self::Compliance];
+
+    pub fn named(name: &str) -> Result<Self, Status> {
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.name() == name)
+            .ok_or_else(|| Status::not_found("the policies are reveals and compliance"))
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Reveals => "reveals",
+            Self::Compliance => "compliance",
+        }
+    }
+
+    pub async fn show(self, by: Overseer<'_>) -> Result<PolicyAnswer, Status> {
+        let (version, policy, set_at_ms, set_by) = match self {
+            Self::Reveals => {
+                let shown = by
+                    .context()
+                    .show_policy(by.request(Operation::ShowPolicy, Default::default()))
+                    .await?
+                    .into_inner();
+                (shown.version, shown.policy, shown.set_at_ms, shown.set_by)
+            }
+            Self::Compliance => {
+                let request = by.request(Operation::ReadCompliance, Default::default());
+                let shown = by.context().show_compliance_policy(request).await?.into_inner();
+                (shown.version, shown.policy, shown.set_at_ms, shown.set_by)
+            }
+        };
+        let policy = serde_json::from_str(&policy).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(PolicyAnswer {
+            version,
+            policy,
+            set_at: set_at_ms.map(UtcTime::of_ms),
+            set_by: set_at_ms.map(|_| set_by),
+        })
+    }
+
+    /// What `policy` would do to the fleet. Changes nothing.
+    pub async fn preview(self, by: Overseer<'_>, policy: &str) -> Result<Vec<EffectAnswer>, Status> {
+        by.announce_long_answer(Operation::SetPolicy);
+        let effects = match self {
+            Self::Reveals => {
+                by.context()
+                    .preview_reveals(by.request(Operation::SetPolicy, Policy::from_json(policy)?))
+                    .await?
+            }
+            Self::Compliance => {
+                let request =
+                    by.request(Operation::SetCompliancePolicy, CompliancePolicy::from_json(policy)?);
+                by.context().preview_compliance(request).await?
+            }
+        };
+        let in_words = |effect| match effect {
+            PolicyEffect::Status(before, after) => {
+                format!("{} instead of {}", words::status(after), words::status(before).to_lowercase())
+            }
+            PolicyEffect::Finding(kind, true) => {
+                format!("Needs attention: {}", words::finding(kind).0.to_lowercase())
+            }
+            PolicyEffect::Finding(kind, false) => {
+                format!("No longer needs attention: {}", words::finding(kind).0.to_lowercase())
+            }
+            PolicyEffect::Approval(true) => "Keys need a second person".to_owned(),
+            PolicyEffect::Approval(false) => "Keys no longer need a second person".to_owned(),
+        };
+        let answer =
+            |(effect, (machines, examples))| EffectAnswer { effect: in_words(effect), machines, examples };
+        Ok(effects.0.into_iter().map(answer).collect())
+    }
+
+    /// Replaces version `replaces`, and returns the new version.
+    pub async fn set(
+        self,
+        by: Overseer<'_>,
+        request_id: String,
+        policy: String,
+        replaces: u64,
+    ) -> Result<u64, Status> {
+        Ok(match self {
+            Self::Reveals => {
+                let request =
+                    by.request(Operation::SetPolicy, SetPolicyRequest { request_id, policy, replaces });
+                by.context().set_policy(request).await?.get_ref().version
+            }
+            Self::Compliance => {
+                let message = SetCompliancePolicyRequest { request_id, policy, replaces };
+                by.context()
+                    .set_compliance_policy(by.request(Operation::SetCompliancePolicy, message))
+                    .await?
+                    .get_ref()
+                    .version
+            }
+        })
+    }
+}
+
+/// The exemptions of one machine, or of about a hundred after the machine `after`.
+pub async fn exemptions(
+    by: Overseer<'_>,
+    machine: &str,
+    after: &str,
+    waiting: bool,
+) -> Result<ListExemptionsResponse, Status> {
+    let machine = given(machine, MachineId::called)?.map(String::from).unwrap_or_default();
+    let message = ListExemptionsRequest {
+        machine,
+        after: after.to_owned(),
+        waiting,
+        revoked: true,
+        ..Default::default()
+    };
+    Ok(by.context().list_exemptions(by.request(Operation::ReadCompliance, message)).await?.into_inner())
+}
+
+/// Returns the id of the request. A day as `until` stands for its end, and an empty text for no end.
+pub async fn request_exemption(
+    by: Overseer<'_>,
+    request_id: String,
+    [machine, reason, until]: [&str; 3],
+) -> Result<String, Status> {
+    let (machine, until_ms) = (MachineId::called(machine)?.into(), end(until)?);
+    let message = RequestExemptionRequest { request_id, machine, reason: reason.to_owned(), until_ms };
+    Ok(by
+        .context()
+        .request_exemption(by.request(Operation::RequestExemption, message))
+        .await?
+        .into_inner()
+        .exemption)
+}
+
+/// A grant ends as requested if `until` is `None`, or the last day of the request. An empty text stands for no end.
+pub async fn decide_exemption(
+    by: Overseer<'_>,
+    request_id: String,
+    [machine, exemption, decision]: [&str; 3],
+    until: Option<&str>,
+) -> Result<(), Status> {
+    let mut until_ms = end(until.unwrap_or_default())?;
+    if decision == "grant" && by.may(Operation::DecideExemption) {
+        let known = exemptions(by, machine, "", false).await?.exemptions;
+        let request = known.iter().find(|known| known.exemption.eq_ignore_ascii_case(exemption));
+        let requested = request.ok_or_else(|| Status::not_found("the machine has no such request"))?.until_ms;
+        if until.is_none_or(|day| requested.is_some_and(|at| UtcTime::of_ms(at).last_day() == day)) {
+            until_ms = requested;
+        }
+    }
+    let machine = MachineId::called(machine)?.into();
+    let message = DecideExemptionRequest {
+        request_id,
+        machine,
+        exemption: exemption.to_owned(),
+        decision: decision.to_owned(),
+        until_ms,
+    };
+    by.context().decide_exemption(by.request(Operation::DecideExemption, message)).await.map(drop)
+}
+
+fn end(until: &str) -> Result<Option<u64>, Status> {
+    Ok(moment("until", until, DAY_MS)?.map(|at| at.0))
+}

@@ -1,0 +1,152 @@
+//! States, reasons, findings and events in the words of the portal.
+
+use std::borrow::Borrow;
+
+use crate::domain::audit::AuditEvent;
+use crate::domain::compliance::words::Protector;
+use crate::domain::compliance::{ExemptionRuling, FindingKind, Reason, ReasonKind, Status};
+use crate::domain::ids::Identity;
+use crate::domain::secrets::SecretKind;
+
+pub fn status(status: impl Borrow<Status>) -> &'static str {
+    match status.borrow() {
+        Status::Compliant => "Compliant",
+        Status::NonCompliant => "Not compliant",
+        Status::Exempt => "Exempt",
+        Status::TemporarilyExempt => "Exempt for a time",
+        Status::NotEnforced => "Not managed",
+        Status::Unknown => "Not known",
+    }
+}
+
+/// A finding, and why it matters.
+pub fn finding(kind: impl Borrow<FindingKind>) -> (&'static str, &'static str) {
+    match kind.borrow() {
+        FindingKind::RecoveryKeyMissing => {
+            ("Encrypted, but no key is stored", "If such a disk locks, its data is lost.")
+        }
+        FindingKind::RecoveryKeyDoesNotOpen => {
+            ("The stored key failed its test", "The computer tried it, and could not replace it.")
+        }
+        FindingKind::RecoveryKeyMismatch => {
+            ("The stored key does not fit the disk", "The computer must store its key again.")
+        }
+        FindingKind::RotationOverdue => {
+            ("A key was shown and not replaced", "Whoever saw it can still open the disk.")
+        }
+        FindingKind::MachineSilent => ("No contact", "Lost, in a drawer, or no longer used."),
+    }
+}
+
+pub fn reason(reason: &Reason) -> String {
+    let text = match reason.kind {
+        ReasonKind::NoReport => "no report yet",
+        ReasonKind::Stale => "the last report is too old",
+        ReasonKind::NotEnforced => "its management enforces no policy",
+        ReasonKind::ExemptByDevice => "its management exempts it",
+        ReasonKind::NoOsVolume => "no system disk is reported",
+        ReasonKind::NotEncrypted => "not encrypted",
+        ReasonKind::StateUnknown => "state not known",
+        ReasonKind::ProtectionOff => "protection is off",
+        ReasonKind::WeakCipher => "the cipher is too weak",
+        ReasonKind::ProtectorMissing => "not unlocked as the rules ask",
+        ReasonKind::RecoveryKeyMissing => "key not stored",
+        ReasonKind::DeviceReason => reason.code.map_or("the computer reports a fault", |code| code.text()),
+        ReasonKind::ReportDropped => "the reports of that time are no longer kept",
+    };
+    reason.volume.as_ref().map_or_else(|| capitalised(text), |volume| format!("Disk {volume} {text}"))
+}
+
+/// The name of a [`Conversion`](crate::domain::compliance::words::Conversion).
+pub fn conversion(name: &str) -> String {
+    if name == "decrypted" { "not encrypted".to_owned() } else { name.replace('-', " ") }
+}
+
+pub fn protector(protector: impl Borrow<Protector>) -> &'static str {
+    match protector.borrow() {
+        Protector::Tpm => "TPM",
+        Protector::TpmPin => "TPM and PIN",
+        Protector::TpmStartupKey => "TPM and startup key",
+        Protector::TpmPinStartupKey => "TPM, PIN and startup key",
+        Protector::NetworkUnlock => "Network",
+        Protector::StartupKey => "Startup key",
+        Protector::Password => "Password",
+        Protector::RecoveryPassword => "Recovery key",
+        Protector::PublicKey => "Certificate",
+        Protector::Account => "Account",
+        Protector::Fido2 => "FIDO2 token",
+        Protector::Other => "Other",
+    }
+}
+
+pub fn secret(kind: SecretKind) -> &'static str {
+    match kind {
+        SecretKind::BitlockerPassword => "BitLocker keys",
+        SecretKind::BitlockerPackage => "BitLocker key packages",
+        SecretKind::TpmOwner => "TPM owner passwords",
+        SecretKind::LuksRecovery => "LUKS keys",
+        SecretKind::FilevaultRecovery => "FileVault keys",
+        SecretKind::Generic => "Other keys",
+    }
+}
+
+/// What a record says has happened. There is no catch-all arm, so a new event must get its words.
+pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
+    use AuditEvent::*;
+    match event {
+        Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",
+        Reveal { .. } | RevealReconciled { .. } => "Key shown",
+        RevealRepeated { .. } => "Request for a key repeated",
+        ApprovalAsked { .. } | ApprovalAskReconciled { .. } => "Approval requested",
+        ApprovalAskedAgain { .. } => "Approval requested again",
+        ApprovalDecided { granted: true, .. } => "Approval given",
+        ApprovalDecided { .. } => "Approval denied",
+        ApprovalDecisionReconciled { decision, .. } => match (&decision.denied, decision.granted) {
+            (Some(_), _) => "Decision not accepted",
+            (None, true) => "Approval given",
+            (None, false) => "Approval denied",
+        },
+        ApprovalRefused { .. } => "Decision not accepted",
+        ApprovalUsed { .. } => "Approval used",
+        ApprovalUsedAgain { .. } => "Approval used a second time",
+        DenialsUnrecorded { .. } => "Further requests denied",
+        EscrowConflict { .. } => "Another key offered under a stored ID",
+        KeyConfirmed { .. } => "New key confirmed",
+        KeySalvaged { .. } => "Lost key brought back",
+        MachinesJoined { .. } => "Two names of a computer joined",
+        PolicySet { .. } => "Rules for showing keys changed",
+        CompliancePolicySet { .. } => "Rules for compliance changed",
+        ExemptionRequested { .. } => "Exemption requested",
+        ExemptionDecided { decision: ExemptionRuling::Grant { .. }, .. } => "Exemption approved",
+        ExemptionDecided { decision: ExemptionRuling::Reject, .. } => "Exemption denied",
+        ExemptionDecided { decision: ExemptionRuling::Revoke, .. } => "Exemption ended",
+        EnrolmentKeyCreated { .. } => "Enrolment key made",
+        EnrolmentKeyRevoked { .. } => "Enrolment key revoked",
+        DeviceEnrolled { .. } if is_denied => "Enrolment requested",
+        DeviceEnrolled { .. } => "Computer enrolled",
+        DeviceRevoked { .. } => "Computer revoked",
+        ClusterInitialized => "Cluster created",
+        ClusterRecovered { .. } => "Cluster begun again from one node",
+        ClusterRestored { .. } => "Cluster restored from a backup",
+        NodeAdmitted { .. } => "Node added",
+        NodeRemoved { .. } => "Node removed",
+        FeatureLevelRaised { .. } => "Feature level raised",
+        KeyringRotated { .. } => "Data key replaced",
+        DataKeysDropped { .. } => "Old data keys dropped",
+        BackupExported => "Backup downloaded",
+        BackupDrilled { fault: None, .. } => "Restore drill passed",
+        BackupDrilled { .. } => "Restore drill failed",
+    }
+}
+
+/// `CORP\desk1 (helpdesk)`, if `text` is an identity.
+pub fn who(text: &str) -> String {
+    text.parse().map_or_else(
+        |_| text.to_owned(),
+        |by: Identity| format!("{} ({})", by.name.replace('/', r"\"), by.role),
+    )
+}
+
+pub fn capitalised(text: &str) -> String {
+    text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
+}

@@ -1,0 +1,120 @@
+//! The page of one computer.
+
+use askama::Template;
+use tonic::Status;
+
+use super::{answer, or_problem, shell_word};
+use crate::domain::policy::Operation;
+use crate::proto::Exemption;
+use crate::web::oversight::audit::{self, TrailAnswer};
+use crate::web::oversight::machine::{self, MachineAnswer, VolumeAnswer};
+use crate::web::oversight::{rules, words};
+use crate::web::pages::PageResult;
+use crate::web::pages::texts::Text;
+use crate::web::pages::visit::Visit;
+use crate::web::pages::{DESK, redirect};
+
+#[derive(Template)]
+#[template(path = "oversight/machine.html", config = "src/web/askama.toml")]
+struct MachinePage<'a> {
+    v: &'a Visit,
+    /// `None` if it is unknown.
+    machine: Option<MachineAnswer>,
+    exemptions: Vec<Exemption>,
+    /// Its records, for auditors.
+    trail: Option<Result<TrailAnswer, Status>>,
+    may_request: bool,
+    problem: Option<Status>,
+}
+
+pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+    show(v, None).await
+}
+
+pub(in crate::web::pages) async fn request_exemption(v: &Visit) -> PageResult {
+    let fields = ["name", "reason", "until"].map(|name| v.field(name));
+    match or_problem(rules::request_exemption(v.overseer()?, v.request_id(&fields), fields).await)? {
+        Ok(_) => Ok(redirect(&(v.machine_link(v.field("name")) + "#exemption"))),
+        Err(problem) => show(v, Some(problem)).await,
+    }
+}
+
+async fn show(v: &Visit, problem: Option<Status>) -> PageResult {
+    let (by, at) = (v.overseer()?, v.field("at"));
+    let may_request = by.may(Operation::RequestExemption);
+    let mut page =
+        MachinePage { v, machine: None, exemptions: Vec::new(), trail: None, may_request, problem };
+    match or_problem(machine::describe(by, v.field("name"), at).await)? {
+        Ok(machine) => {
+            let id = machine.summary.machine.as_str();
+            page.exemptions = rules::exemptions(by, id, "", false).await?.exemptions;
+            if by.may(Operation::ReadAudit) {
+                let filters = audit::FILTERS.map(|name| match name {
+                    "machine" => id,
+                    "until" => at,
+                    _ => "",
+                });
+                page.trail = Some(audit::list(by, filters, "").await);
+            }
+            page.machine = Some(machine);
+        }
+        Err(problem) => page.problem = Some(problem),
+    }
+    answer(&page, page.problem.as_ref())
+}
+
+impl MachinePage<'_> {
+    fn facts<'a>(&self, machine: &'a MachineAnswer) -> Vec<&'a String> {
+        let MachineAnswer { summary, domain, make, model, os, .. } = machine;
+        [&summary.name, domain, make, model, os].into_iter().filter(|fact| !fact.is_empty()).collect()
+    }
+
+    fn recover_link(&self, machine: &MachineAnswer) -> Option<String> {
+        self.v.identity(DESK).ok().map(|_| self.v.link("/", &[], ("q", machine.summary.machine.as_str())))
+    }
+
+    fn trail_link(&self, machine: &MachineAnswer) -> String {
+        self.v.link("/audit", &[], ("machine", machine.summary.machine.as_str()))
+    }
+
+    fn key_state(&self, state: &str) -> (&'static str, &'static str) {
+        match state {
+            "active" => ("state", "In use"),
+            "pending" => ("state none", "New, not confirmed by the computer"),
+            "disclosed" => ("state warn", "Shown, not replaced yet"),
+            _ => ("soft", "Replaced"),
+        }
+    }
+
+    /// Advice and commands that store the key of the first disk without one.
+    fn rescue(&self, machine: &MachineAnswer) -> Vec<(&'static str, String)> {
+        let Some(VolumeAnswer { volume, .. }) =
+            machine.volumes.iter().find(|volume| volume.recoverable == Some(false))
+        else {
+            return Vec::new();
+        };
+        let (name, disk) = (
+            shell_word(machine.summary.machine.as_str()).unwrap_or("NAME"),
+            shell_word(volume).unwrap_or("DISK"),
+        );
+        let store = |kind| {
+            (
+                "Store it before the next restart, with the profile of an importer:",
+                format!("strongroom escrow --machine {name} --volume {disk} --kind {kind}"),
+            )
+        };
+        match volume {
+            _ if volume.ends_with(':') => vec![
+                (
+                    "On the computer, this shows the key and its ID:",
+                    format!("manage-bde -protectors -get {disk}"),
+                ),
+                store("bitlocker-password --key-id ID"),
+            ],
+            _ if volume.starts_with("luks-") => {
+                vec![("On the computer, this says what to do:", "strongroom agent status".to_owned())]
+            }
+            _ => vec![store("KIND")],
+        }
+    }
+}

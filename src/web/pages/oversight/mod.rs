@@ -1,0 +1,111 @@
+//! The pages about the fleet, the audit trail, the rules and the cluster. They show the documents of
+//! [`oversight`](crate::web::oversight), in English.
+
+pub mod audit;
+pub mod cluster;
+pub mod exemptions;
+pub mod fleet;
+pub mod machine;
+mod pictures;
+pub mod rules;
+mod settings;
+
+use std::borrow::Borrow;
+use std::fmt::Display;
+
+use askama::DynTemplate;
+use tonic::{Code, Status};
+
+use super::PageResult;
+use super::frame::render;
+use super::texts::Text;
+use super::visit::Visit;
+use crate::domain::compliance::{self, FindingKind};
+use crate::domain::ids::Timestamp;
+use crate::web::failure::failed;
+use crate::web::form_encoded;
+use crate::web::oversight::{Overseer, UtcTime};
+
+impl Visit {
+    fn overseer(&self) -> Result<Overseer<'_>, Status> {
+        Ok(Overseer { incoming: &self.incoming, account: &self.signed_in()?.account })
+    }
+
+    /// A link to `path` with those fields of this request that are `kept`, and one more.
+    fn link(&self, path: &str, kept: &[&str], more: (&str, &str)) -> String {
+        let fields = kept.iter().map(|name| (*name, self.echo(name))).chain([more]);
+        let query = form_encoded(&fields.filter(|(_, value)| !value.is_empty()).collect::<Vec<_>>());
+        if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+    }
+
+    /// The page of a computer, on the day that this page shows. A name may be `..`, so it is no part of the path.
+    fn machine_link(&self, machine: impl Display) -> String {
+        self.link("/computer", &["at"], ("name", &machine.to_string()))
+    }
+
+    /// With a thin space between thousands.
+    fn count(&self, number: impl Display) -> String {
+        let mut text = number.to_string();
+        for place in (1..text.len().saturating_sub(2)).rev().step_by(3) {
+            text.insert(place, '\u{202f}');
+        }
+        text
+    }
+
+    fn has_chosen(&self, name: &str, value: impl Display) -> bool {
+        self.field(name) == value.to_string()
+    }
+
+    fn time_of(&self, milliseconds: impl Borrow<u64>) -> UtcTime {
+        UtcTime(Timestamp(*milliseconds.borrow()))
+    }
+
+    fn status_class(&self, status: impl Borrow<compliance::Status>) -> &'static str {
+        match status.borrow() {
+            compliance::Status::Compliant => "state",
+            compliance::Status::NonCompliant => "state bad",
+            compliance::Status::Unknown => "state none",
+            _ => "soft",
+        }
+    }
+
+    fn finding_class(&self, kind: impl Borrow<FindingKind>) -> &'static str {
+        match kind.borrow() {
+            FindingKind::RotationOverdue => "warn",
+            FindingKind::MachineSilent => "none",
+            _ => "bad",
+        }
+    }
+}
+
+impl UtcTime {
+    fn shown(self) -> Text {
+        Text::moment(self.0)
+    }
+}
+
+/// Separates a refusal that the visitor can do something about, which the page shows beside its form.
+fn or_problem<T>(result: Result<T, Status>) -> Result<Result<T, Status>, Status> {
+    match result {
+        Err(error)
+            if !matches!(
+                error.code(),
+                Code::AlreadyExists | Code::InvalidArgument | Code::NotFound | Code::PermissionDenied
+            ) =>
+        {
+            Err(error)
+        }
+        result => Ok(result),
+    }
+}
+
+/// The page, with the status of its problem.
+fn answer(page: &dyn DynTemplate, problem: Option<&Status>) -> PageResult {
+    Ok(problem.into_iter().fold(render(page)?, failed))
+}
+
+/// `text` as one word of a command. Devices choose their names, and people paste these commands.
+fn shell_word(text: &str) -> Option<&str> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/:._-".contains(letter);
+    Some(text).filter(|text| text.chars().all(is_plain) && !text.starts_with('-'))
+}

@@ -1,0 +1,268 @@
+// The pages of auditors, officers and operators, and the same in the API.
+
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { after, before, test } from "node:test";
+import { inspect, press, says, signedIn } from "./browser.js";
+import { BROKEN, Cluster, eventually, key } from "./cluster.js";
+
+/** @typedef {import("./browser.js").Page} Page */
+
+const cluster = new Cluster();
+const HOSTILE = '=1+1;<img src=x>"</svg>';
+const daysAgo = (/** @type {number} */ days) => new Date(Date.now() - days * 86_400_000).toISOString();
+const ENCRYPTED = { volume: "C:", kind: "os", protection: "on", conversion: "encrypted", method: "xts-aes-256" };
+const PLAIN = { protection: "off", conversion: "decrypted", method: "none" };
+
+/** Computer `n` reports its disk as it was some days ago.
+ * @param {number} n
+ * @param {number} days */
+function report(n, days, disk = {}, more = {}) {
+  const volumes = [{ ...ENCRYPTED, protectors: ["tpm", "recovery-password"], ...disk }];
+  const body = { machine: key(n).machine, at: daysAgo(days), policy: { enforcement: "enforced" }, volumes, ...more };
+  return eventually(() => cluster.ok("importer", "/api/v1/compliance", { body }));
+}
+
+/** @param {Page} page */
+function listed(page) {
+  return page.getByRole("table", { name: "List of computers" }).getByRole("link").allInnerTexts();
+}
+
+/** @param {Page} page
+ * @param {string} name */
+async function download(page, name) {
+  const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
+  return file.path();
+}
+
+/** @param {Page} page
+ * @param {string} query */
+async function computers(page, query) {
+  await page.goto(`/computers?${query}`);
+  await page.getByText("in all, as of").waitFor();
+}
+
+before(async () => {
+  await cluster.start();
+  // 1 to 56 comply, and ten of them were encrypted over the last weeks.
+  await Promise.all(
+    Array.from({ length: 56 }, async (_, place) => {
+      const n = place + 1;
+      await cluster.escrow(key(n));
+      for (let days = 90; n <= 10 && days > 7 * n; days -= 20) await report(n, days, PLAIN);
+      await report(n, 0, n <= 3 ? { method: "aes-128" } : {});
+    }),
+  );
+  await cluster.escrow(key(59));
+  await report(57, 45, PLAIN);
+  await report(58, 0, PLAIN, { name: HOSTILE, model: HOSTILE });
+  await report(59, 0, { recovery_keys: [key(99).key_id] });
+  await report(60, 0, { volume: "$(reboot):" });
+  for (const user of [key(1).user, key(2).user]) {
+    await cluster.call("helpdesk", `/api/v1/keys/${key(1).key_id}/reveal`, { body: { reason: HOSTILE, user } });
+  }
+  await eventually(async () => assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).total, 60));
+});
+after(() => cluster.stop());
+
+test("each role has its own pages, and all of them work without scripts", async () => {
+  for (const [role, names] of Object.entries({
+    helpdesk: ["Recover a key", "Computers"],
+    "helpdesk-advanced": ["Recover a key", "Approvals", "Computers"],
+    officer: ["Approvals", "Computers", "Rules", "Cluster"],
+    auditor: ["Computers", "Audit trail", "Rules", "Cluster"],
+    operator: ["Computers", "Rules", "Cluster"],
+  })) {
+    const page = await signedIn(cluster, role, { javaScriptEnabled: false });
+    const links = page.getByRole("navigation").getByRole("link");
+    assert.deepEqual(await links.allInnerTexts(), names);
+    for (const place of names.keys()) {
+      assert.equal((await page.goto((await links.nth(place).getAttribute("href")) ?? ""))?.status(), 200);
+    }
+  }
+});
+
+test("the computers that need attention come first, and the list is filtered, sorted and paged", async () => {
+  const page = await signedIn(cluster, "auditor");
+  await says(page, "60 in all", "Not compliant: from 10 to 3", "93.3 %", HOSTILE);
+  assert.equal(await page.locator(".fleet rect").count(), 100);
+  assert.equal(await page.locator("main img").count(), 0);
+  await inspect(page, "fleet");
+  const first = await listed(page);
+  assert.deepEqual(first.slice(0, 5), ["PC-0059", "PC-0060", "PC-0058", "PC-0057", "PC-0001"]);
+  await press(page, "Next page");
+  assert.equal(new Set([...first, ...(await listed(page))]).size, 60);
+  await press(page, "The stored key does not fit");
+  assert.deepEqual(await listed(page), ["PC-0059"]);
+
+  await computers(page, "sort=name");
+  await press(page, "Next page");
+  assert.deepEqual(await listed(page), Array.from({ length: 10 }, (_, place) => key(51 + place).machine));
+  await page.getByLabel("Name").fill(" pc-005 ");
+  await page.getByLabel("State", { exact: true }).selectOption("Not compliant");
+  await page.getByLabel("Order").selectOption("Newest report first");
+  await press(page, "Filter");
+  assert.deepEqual(await listed(page), ["PC-0059", "PC-0058"]);
+  const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
+  assert.ok(csv.split("\n").length === 4 && csv.includes(`"'=1+1;<img src=x>""</svg>"`), csv);
+
+  await computers(page, "user=USER7@corp");
+  assert.deepEqual(await listed(page), ["PC-0007"]);
+  await computers(page, `name=${key(1).secret}`);
+  assert.ok((await page.getByRole("alert").isVisible()) && !(await page.content()).includes(key(1).secret));
+});
+
+test("each week of the course, and a day in the past, have the figures of the report of that time", async () => {
+  const { course } = await cluster.ok("auditor", "/api/v1/fleet");
+  assert.equal(course.length, 13);
+  for (const { at, machines } of course.slice(0, -1)) {
+    const lines = await cluster.cli("auditor", "report", "enterprise", "--format", "json", "--as-of", at);
+    const rows = lines.split("\n").map((line) => JSON.parse(line).row).filter((row) => row?.machines);
+    assert.deepEqual(machines, Object.fromEntries(rows.map((row) => [row.status, row.machines])), at);
+  }
+  const page = await signedIn(cluster, "operator");
+  await page.getByLabel("As it was on").fill(daysAgo(80).slice(0, 10));
+  await press(page, "Show");
+  await page.getByText("10 in all").waitFor();
+  await press(page, "PC-0004");
+  await says(page, "Disk C: not encrypted", "No key is stored", "As of", "Reported only afterwards");
+});
+
+test("only an auditor learns who saw a key, and the help desk learns no user", async () => {
+  const [auditor, desk] = [await signedIn(cluster, "auditor"), await signedIn(cluster, "helpdesk")];
+  await press(auditor, "PC-0001");
+  await says(auditor, "Users: CORP\\user1", "Shown, not replaced yet", "3 of 3 nodes", "helpdesk (helpdesk)", HOSTILE);
+  await inspect(auditor, "machine");
+  for (const path of ["/computers", "/computers/export", "/computer?name=pc-0001", "/api/v1/fleet", "/api/v1/machines/PC-0001"]) {
+    for (const role of ["helpdesk", "operator"]) {
+      const { text } = await cluster.call(role, path);
+      assert.equal(text.includes("user1"), role === "operator", `${role} at ${path}`);
+      assert.ok(!text.includes(key(1).secret) && !text.includes("(helpdesk)"), BROKEN);
+    }
+  }
+  await desk.goto("/computer?name=PC-0060");
+  await says(desk, "Encrypted, but no key is stored", "$(reboot):");
+  await desk.getByRole("button", { name: "Copy" }).first().click();
+  assert.equal(await desk.evaluate("navigator.clipboard.readText()"), "manage-bde -protectors -get DISK");
+  await inspect(desk, "machine-without-key");
+  assert.equal((await desk.goto("/computer?name=PC-9999"))?.status(), 404);
+  await desk.goto("/computer?name=PC-0002");
+  await press(desk, "Recover a key of this computer");
+  await says(desk, "655FC902");
+});
+
+test("an officer sees what a change of the rules does before it is saved, and overwrites nobody", async () => {
+  const [page, other] = [await signedIn(cluster, "officer"), await signedIn(cluster, "officer")];
+  await other.goto("/rules/compliance");
+  await page.goto("/rules");
+  await inspect(page, "rules");
+  await press(page, "Change rules for compliance");
+  await page.getByLabel("Weakest cipher of system disks").selectOption("XTS-AES-128");
+  await page.getByLabel("Days until a report is too old").fill("99999");
+  await press(page, "Preview");
+  assert.match(await page.locator(".problem").innerText(), /3650/);
+  await inspect(page, "rules-form");
+  await page.getByLabel("Days until a report is too old").fill("60");
+  await press(page, "Preview");
+  await says(page, "Not compliant instead of compliant", "Such as PC-0001, PC-0002, PC-0003", "Not compliant instead of not known");
+  await inspect(page, "rules-preview");
+  assert.equal((await cluster.ok("auditor", "/api/v1/policies/compliance")).version, 0);
+  await press(page, "Back to the form");
+  await press(page, "Preview");
+  await press(page, "Save");
+  await says(page, "The rules are saved", "Version 1, by officer", "XTS-AES-128");
+  await eventually(async () => assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).course[12].machines["non-compliant"], 7));
+  await press(other, "Preview");
+  await says(other, "Somebody has changed these rules");
+  assert.equal(await other.getByLabel("Days until a report is too old").inputValue(), "60");
+
+  await press(page, "Change rules for showing keys");
+  await page.getByLabel("Groups of computers").fill("board: pc-001?, PC-0020\n\n");
+  await page.getByLabel("Groups that need a second person").fill(" board ");
+  await page.getByLabel("Reasons to choose from").fill("</textarea><b>\nForgotten PIN");
+  await press(page, "Preview");
+  await says(page, "11\nKeys need a second person", "</textarea><b>; Forgotten PIN");
+  await press(page, "Save");
+  const { json } = await cluster.call("helpdesk-advanced", `/api/v1/keys/${key(20).key_id}/reveal`, { body: { reason: "x" } });
+  assert.ok(json.error.approval, BROKEN);
+  const { effects } = await cluster.ok("officer", "/api/v1/policies/reveals/preview", { body: {} });
+  assert.deepEqual([effects[0].effect, effects[0].machines], ["Keys no longer need a second person", 11]);
+});
+
+test("an operator asks for an exemption, and an officer approves and ends it", async () => {
+  const [operator, officer] = [await signedIn(cluster, "operator"), await signedIn(cluster, "officer")];
+  const day = daysAgo(-30).slice(0, 10);
+  await press(operator, "PC-0058");
+  await press(operator, "Ask an officer");
+  assert.match(await operator.getByRole("alert").innerText(), /Reason/);
+  await operator.getByLabel("Why it cannot").fill(HOSTILE);
+  await operator.getByLabel("Last day").fill(day);
+  await press(operator, "Ask an officer");
+  await says(operator, `Requested, last day ${day}: ${HOSTILE}`);
+  await officer.goto("/exemptions");
+  await says(officer, "It would excuse", "Disk C: not encrypted");
+  await inspect(officer, "exemptions");
+  await press(officer, "Approve PC-0058");
+  await operator.reload();
+  await says(operator, `Exempt for a time, until ${day}`);
+  await press(officer, "End it");
+  assert.equal((await cluster.ok("auditor", "/api/v1/machines/PC-0058")).summary.status, "non-compliant");
+});
+
+test("a grant through the API ends as requested, unless it says otherwise", async () => {
+  const [machine, until] = [key(57).machine, `${daysAgo(-7).slice(0, 10)}T12:00:00Z`];
+  for (const more of [{}, { until: until.slice(0, 10) }, { for_good: true }]) {
+    const { exemption } = await cluster.ok("operator", "/api/v1/exemptions", { body: { machine, reason: "lab", until } });
+    await cluster.ok("officer", `/api/v1/exemptions/${exemption}`, { body: { machine, decision: "grant", ...more } });
+    const { summary } = await cluster.ok("auditor", `/api/v1/machines/${machine}`);
+    assert.equal(Date.parse(summary.status_until), more.for_good ? Number.NaN : Date.parse(until));
+    await cluster.ok("officer", `/api/v1/exemptions/${exemption}`, { body: { machine, decision: "revoke" } });
+  }
+});
+
+test("an auditor filters the trail, reads a record, and downloads an export that verifies", async () => {
+  const page = await signedIn(cluster, "auditor");
+  await press(page, "Audit trail");
+  await says(page, "Unbroken from record 1 to", "the same on 3 of 3 nodes", "Rules for compliance changed", "Exemption ended");
+  await inspect(page, "audit");
+  for (let n = 0; n < 50; n++) await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(2).key_id}/reveal`, { body: { reason: "x" } });
+  await page.reload();
+  const numbers = await page.getByRole("rowheader").allInnerTexts();
+  await press(page, "Older records");
+  numbers.push(...(await page.getByRole("rowheader").allInnerTexts()));
+  assert.deepEqual(numbers, numbers.map((_, place) => `${numbers.length - place}`));
+
+  await page.getByLabel("To", { exact: true }).fill(daysAgo(0).slice(0, 10));
+  await page.getByLabel("Computer").fill("pc-0001");
+  await page.getByLabel("Result").selectOption("Denied");
+  await press(page, "Filter");
+  const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
+  assert.ok(csv.split("\n").length === 3 && csv.includes(`"'=1+1;`), csv);
+  await page.getByText("Prove it yourself").click();
+  await cluster.cli("auditor", "audit", "verify", await download(page, "Download the signed export"), "--expect-seq", numbers[0]);
+  await page.goto(`/audit/${await page.getByRole("rowheader").innerText()}`);
+  await says(page, "Key requested", "helpdesk (helpdesk) asked for this", "CORP\\user2", HOSTILE);
+  await inspect(page, "record");
+  assert.equal((await page.goto("/audit/99999"))?.status(), 404);
+  assert.equal((await cluster.call("auditor", "/api/v1/audit/export?machine=PC-0001")).status, 400);
+});
+
+test("the cluster names the command for each warning, and the last node still shows every page", async () => {
+  const page = await signedIn(cluster, "auditor");
+  const shows = (/** @type {string[]} */ ...texts) => eventually(() => page.goto("/cluster").then(() => says(page, ...texts)));
+  await shows("All nodes are running.", "1 of them can stop", "Leader", "Schedule backups");
+  await cluster.cli("operator", "backup", "hook", "freeze", "--config", cluster.nodes[2].config);
+  await shows("verified at node 3");
+  const consistency = async () => (await cluster.call("auditor", "/api/v1/fleet")).headers["strongroom-consistency"];
+  assert.equal(await consistency(), "quorum");
+  await cluster.kill(3);
+  await shows("Node 3 is down. Keys stay available.", "systemctl start strongroom", "strongroom member replace 3");
+  await inspect(page, "cluster");
+  await cluster.kill(2);
+  await shows("There is no majority", "recover-cluster --plan");
+  assert.equal(await consistency(), "local");
+  for (const [path, text] of [["/computers", "60 in all"], ["/computer?name=PC-0001", "1 of 3 nodes"], ["/audit", "1 of 3 nodes"], ["/rules", "Version 1"]]) {
+    await page.goto(path);
+    await says(page, text, "answering alone");
+  }
+});
