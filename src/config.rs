@@ -8,6 +8,7 @@
 
 mod agent;
 mod backup;
+mod checkin;
 mod layers;
 mod load;
 mod read;
@@ -22,6 +23,7 @@ use serde::Serialize;
 
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
+pub use self::checkin::{CheckinSettings, FleetKey};
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;

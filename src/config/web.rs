@@ -9,7 +9,7 @@ use hyper::Uri;
 use serde::{Serialize, Serializer};
 
 use super::read::FieldReader;
-use super::{Advertise, Listen, check_host_and_port, clash};
+use super::{Advertise, CheckinSettings, Listen, check_host_and_port, clash};
 use crate::domain::ids::{Invalid, Role};
 
 /// Default port of the portal and the JSON API (HTTPS).
@@ -43,6 +43,8 @@ pub struct WebSettings {
     pub notice: Option<String>,
     /// Single sign-on.
     pub oidc: Option<OidcSettings>,
+    /// The check-in of Crypt's clients.
+    pub checkin: CheckinSettings,
 }
 
 /// An OpenID provider, and how its claims become identities.
@@ -111,6 +113,7 @@ impl WebSettings {
             escalation_contact: filled(reader, "web.escalation_contact"),
             notice: filled(reader, "web.notice"),
             oidc: reader.has_section("web.oidc").then(|| OidcSettings::read(reader)),
+            checkin: CheckinSettings::read(reader),
         }
     }
 }

@@ -5,6 +5,7 @@
 pub mod audit;
 mod backup;
 pub mod chain;
+pub mod checkin;
 pub mod cluster;
 pub mod compliance;
 pub mod custody;

@@ -18,6 +18,7 @@
 //! only members can propose entries to the log; the guard and TLS ensure that.
 
 pub mod checkpoint;
+pub mod envelope;
 mod error;
 mod fingerprint;
 mod json;

@@ -341,7 +341,14 @@ impl Server {
 
 /// Serves the portal and the JSON API. Their background tasks end when the node begins to stop.
 fn serve_web(listener: TcpListener, setup: WebSetup, context: &Context, limits: PortLimits) -> Port {
-    let tls = WebTls { node: context.tls.clone(), certificate: setup.certificate.clone() };
+    let tls = WebTls {
+        node: context.tls.clone(),
+        certificate: setup.certificate.clone(),
+        device_ca: setup.device_ca.clone(),
+    };
+    if let Some(device_ca) = setup.device_ca.clone() {
+        spawn(context.draining.clone().run_until_cancelled_owned(device_ca.watch(CERTIFICATE_POLL)));
+    }
     if let Some(certificate) = setup.certificate.clone() {
         spawn(context.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
     }

@@ -25,7 +25,7 @@ use super::slots::{NoSlot, PoolSlot, SlotPool};
 use crate::domain::ids::{Identity, Role};
 use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
 use crate::rpc::guard::CallerConnection;
-use crate::tls::{PeerCertificate, Tls, WebTls};
+use crate::tls::{ForeignDevice, PeerCertificate, Tls, WebTls};
 use crate::web::{LongAnswer, WebConnection};
 
 /// Concurrent handshakes on one port; more connections wait to be accepted. Enough for hundreds of new ones a
@@ -213,7 +213,7 @@ impl PortState {
             Access::Anyone => {
                 let Some(slot) = self.slot(None, address) else { return };
                 drop(handshake);
-                return self.serve(tcp, address, slot, None).await;
+                return self.serve(tcp, address, slot, None, None).await;
             }
             Access::Clients(tls) | Access::Nodes(tls) | Access::Visitors(WebTls { node: tls, .. }) => tls,
         };
@@ -223,11 +223,11 @@ impl PortState {
                 Access::Nodes(_) => tls.accept_node(tcp).await?,
                 _ => tls.accept(tcp).await?,
             };
-            Ok((stream, Some(certificate)))
+            Ok((stream, Some(certificate), None))
         };
         let Some(accepted) = self.closing.run_until_cancelled(handshaking).await else { return };
         drop(handshake);
-        let (stream, certificate) = match accepted {
+        let (stream, certificate, device) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 let error = crate::error::chain(&error);
@@ -243,7 +243,7 @@ impl PortState {
         };
         let Some(slot) = self.slot(certificate.as_ref(), address) else { return };
         let credentials = certificate.map(|certificate| (tls, certificate));
-        self.serve(stream, address, slot, credentials).await;
+        self.serve(stream, address, slot, credentials, device).await;
     }
 
     /// A slot for a connection, if its identity may connect and a slot is free.
@@ -279,6 +279,7 @@ impl PortState {
         address: SocketAddr,
         slot: ConnectionSlot,
         credentials: Option<(&Tls, PeerCertificate)>,
+        device: Option<ForeignDevice>,
     ) where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
@@ -295,7 +296,8 @@ impl PortState {
                 let certificate = credentials.as_ref().map(|(_, certificate)| certificate.clone());
                 if is_web {
                     request.extensions_mut().insert(long_answer.clone());
-                    request.extensions_mut().insert(WebConnection { certificate, address });
+                    let device = device.clone();
+                    request.extensions_mut().insert(WebConnection { certificate, device, address });
                 } else if let Some(certificate) = certificate {
                     request.extensions_mut().insert(CallerConnection { certificate, address });
                 }

@@ -15,6 +15,7 @@ mod enrolment;
 mod error;
 mod expiry;
 mod files;
+mod foreign;
 mod peer;
 mod preflight;
 mod revocation;
@@ -51,6 +52,7 @@ pub use expiry::{
     EXPIRY_URGENT_SHARE, EXPIRY_WARNING, EXPIRY_WARNING_SHARE, Urgency,
 };
 pub(crate) use files::read_private;
+pub use foreign::{ForeignAuthority, ForeignDevice};
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};

@@ -279,7 +279,7 @@ impl TrustAnchors {
     }
 
     /// Verifies a chain, and returns the last second in which the path above the leaf is valid.
-    fn verify_path(
+    pub(super) fn verify_path(
         &self,
         chain: &[CertificateDer<'_>],
         purpose: Purpose,
@@ -405,7 +405,7 @@ fn unix_time(seconds: u64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(seconds))
 }
 
-fn fault(error: webpki::Error, leaf: &CertificateFacts, now: u64) -> CertificateFault {
+pub(super) fn fault(error: webpki::Error, leaf: &CertificateFacts, now: u64) -> CertificateFault {
     match error {
         webpki::Error::BadDer | webpki::Error::BadDerTime => CertificateFault::Malformed(error.to_string()),
         // The error may concern the leaf or a CA above it.

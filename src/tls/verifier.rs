@@ -17,9 +17,9 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 
-use super::ExpectedPeer;
 use super::error::{CertificateFault, TlsError};
 use super::trust::{Purpose, TrustAnchors, Verified, supported_algorithms};
+use super::{ExpectedPeer, ForeignDevice};
 use crate::domain::ids::{ClusterName, Role};
 
 /// The protocols of a server, the preferred one first.
@@ -48,12 +48,29 @@ pub(super) struct PeerVerifier {
     cluster: ClusterName,
     expected: Expected,
     hints: Vec<DistinguishedName>,
+    /// The organisation's own CAs for devices. Only the web port has them.
+    foreign: Option<Arc<TrustAnchors>>,
 }
 
 impl PeerVerifier {
     pub(super) fn new(trust: Arc<TrustAnchors>, cluster: ClusterName, expected: Expected) -> Self {
         let hints = trust.subjects();
-        Self { trust, cluster, expected, hints }
+        Self { trust, cluster, expected, hints, foreign: None }
+    }
+
+    /// Also lets the devices of these CAs complete a handshake. [`PeerVerifier::judge`] still refuses them.
+    pub(super) fn with_foreign(mut self, foreign: Option<Arc<TrustAnchors>>) -> Self {
+        self.hints.extend(foreign.iter().flat_map(|trust| trust.subjects()));
+        Self { foreign, ..self }
+    }
+
+    /// As [`ForeignDevice::judge`]; also `None` if there are no such CAs.
+    pub(super) fn judge_foreign(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: u64,
+    ) -> Option<Result<ForeignDevice, CertificateFault>> {
+        ForeignDevice::judge(self.foreign.as_ref()?, chain, now)
     }
 
     /// The same expectation under other credentials.
@@ -93,7 +110,11 @@ impl PeerVerifier {
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
         let chain: Vec<_> = std::iter::once(own).chain(others).cloned().collect();
-        self.judge(&chain, now.as_secs()).map(drop).map_err(|fault| fault.to_rustls(now.as_secs()))
+        let judged = match self.judge_foreign(&chain, now.as_secs()) {
+            Some(device) => device.map(drop),
+            None => self.judge(&chain, now.as_secs()).map(drop),
+        };
+        judged.map_err(|fault| fault.to_rustls(now.as_secs()))
     }
 }
 

@@ -17,8 +17,8 @@ use super::credentials::{Acceptor, key_pair};
 use super::verifier::{Expected, PeerVerifier, provider};
 use super::watch::WarningLog;
 use super::{
-    CertificateExpiry, CertificateKind, CredentialsProblem, PeerCertificate, Tls, TlsError, Urgency,
-    calendar, files, unix_now,
+    CertificateExpiry, CertificateKind, CredentialsProblem, ForeignAuthority, ForeignDevice, PeerCertificate,
+    Tls, TlsError, Urgency, calendar, files, unix_now,
 };
 use crate::task::spawn_blocking;
 
@@ -29,24 +29,32 @@ pub struct WebTls {
     pub node: Tls,
     /// The certificate that browsers get instead of the node's.
     pub certificate: Option<Arc<WebCertificate>>,
+    /// The organisation's own CAs for devices.
+    pub device_ca: Option<Arc<ForeignAuthority>>,
 }
 
 impl WebTls {
-    /// As [`Tls::accept`], but the client need not show a certificate.
+    /// As [`Tls::accept`], but the client may also show no certificate, or one of `device_ca`.
     pub async fn accept(
         &self,
         tcp: TcpStream,
-    ) -> Result<(server::TlsStream<TcpStream>, Option<PeerCertificate>), TlsError> {
+    ) -> Result<(server::TlsStream<TcpStream>, Option<PeerCertificate>, Option<ForeignDevice>), TlsError>
+    {
         let node = self.node.shared.current.load_full();
         let shown =
             self.certificate.as_ref().map_or_else(|| node.certified.clone(), |web| web.current.load_full());
         let verifier =
-            PeerVerifier::new(node.trust.clone(), node.own.identity.cluster.clone(), Expected::Visitor);
+            PeerVerifier::new(node.trust.clone(), node.own.identity.cluster.clone(), Expected::Visitor)
+                .with_foreign(self.device_ca.as_ref().map(|ca| ca.current.load_full()));
         let Acceptor { config, verifier } = Acceptor::new(&shown, Arc::new(verifier))?;
         let stream = self.node.handshake(tcp, config.into()).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        if let Some(device) = verifier.judge_foreign(chain, unix_now()) {
+            return Ok((stream, None, Some(device.map_err(TlsError::Peer)?)));
+        }
         match PeerCertificate::judged(stream.get_ref().1, verifier, node.generation) {
-            Err(TlsError::NoPeerCertificate) => Ok((stream, None)),
-            judged => Ok((stream, Some(judged?))),
+            Err(TlsError::NoPeerCertificate) => Ok((stream, None, None)),
+            judged => Ok((stream, Some(judged?), None)),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::domain::ids::{Identity, Invalid};
 use crate::domain::records::Source;
 use crate::rpc::API_MESSAGE_MAX_BYTES;
 use crate::rpc::guard::Caller;
-use crate::tls::PeerCertificate;
+use crate::tls::{ForeignDevice, PeerCertificate};
 
 /// Longest a client may take to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -24,6 +24,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct WebConnection {
     /// The certificate proved in the handshake, if the client showed one.
     pub certificate: Option<PeerCertificate>,
+    /// The device, if the certificate is of the organisation's own device CA instead. Only the check-in reads it.
+    pub device: Option<ForeignDevice>,
     /// The remote address.
     pub address: SocketAddr,
 }
@@ -47,7 +49,7 @@ pub(super) struct Incoming {
     pub id: String,
     /// The body, or why it could not be read.
     pub body: Result<Bytes, Invalid>,
-    connection: WebConnection,
+    pub connection: WebConnection,
 }
 
 impl Incoming {

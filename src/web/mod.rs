@@ -10,7 +10,7 @@
 //! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
 //! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
 //! | `pages` | the portal, made from `templates/` and `texts.toml`; sessions |
-//! | `api` | the JSON API and its OpenAPI document |
+//! | `api` | the JSON API and its OpenAPI document; the check-in of Crypt's clients |
 //! | `failure` | errors as HTTP statuses |
 
 mod account;
@@ -38,7 +38,9 @@ use self::oidc::Provider;
 use crate::config::WebSettings;
 use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::rpc::Context;
-use crate::tls::{TlsError, WebCertificate, https_connector};
+use crate::rpc::checkin::Checkins;
+use crate::seal::envelope::EnvelopeKey;
+use crate::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
 
 /// The headers of every answer, unless it has its own.
 const HEADERS: [(&str, &str); 6] = [
@@ -58,6 +60,9 @@ const HEADERS: [(&str, &str); 6] = [
 pub struct WebSetup {
     /// The certificate for browsers, if it is not the node's.
     pub certificate: Option<Arc<WebCertificate>>,
+    /// The organisation's own CAs for devices that check in.
+    pub device_ca: Option<Arc<ForeignAuthority>>,
+    envelope_key: Option<EnvelopeKey>,
     settings: WebSettings,
     provider: Option<Provider>,
 }
@@ -79,31 +84,48 @@ impl WebSetup {
                 https_connector(oidc.ca.as_deref()).map_err(|error| faults.push(("web.oidc.ca", error)));
             Some(Provider::new(oidc.clone(), tls.ok()?))
         });
+        let device_ca = settings.checkin.device_ca.as_ref().and_then(|ca| {
+            let loaded = ForeignAuthority::load(ca, settings.checkin.device_crl.as_deref());
+            loaded.map(Arc::new).map_err(|error| faults.push(("web.checkin.device_ca", error))).ok()
+        });
+        let envelope_key = settings.checkin.envelope_key.as_ref().and_then(|key| {
+            EnvelopeKey::load(key).map_err(|error| faults.push(("web.checkin.envelope_key", error))).ok()
+        });
         if !faults.is_empty() {
             return Err(faults);
         }
-        Ok(Self { certificate: certificate.map(Arc::new), settings: settings.clone(), provider })
+        Ok(Self {
+            certificate: certificate.map(Arc::new),
+            device_ca,
+            envelope_key,
+            settings: settings.clone(),
+            provider,
+        })
     }
 }
 
 /// What every handler needs.
 struct Web {
     context: Context,
+    checkins: Checkins,
     settings: WebSettings,
     provider: Option<Provider>,
 }
 
 /// The routes of the web port. Each request must carry a [`WebConnection`].
 pub fn router(context: Context, setup: WebSetup) -> Router {
-    let web = Arc::new(Web { context, settings: setup.settings, provider: setup.provider });
-    pages::router().merge(api::router()).layer(from_fn_with_state(web.clone(), observe)).with_state(web)
+    let checkins = Checkins::new(context.clone(), setup.settings.checkin.clone(), setup.envelope_key);
+    let web = Arc::new(Web { context, checkins, settings: setup.settings, provider: setup.provider });
+    let routes = pages::router().merge(api::router()).merge(api::checkin::router());
+    routes.layer(from_fn_with_state(web.clone(), observe)).with_state(web)
 }
 
 /// Gives a request its id, counts it, and adds the common headers. The URL stays out of the log: it may hold a
 /// sign-in code, or a key that somebody typed into the search field.
 async fn observe(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
     let (began, id) = (Instant::now(), TraceId::draw());
-    let method = if request.uri().path().starts_with("/api/") { "api" } else { "page" };
+    let is_api = matches!(request.uri().path().split('/').nth(1), Some("api" | "checkin" | "verify"));
+    let method = if is_api { "api" } else { "page" };
     let span = tracing::error_span!("request", request_id = %id, method);
     let mut response = id.clone().scope(next.run(request).instrument(span)).await;
     let code = response.extensions().get::<Code>().copied().unwrap_or(Code::Ok);

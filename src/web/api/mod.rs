@@ -2,6 +2,7 @@
 //!
 //! A caller shows a client certificate or a bearer token. Cookies do not count here.
 
+pub(super) mod checkin;
 mod desk;
 mod devices;
 mod openapi;

@@ -1,0 +1,61 @@
+//! Limits per hour. Each node counts by itself and in memory.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use tonic::Status;
+
+use crate::domain::ids::Timestamp;
+use crate::domain::tally::HOUR_MS;
+use crate::mutex::lock;
+use crate::rpc::now;
+
+/// Most subjects that one limit counts in an hour. Further ones pass: refusing them would let one sender lock
+/// all others out.
+const SUBJECTS_MAX: usize = 100_000;
+const HOUR: Duration = Duration::from_millis(HOUR_MS);
+
+/// One limit, with a count for each subject.
+pub(super) struct HourlyLimit {
+    max: u64,
+    /// The counted events, as an error names them.
+    events: &'static str,
+    /// The start of the hour, and the counts by the keyed hash of their subject.
+    counts: Mutex<(Instant, HashMap<u64, u64>)>,
+}
+
+impl HourlyLimit {
+    pub fn new(max: u64, events: &'static str) -> Self {
+        Self { max, events, counts: Mutex::new((Instant::now(), HashMap::new())) }
+    }
+
+    /// Counts an event, unless `subject` has reached the limit.
+    pub fn take(&self, subject: impl Hash) -> Result<(), Status> {
+        let (began, counts) = &mut *lock(&self.counts);
+        if began.elapsed() >= HOUR {
+            (*began, *counts) = (Instant::now(), HashMap::new());
+        }
+        let subject = counts.hasher().hash_one(subject);
+        let count = counts.get(&subject).copied().unwrap_or(0);
+        if count >= self.max {
+            let again = Timestamp(now().0 + HOUR.saturating_sub(began.elapsed()).as_millis() as u64);
+            // `DenialCause` recognises a limit by the last clause.
+            return Err(Status::permission_denied(format!(
+                "the limit of {} {} in an hour is reached; the next one is possible at {again}",
+                self.max, self.events
+            )));
+        }
+        if count > 0 || counts.len() < SUBJECTS_MAX {
+            counts.insert(subject, count + 1);
+        }
+        Ok(())
+    }
+
+    /// Uncounts the last event of `subject`.
+    pub fn give_back(&self, subject: impl Hash) {
+        let (_, counts) = &mut *lock(&self.counts);
+        counts.entry(counts.hasher().hash_one(subject)).and_modify(|count| *count = count.saturating_sub(1));
+    }
+}

@@ -1,0 +1,344 @@
+//! The check-in: a device sends its current key again and again, and learns whether it must replace it.
+//!
+//! It is made of an ordinary escrow and an ordinary confirmation. Each step is decided from the stored keys, so
+//! a retry at any node completes an interrupted check-in.
+
+mod limit;
+mod rules;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tonic::{Code, Request, Status};
+use uuid::Uuid;
+
+use self::limit::HourlyLimit;
+use self::rules::MachineHoldings;
+use super::guard::Caller;
+use super::{Context, now};
+use crate::config::CheckinSettings;
+use crate::domain::features::FeatureLevel;
+use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::domain::rotation::MachineKeyState;
+use crate::domain::secrets::SecretKind;
+use crate::proto::escrow_service_server::EscrowService as _;
+use crate::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
+use crate::raft::{NodeError, on_own_thread};
+use crate::seal::envelope::{EnvelopeKey, FileVaultEnvelope};
+use crate::secret::Secret;
+
+/// Most new keys of one identity for one machine in an hour, and most notes of its contacts and users.
+const WRITES_PER_HOUR_MAX: u64 = 10;
+/// Most envelopes of one identity and address in an hour that do not open. A timing attack needs far more.
+const FAILED_ENVELOPES_PER_HOUR_MAX: u64 = 60;
+/// Longest a repeated check-in waits for the note of its contact.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The credential of a sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckinProof {
+    /// A certificate of this cluster.
+    ClusterCertificate,
+    /// A certificate of the organisation's device CA that names the machine.
+    DeviceCertificate,
+    /// A key that every device of a fleet has. It does not prove which device calls.
+    FleetKey,
+}
+
+/// An authenticated sender, and the machine that it claims to be.
+pub struct CheckinSender {
+    /// The identity under which its keys are escrowed.
+    pub caller: Caller,
+    /// Its credential.
+    pub proof: CheckinProof,
+    /// The address by which limits count it.
+    pub network: IpAddr,
+    /// The machine.
+    pub serial: MachineId,
+}
+
+/// The key that a device uses.
+struct CheckinKey {
+    kind: SecretKind,
+    /// The secret, in its canonical form.
+    secret: Secret,
+    /// The id that it must be stored under, if there is one.
+    id: Option<KeyId>,
+}
+
+/// The result of a check-in. The key is committed.
+pub struct CheckinOutcome {
+    /// The secret was not stored before.
+    pub is_new: bool,
+    /// The device must make a new key.
+    pub must_rotate: bool,
+}
+
+/// The check-in operations of a node, with their limits.
+pub struct Checkins {
+    context: Context,
+    settings: CheckinSettings,
+    envelope_key: Option<Arc<EnvelopeKey>>,
+    requests: HourlyLimit,
+    keys_of_fleet: HourlyLimit,
+    keys_of_machine: HourlyLimit,
+    contacts: HourlyLimit,
+    failed_envelopes: HourlyLimit,
+}
+
+impl Checkins {
+    /// Without `envelope_key`, envelopes are refused.
+    pub fn new(context: Context, settings: CheckinSettings, envelope_key: Option<EnvelopeKey>) -> Self {
+        Self {
+            context,
+            envelope_key: envelope_key.map(Arc::new),
+            requests: HourlyLimit::new(settings.requests_per_hour, "requests from one address"),
+            keys_of_fleet: HourlyLimit::new(settings.new_keys_per_hour, "new keys of one fleet"),
+            keys_of_machine: HourlyLimit::new(WRITES_PER_HOUR_MAX, "new keys of one machine"),
+            contacts: HourlyLimit::new(WRITES_PER_HOUR_MAX, "contacts of one machine"),
+            failed_envelopes: HourlyLimit::new(FAILED_ENVELOPES_PER_HOUR_MAX, "refused envelopes"),
+            settings,
+        }
+    }
+
+    /// Stores a secret that is in its canonical form, unless it is stored already.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` if the sender may not speak for the machine, or has reached a limit; `UNAVAILABLE` if
+    /// the key is new and no quorum answers.
+    pub async fn check_in(
+        &self,
+        sender: &CheckinSender,
+        kind: SecretKind,
+        secret: Secret,
+        user: Option<UserName>,
+    ) -> Result<CheckinOutcome, Status> {
+        self.admit(sender)?;
+        let key = CheckinKey { kind, secret, id: None };
+        self.context.unless_removed(Box::pin(self.store(sender, key, user))).await
+    }
+
+    /// As [`Checkins::check_in`], for the key in an envelope.
+    ///
+    /// An envelope does not name its Mac, so a thief could upload it for another Mac and ask for the key. The key id
+    /// therefore ties an envelope to the machine and the secret of its first upload.
+    ///
+    /// # Errors
+    /// Also `INVALID_ARGUMENT`, with one text for every envelope that is refused.
+    pub async fn upload(
+        &self,
+        sender: &CheckinSender,
+        envelope: FileVaultEnvelope,
+        user: Option<UserName>,
+    ) -> Result<CheckinOutcome, Status> {
+        self.admit(sender)?;
+        let private_key = self.envelope_key.clone();
+        let private_key = private_key
+            .ok_or_else(|| Status::not_found("this node opens no envelopes: set web.checkin.envelope_key"))?;
+        let (context, id) = (&self.context, envelope.key_id());
+        if lookup::key(&context.node.view()?, id)?.is_none() {
+            self.wait_for_quorum().await?;
+        }
+        let first = lookup::key(&context.node.view()?, id)?;
+        // Every other refusal comes before the decryption. Afterwards it would tell that the content is well formed.
+        let (held, is_first) = (self.holdings(sender).await?, first.is_none());
+        let (machine, keyring) = (context.known_machine(sender.serial.as_str())?, context.node.keyring()?);
+        // Counted beforehand, so that concurrent attempts cannot pass the limit.
+        let subject = (&sender.caller.identity, sender.network);
+        self.failed_envelopes.take(subject)?;
+        if is_first {
+            self.reserve(sender, &held).inspect_err(|_| self.failed_envelopes.give_back(subject))?;
+        }
+        let opened = on_own_thread(move || {
+            Ok::<_, NodeError>(match first {
+                None => private_key.open(&envelope, |_| true),
+                Some(first) if first.machine != machine => None,
+                Some(first) => {
+                    private_key.open(&envelope, |secret| keyring.fingerprint(secret) == first.fingerprint)
+                }
+            })
+        });
+        let expected = "an unchanged envelope of this Mac, for the certificate of web.checkin.envelope_key";
+        let refused = || Status::from(Invalid::new("body", expected));
+        let Some(secret) = opened.await? else {
+            if is_first {
+                self.release(sender);
+            }
+            return Err(refused());
+        };
+        self.failed_envelopes.give_back(subject);
+        let key = CheckinKey { kind: SecretKind::FilevaultRecovery, secret, id: Some(id) };
+        let stored = context.unless_removed(Box::pin(self.store(sender, key, user))).await;
+        // A concurrent upload of the same envelope came first.
+        stored.map_err(|error| if error.code() == Code::AlreadyExists { refused() } else { error })
+    }
+
+    /// When the newest recovery key of the machine was escrowed.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` for an unknown machine; `UNAVAILABLE` if this replica has no key and no quorum confirms that.
+    pub async fn last_escrow(&self, sender: &CheckinSender) -> Result<Option<Timestamp>, Status> {
+        self.admit(sender)?;
+        if let Some(at) = self.holdings(sender).await?.last_escrow() {
+            return Ok(Some(at));
+        }
+        self.wait_for_quorum().await?;
+        let held = self.holdings(sender).await?;
+        held.machine.as_ref().ok_or_else(|| Status::not_found("no machine has this serial number"))?;
+        Ok(held.last_escrow())
+    }
+
+    fn admit(&self, sender: &CheckinSender) -> Result<(), Status> {
+        self.context.admit(&sender.request(()), Operation::Escrow)?;
+        self.context.require_level(FeatureLevel::MACHINES)?;
+        self.context.check_speaks_for(&sender.caller, Operation::Escrow, &sender.serial)?;
+        self.requests.take(sender.network)
+    }
+
+    async fn store(
+        &self,
+        sender: &CheckinSender,
+        key: CheckinKey,
+        user: Option<UserName>,
+    ) -> Result<CheckinOutcome, Status> {
+        // Users may see the keys of their machine. So a fleet key names none, not even for a new machine: its real
+        // key may arrive later.
+        let user = user.filter(|_| sender.proof != CheckinProof::FleetKey);
+        let fingerprint = self.context.node.keyring()?.fingerprint(&key.secret);
+        let is_stored = |held: &MachineHoldings| match key.id {
+            Some(id) => held.keys.iter().any(|known| known.key.id == id),
+            None => held.key_with(fingerprint).is_some(),
+        };
+        let mut held = self.holdings(sender).await?;
+        if !is_stored(&held) {
+            self.wait_for_quorum().await?;
+            held = self.holdings(sender).await?;
+        }
+        let is_new = held.key_with(fingerprint).is_none();
+        if !is_stored(&held) {
+            // An upload has made its reservation.
+            if key.id.is_none() {
+                self.reserve(sender, &held)?;
+            }
+            let volume = match key.kind {
+                SecretKind::BitlockerPassword => &self.settings.bitlocker_volume,
+                _ => &self.settings.root_volume,
+            };
+            self.escrow(sender, &key, volume, user.as_ref(), held.stores_as_pending(sender, key.kind))
+                .await?;
+            held = self.holdings(sender).await?;
+        }
+        let current = held.key_with(fingerprint);
+        let current =
+            current.ok_or_else(|| Status::unavailable("the keys of the machine have changed: try again"))?;
+        if held.should_confirm(sender, current) {
+            self.confirm(sender, current).await?;
+        } else if held.is_news(user.as_ref(), now()) {
+            self.note_contact(sender, current, key.secret, user.as_ref()).await;
+        }
+        Ok(CheckinOutcome { is_new, must_rotate: held.must_rotate(current) })
+    }
+
+    /// Counts a new key towards the limits.
+    fn reserve(&self, sender: &CheckinSender, held: &MachineHoldings) -> Result<(), Status> {
+        held.check_room(sender)?;
+        self.keys_of_machine.take(sender.with_machine())?;
+        if sender.proof == CheckinProof::FleetKey {
+            self.keys_of_fleet
+                .take(&sender.caller.identity)
+                .inspect_err(|_| self.keys_of_machine.give_back(sender.with_machine()))?;
+        }
+        Ok(())
+    }
+
+    fn release(&self, sender: &CheckinSender) {
+        self.keys_of_machine.give_back(sender.with_machine());
+        self.keys_of_fleet.give_back(&sender.caller.identity);
+    }
+
+    /// Escrows a stored key again, which records the contact and the user. The key is safe even if this fails, and
+    /// the next check-in tries again.
+    async fn note_contact(
+        &self,
+        sender: &CheckinSender,
+        current: &MachineKeyState,
+        secret: Secret,
+        user: Option<&UserName>,
+    ) {
+        if self.context.node.leader_in_contact().is_none()
+            || self.contacts.take(sender.with_machine()).is_err()
+        {
+            return;
+        }
+        let key = CheckinKey { kind: current.key.kind, secret, id: Some(current.key.id) };
+        let noted = self.escrow(sender, &key, &current.key.volume, user, false);
+        if !matches!(tokio::time::timeout(CONTACT_TIMEOUT, noted).await, Ok(Ok(()))) {
+            tracing::debug!(machine = %sender.serial, "the contact of a check-in was not recorded");
+        }
+    }
+
+    /// Commits an escrow, and waits until this replica has the key.
+    async fn escrow(
+        &self,
+        sender: &CheckinSender,
+        key: &CheckinKey,
+        volume: &VolumeId,
+        user: Option<&UserName>,
+        pending: bool,
+    ) -> Result<(), Status> {
+        let message = EscrowRequest {
+            request_id: Uuid::new_v4().to_string(),
+            machine: sender.serial.to_string(),
+            volume: volume.to_string(),
+            kind: key.kind.to_string(),
+            key_id: key.id.map(|id| id.to_string()).unwrap_or_default(),
+            secret: key.secret.expose().to_vec(),
+            user: user.map(ToString::to_string).unwrap_or_default(),
+            pending,
+            ..EscrowRequest::default()
+        };
+        let receipt = self.context.escrow(sender.request(message)).await?.into_inner().receipt;
+        Ok(self.context.node.wait_applied(receipt.unwrap_or_default().index).await?)
+    }
+
+    async fn confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> Result<(), Status> {
+        let message = ConfirmKeyRequest {
+            request_id: Uuid::new_v4().to_string(),
+            machine: current.key.machine.to_string(),
+            key_id: current.key.id.to_string(),
+        };
+        let confirmed = self.context.confirm(sender.request(message)).await?;
+        Ok(self.context.node.wait_applied(confirmed.index).await?)
+    }
+
+    async fn holdings(&self, sender: &CheckinSender) -> Result<MachineHoldings, Status> {
+        let machine = self.context.known_machine(sender.serial.as_str())?;
+        let held = self.context.read_state(move |view| Ok(MachineHoldings::read(view, &machine)?)).await?;
+        held.check_proof(sender.proof)?;
+        Ok(held)
+    }
+
+    async fn wait_for_quorum(&self) -> Result<(), Status> {
+        self.context.fresh(Consistency::Quorum.into()).await.map(drop)
+    }
+}
+
+impl CheckinSender {
+    fn has_escrowed(&self, known: &MachineKeyState) -> bool {
+        known.key.escrowed_by == self.caller.identity
+    }
+
+    /// The subject of limits per machine. Every spelling of the serial number counts as one.
+    fn with_machine(&self) -> (String, String) {
+        (self.caller.identity.to_string(), self.serial.as_str().to_lowercase())
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.extensions_mut().insert(self.caller.clone());
+        request
+    }
+}

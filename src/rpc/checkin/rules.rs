@@ -1,0 +1,127 @@
+//! The rules of a check-in: the changes that a sender may make to the keys of a machine.
+
+use tonic::Status;
+
+use super::{CheckinProof, CheckinSender};
+use crate::domain::enrolment::DeviceRecord;
+use crate::domain::ids::{MachineId, Role, Timestamp, UserName};
+use crate::domain::lookup;
+use crate::domain::records::{Fingerprint, KeyState, MachineRecord};
+use crate::domain::rotation::{MachineKeyState, all_keys_of};
+use crate::domain::secrets::SecretKind;
+use crate::domain::state::{Rows, StateError};
+use crate::domain::tally::HOUR_MS;
+
+/// A repeated check-in is recorded as a contact if the last contact is this old, in milliseconds.
+const CONTACT_EVERY_MS: u64 = 12 * HOUR_MS;
+/// Most keys of one fleet on one machine that are not replaced. More could push the real key out of a search.
+const UNREPLACED_PER_FLEET_MAX: usize = 16;
+
+/// The stored facts about the machine of a check-in.
+pub(super) struct MachineHoldings {
+    pub machine: Option<MachineRecord>,
+    pub keys: Vec<MachineKeyState>,
+    last_contact: Option<Timestamp>,
+    /// A device has enrolled under this host name. It may be revoked.
+    has_enrolled: bool,
+}
+
+impl MachineHoldings {
+    pub fn read<R: Rows>(rows: &R, id: &MachineId) -> Result<Self, StateError> {
+        let machine = lookup::machine(rows, id)?;
+        let devices: Vec<DeviceRecord> = rows.rows(&DeviceRecord::prefix(id), None, 1)?;
+        Ok(Self {
+            keys: machine.as_ref().map(|machine| all_keys_of(rows, machine)).transpose()?.unwrap_or_default(),
+            machine,
+            last_contact: lookup::last_contact(rows, id)?.map(|contact| contact.at),
+            has_enrolled: !devices.is_empty(),
+        })
+    }
+
+    /// Refuses a weaker proof than the machine is known to have.
+    pub fn check_proof(&self, proof: CheckinProof) -> Result<(), Status> {
+        if proof != CheckinProof::ClusterCertificate && self.has_enrolled {
+            return Err(Status::permission_denied(
+                "this machine has enrolled: show its certificate of the cluster",
+            ));
+        }
+        if proof == CheckinProof::FleetKey
+            && self.unreplaced().any(|known| known.key.escrowed_by.role == Role::Agent)
+        {
+            return Err(Status::permission_denied(
+                "this machine escrows with a certificate: a fleet key does not count for it",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The stored key with this secret. Of several it is the first, so a later copy never settles its rotation.
+    pub fn key_with(&self, secret: Fingerprint) -> Option<&MachineKeyState> {
+        let same = self.keys.iter().filter(|known| known.key.fingerprint == secret);
+        same.min_by_key(|known| (known.history.replaced_by.is_some(), known.key.position))
+    }
+
+    /// Checks that `sender` may add a key.
+    pub fn check_room(&self, sender: &CheckinSender) -> Result<(), Status> {
+        let own = self.unreplaced().filter(|known| sender.has_escrowed(known)).count();
+        if sender.proof == CheckinProof::FleetKey && own >= UNREPLACED_PER_FLEET_MAX {
+            return Err(Status::failed_precondition(format!(
+                "this machine has {UNREPLACED_PER_FLEET_MAX} keys of this fleet, which is the most: an importer \
+                 must confirm the key in use"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether a new key is stored as pending, so that the portal lists it behind the keys of other identities.
+    /// It is not if one of those is pending: apply retires the oldest of too many pending keys.
+    pub fn stores_as_pending(&self, sender: &CheckinSender, kind: SecretKind) -> bool {
+        let others = || self.unreplaced().filter(|known| !sender.has_escrowed(known));
+        sender.proof == CheckinProof::FleetKey
+            && others().next().is_some()
+            && !others().any(|known| known.key.kind == kind && known.key.state == KeyState::Pending)
+    }
+
+    /// Whether to confirm `current`, which retires older keys. No escrow can add an older key, so the answer still
+    /// holds when the confirmation is applied.
+    pub fn should_confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> bool {
+        let older = || self.keys.iter().filter(|known| current.follows(known));
+        let is_of_volume = |known: &&MachineKeyState| known.key.volume.is_same(&current.key.volume);
+        let mut at_stake = older().filter(|known| is_of_volume(known) || known.key.volume.is_of_directory());
+        // Any laptop of the fleet may be the sender, so a fleet key retires keys only to settle a rotation.
+        let is_due = |known| sender.proof != CheckinProof::FleetKey || self.is_owed(known);
+        current.history.replaced_by.is_none()
+            && at_stake.all(|known| sender.has_escrowed(known))
+            && older().filter(is_of_volume).any(is_due)
+    }
+
+    /// Whether a device that uses `current` must make a new key. Debts for other secrets do not count: the device
+    /// may be unable to settle them, and would rotate for ever.
+    pub fn must_rotate(&self, current: &MachineKeyState) -> bool {
+        let mut copies = self.keys.iter().filter(|known| known.key.fingerprint == current.key.fingerprint);
+        current.key.state == KeyState::Retired || copies.any(|known| self.is_owed(known))
+    }
+
+    /// Whether a repeated check-in is worth a log entry.
+    pub fn is_news(&self, user: Option<&UserName>, now: Timestamp) -> bool {
+        self.last_contact.is_none_or(|at| now.0.saturating_sub(at.0) >= CONTACT_EVERY_MS)
+            || self.machine.as_ref().zip(user).is_some_and(|(machine, user)| !machine.users.contains(user))
+    }
+
+    /// When the newest recovery key was escrowed.
+    pub fn last_escrow(&self) -> Option<Timestamp> {
+        let kinds = [SecretKind::BitlockerPassword, SecretKind::FilevaultRecovery, SecretKind::LuksRecovery];
+        self.unreplaced()
+            .filter(|known| kinds.contains(&known.key.kind))
+            .map(|known| known.key.escrowed_at)
+            .max()
+    }
+
+    fn unreplaced(&self) -> impl Iterator<Item = &MachineKeyState> {
+        self.keys.iter().filter(|known| known.history.replaced_by.is_none())
+    }
+
+    fn is_owed(&self, known: &MachineKeyState) -> bool {
+        self.machine.as_ref().is_some_and(|machine| known.owes_since(machine).is_some())
+    }
+}

@@ -1,0 +1,389 @@
+// The check-in of Crypt's clients, with the real curl, and FileVault envelopes made by openssl.
+
+import assert from "node:assert/strict";
+import { createHash, randomBytes } from "node:crypto";
+import fs from "node:fs";
+import { after, before, test } from "node:test";
+import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
+
+const cluster = new Cluster();
+const [MACS, PCS, SHORT] = [24, 24, 4].map((bytes) => randomBytes(bytes).toString("hex"));
+const FLEET = { headers: { "x-api-key": MACS } };
+const EC = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+const file = (/** @type {string} */ name) => `${cluster.dir}/${name}`;
+const openssl = (/** @type {string} */ words) => run("openssl", words.split(" "), { cwd: cluster.dir });
+const fileVault = (/** @type {number} */ n) => `BBBB-TEST-ONLY-KEYS-ZZZZ-${String(n).padStart(4, "0")}`;
+const SETTINGS = {
+  "web.checkin.fleet_keys": JSON.stringify(
+    Object.entries({ macs: MACS, pcs: PCS, short: SHORT }).map(
+      ([name, text]) => `${name}:sha256:${createHash("sha256").update(text).digest("hex")}`,
+    ),
+  ),
+  "web.checkin.device_ca": file("devices.crt"),
+  "web.checkin.device_crl": file("devices.crl"),
+  "web.checkin.envelope_key": file("envelope.key"),
+};
+
+/** @typedef {NonNullable<Parameters<Cluster["call"]>[2]> & {profile?: string}} Sender */
+
+/** Runs curl as Crypt does, and returns the JSON of the answer.
+ * @param {string} path
+ * @param {Record<string, string>} [form] */
+async function curl(path, form, node = 1) {
+  const running = run("curl", ["--fail", "--silent", "--show-error", "--location", "--config", "-"]);
+  const config = {
+    url: cluster.url(node) + path,
+    cacert: cluster.ca,
+    noproxy: "127.0.0.1",
+    "netrc-file": file("netrc"),
+    "write-out": "%{stderr}%{http_code} after %{num_redirects} redirects",
+    ...(form && { data: new URLSearchParams(form) }),
+  };
+  running.child.stdin?.end(
+    Object.entries(config)
+      .map(([name, value]) => `${name} = "${value}"\n`)
+      .join(""),
+  );
+  const { stdout, stderr } = await running;
+  assert.equal(stderr, "200 after 0 redirects");
+  return JSON.parse(stdout);
+}
+
+/** @param {string} serial
+ * @param {string} recovery_password
+ * @param {Sender} sender */
+function checkIn(serial, recovery_password, sender = FLEET, username = "") {
+  const body = new URLSearchParams({ serial, recovery_password, username }).toString();
+  return cluster.call(sender.profile ?? null, "/checkin/", { ...sender, body });
+}
+
+/** The keys of a machine, the newest first. The node is up to date afterwards.
+ * @param {string} serial
+ * @returns {Promise<Record<string, string>[]>} */
+async function keys(serial, node = 1) {
+  return (await cluster.ok("auditor", `/api/v1/keys?machine=${serial}&consistency=quorum`, { node })).keys;
+}
+const states = async (/** @type {string} */ serial) => (await keys(serial)).map(({ state }) => state);
+
+/** Reveals the newest key of a machine.
+ * @param {string} serial */
+async function reveal(serial, profile = "helpdesk-advanced") {
+  const [{ key_id }] = await keys(serial);
+  const { json } = await cluster.call(profile, `/api/v1/keys/${key_id}/reveal`, { body: { reason: "locked out" } });
+  await keys(serial);
+  return json.secret;
+}
+
+/** A certificate of the organisation's device CA.
+ * @param {string} name */
+async function device(name, alternative = "DNS:device.corp.example", ca = "devices") {
+  const extensions = `-addext basicConstraints=CA:FALSE -addext subjectAltName=${alternative}`;
+  await openssl(
+    `req -x509 ${EC} -subj /CN=${name} ${extensions} -CA ${ca}.crt -CAkey ${ca}.key -keyout ${name}.key -out ${name}.crt`,
+  );
+  return { tls: { cert: fs.readFileSync(file(`${name}.crt`)), key: fs.readFileSync(file(`${name}.key`)) } };
+}
+const deviceCa = (/** @type {string} */ words) =>
+  openssl(`ca -config ca.cnf -name devices -cert devices.crt -keyfile devices.key -md sha256 ${words}`);
+const publishList = () => deviceCa("-gencrl -crldays 2 -out devices.crl");
+
+/** @param {string} content */
+async function envelope(content, options = "-des3", recipient = "envelope") {
+  fs.writeFileSync(file("content"), content);
+  await openssl(`cms -encrypt -binary -in content -outform DER -out content.dat ${options} ${recipient}.crt`);
+  return fs.readFileSync(file("content.dat"));
+}
+
+/** @param {string} serial
+ * @param {Buffer} body */
+function upload(serial, body, sender = FLEET) {
+  return cluster.call(null, `/checkin/filevault/${serial}/`, { ...sender, body });
+}
+
+before(async () => {
+  await cluster.start();
+  for (const name of ["devices", "envelope", "other"])
+    await openssl(`req -x509 -newkey rsa:2048 -nodes -subj /CN=${name} -keyout ${name}.key -out ${name}.crt`);
+  fs.writeFileSync(file("ca.cnf"), "[devices]\ndatabase = issued\ncrlnumber = number\n");
+  fs.writeFileSync(file("issued"), "");
+  fs.writeFileSync(file("number"), "01\n");
+  fs.writeFileSync(file("netrc"), `machine 127.0.0.1 login macs password ${MACS}\n`);
+  await publishList();
+  await cluster.restart([1, 2, 3], SETTINGS);
+  await cluster.escrow(key(2));
+});
+after(() => cluster.stop());
+
+test("curl with Crypt's options checks in, is told to rotate, and verifies", async () => {
+  const [serial, username] = ["MAC1", "user1"];
+  const form = (/** @type {number} */ n) => ({ serial, recovery_password: fileVault(n), username, macname: "A Mac" });
+  const stored = { serial, username, rotation_required: false, new_secret_escrowed: true };
+  const known = { ...stored, new_secret_escrowed: false };
+  await assert.rejects(curl("/verify/MAC1/recovery_key/"), /error: 404/);
+  assert.deepEqual(await curl("/checkin/", form(1)), stored);
+  assert.deepEqual(await curl("/checkin", form(1), 2), known);
+  assert.equal(await reveal(serial), fileVault(1));
+  assert.deepEqual(await curl("/checkin/", form(1)), { ...known, rotation_required: true });
+  assert.deepEqual(await curl("/checkin/", form(2), 3), stored);
+  assert.deepEqual(await states(serial), ["active", "retired"]);
+  assert.equal((await cluster.ok("importer", "/api/v1/machines/MAC1/rotation")).owed_since, null);
+  const date_escrowed = (await keys(serial))[0].escrowed_at;
+  assert.deepEqual(await curl("/verify/MAC1/recovery_key/"), { escrowed: true, date_escrowed });
+  assert.deepEqual(await curl("/verify/mac1/unlock_pin"), { escrowed: false });
+  assert.deepEqual(await curl("/checkin/", form(1)), { ...known, rotation_required: true });
+  assert.deepEqual(await states(serial), ["active", "retired"], "a late retry brings no old key back");
+});
+
+test("no method or path is redirected, or succeeds without a credential", async () => {
+  for (const path of [
+    "/checkin",
+    "/checkin/",
+    "//checkin/",
+    "/checkin//",
+    "/crypt/checkin/",
+    "/verify/MAC1/",
+    "/verify/MAC1/recovery_key/",
+    "/verify/%ff/x/",
+    "/checkin/filevault/MAC1/",
+  ])
+    for (const body of [undefined, "serial=MAC1"]) {
+      const { status, headers } = await cluster.call(null, path, { body });
+      assert.ok(status >= 400 && status < 500 && !headers.location, `${path}: ${status}`);
+    }
+  for (const wrong of [`${MACS}0`, SHORT])
+    assert.equal((await checkIn("MAC1", fileVault(3), { headers: { "x-api-key": wrong } })).status, 401, BROKEN);
+  assert.equal(
+    (await checkIn("MAC1", fileVault(3), { headers: { ...FLEET.headers, origin: "https://other.example" } })).status,
+    403,
+    BROKEN,
+  );
+});
+
+test("concurrent retries store one key, and repeated check-ins make no log entry", async () => {
+  const answers = await Promise.all([1, 2, 3].map((node) => checkIn("MAC2", fileVault(1), { ...FLEET, node })));
+  assert.deepEqual([answers.map(({ status }) => status), await states("MAC2")], [[200, 200, 200], ["active"]]);
+  const mark = async (/** @type {number} */ n) =>
+    (await cluster.ok("importer", "/api/v1/keys", { body: key(n) })).index;
+  const first = await mark(30);
+  for (let n = 0; n < 20; n++)
+    assert.equal((await checkIn("mac2", fileVault(1).toLowerCase(), FLEET, `user${n}`)).status, 200);
+  assert.equal(await mark(31), first + 1);
+});
+
+test("the form of a key decides its kind, and rubbish is refused", async () => {
+  await checkIn("VM 56 4d", key(3).secret, { headers: { authorization: `Bearer ${PCS}` } });
+  await checkIn("VM 56 4d", Array(8).fill("cbdefghi").join("-"));
+  assert.deepEqual(
+    (await keys("VM-56-4d")).map(({ kind, volume }) => `${kind} ${volume}`),
+    ["luks-recovery /", "bitlocker-password C:"],
+  );
+  for (const text of ["", "No Recovery Passwords on Disk", `1${key(3).secret.slice(1)}`, `${fileVault(1)}0`])
+    assert.match((await checkIn("MAC3", text)).json.error.message, /^recovery_password: /);
+  for (const serial of ["", "Default string", "MAC1.other.example", "CORP\\MAC1", fileVault(1)]) {
+    const { status, text } = await checkIn(serial, fileVault(1));
+    assert.ok(status === 400 && text.includes("serial: ") && !text.includes(fileVault(1)), text);
+  }
+  const body = `serial=MAC3&serial=MAC1&recovery_password=${fileVault(1)}`;
+  assert.equal((await cluster.call(null, "/checkin/", { ...FLEET, body })).status, 400);
+  assert.deepEqual(await keys("MAC3"), []);
+});
+
+test("a fleet key makes nobody a user, and retires no key that was not revealed", async () => {
+  const other = await cluster.issue("self-service", "CORP/user9");
+  await checkIn("MAC4", fileVault(1), FLEET, "CORP\\user9");
+  await checkIn("MAC4", fileVault(2), FLEET, "CORP\\user4");
+  await checkIn("PC-0002", key(2).secret, FLEET, "CORP\\user9");
+  for (const serial of ["MAC4", "PC-0002"]) assert.equal(await reveal(serial, other), undefined, BROKEN);
+  assert.deepEqual(await states("MAC4"), ["active", "active"]);
+});
+
+test("a check-in neither retires nor buries the key of another identity", async () => {
+  await reveal("PC-0002");
+  assert.equal((await checkIn("PC-0002", key(2).secret)).json.rotation_required, true);
+  assert.equal((await checkIn("PC-0002", key(100).secret)).json.rotation_required, false);
+  assert.deepEqual(await states("PC-0002"), ["pending", "disclosed"], BROKEN);
+  await cluster.escrow({ ...key(99), machine: "PC-0002", pending: true });
+  const statuses = [];
+  for (let n = 1; n <= 17; n++)
+    statuses.push((await checkIn("PC-0002", key(100 + n).secret, { ...FLEET, node: n <= 10 ? 1 : 2 })).status);
+  assert.deepEqual(statuses, [...Array(9).fill(200), 429, ...Array(6).fill(200), 409]);
+  assert.equal((await checkIn("PC-0002", key(120).secret, await device("PC-0002"))).status, 200);
+  assert.ok(!(await states("PC-0002")).includes("retired"), BROKEN);
+});
+
+test("keys imported in the name of a fleet are its own, and a retry finishes their rotation", async () => {
+  const importer = await cluster.issue("importer", "fleet-key-macs");
+  await cluster.ok(importer, "/api/v1/keys", { body: key(5) });
+  await reveal("PC-0005");
+  await cluster.ok(importer, "/api/v1/keys", { body: { ...key(6), machine: "PC-0005" } });
+  await checkIn("PC-0005", key(6).secret, { headers: { "x-api-key": PCS } });
+  assert.deepEqual(await states("PC-0005"), ["active", "disclosed"], BROKEN);
+  await checkIn("PC-0005", key(6).secret);
+  assert.deepEqual(await states("PC-0005"), ["active", "retired"]);
+});
+
+test("a certificate speaks for its own machine, and names its users", async () => {
+  const user = await cluster.issue("self-service", "CORP/user5");
+  /** @type {Record<string, Sender>} */
+  const senders = {
+    MAC5: await device("MAC5"),
+    MAC6: { tls: { ...(await device("laptop", "DNS:mac6")).tls, maxVersion: "TLSv1.2" } },
+    "PC-0001": { profile: "agent-PC-0001" },
+  };
+  for (const [serial, sender] of Object.entries(senders)) {
+    for (const n of [1, 2]) assert.equal((await checkIn(serial, fileVault(n), sender)).status, 200);
+    assert.deepEqual(await states(serial), ["active", "retired"]);
+    await checkIn(serial, fileVault(2), sender, "CORP\\user5");
+    assert.equal(await reveal(serial, user), fileVault(2));
+    assert.equal((await checkIn("MAC1", fileVault(2), sender)).status, 403, BROKEN);
+    assert.equal((await cluster.call(sender.profile ?? null, "/verify/MAC1/recovery_key/", sender)).status, 403);
+    assert.equal((await checkIn(serial, fileVault(3))).status, 403, BROKEN);
+  }
+  assert.equal((await checkIn("MAC1", fileVault(2), { profile: "helpdesk" })).status, 403, BROKEN);
+});
+
+test("an enrolled machine takes neither a fleet key nor a certificate of the device CA", async () => {
+  await cluster.cli("officer", "enrolment", "create", "--out", file("enrolment"));
+  const { stdout: request } = await openssl(`req ${EC} -subj /CN=enrolled -keyout enrolled.key`);
+  const enrolment_key = fs.readFileSync(file("enrolment"), "utf8");
+  await cluster.ok(null, "/api/v1/enrolments", { body: { machine: "PC-0007", request, enrolment_key } });
+  for (const sender of [FLEET, await device("PC-0007")])
+    assert.equal((await checkIn("pc-0007", key(7).secret, sender)).status, 403, BROKEN);
+});
+
+test("the device CA and fleet keys open nothing else, and a revocation needs no restart", async () => {
+  const own = await device("PC-0008");
+  for (const sender of [own, FLEET, { headers: { authorization: `Bearer ${MACS}` } }]) {
+    assert.equal((await cluster.call(null, "/api/v1/keys", { ...sender, body: key(8) })).status, 401, BROKEN);
+    assert.equal((await cluster.call(null, "/api/v1/me", sender)).status, 401, BROKEN);
+    assert.match((await cluster.call(null, "/signin/certificate", sender)).text, /<h1>Sign in/);
+  }
+  await assert.rejects(
+    cluster.call(null, "/api/v1/me", await device("officer", "URI:spiffe://dev/officer/officer")),
+    BROKEN,
+  );
+  await assert.rejects(checkIn("MAC8", fileVault(1), await device("MAC8", "DNS:mac8", "other")), BROKEN);
+  assert.equal((await checkIn("PC-0008", key(8).secret, own)).status, 200);
+  await deviceCa("-revoke PC-0008.crt");
+  await publishList();
+  await eventually(() => assert.rejects(checkIn("PC-0008", key(8).secret, own), /revoked/));
+});
+
+test("envelopes are escrowed and rotated, in DER and BER", async () => {
+  for (const [n, options] of ["-des3", "-des3 -stream", "-aes128 -keyid", "-aes256"].entries()) {
+    const body = await envelope(fileVault(n), options);
+    const answer = { serial: "MAC10", username: "", rotation_required: false, new_secret_escrowed: true };
+    assert.deepEqual((await upload("MAC10", body)).json, answer);
+    assert.equal(await reveal("MAC10"), fileVault(n));
+    assert.deepEqual((await upload("MAC10", body)).json, {
+      ...answer,
+      rotation_required: true,
+      new_secret_escrowed: false,
+    });
+  }
+  assert.equal(
+    (await upload("MAC10", await envelope(fileVault(3)))).json.rotation_required,
+    true,
+    "a new envelope is no new key",
+  );
+  assert.deepEqual(await states("MAC10"), ["active", "disclosed", "retired", "retired", "retired"]);
+});
+
+test("copied, altered and wrong envelopes get one answer, and are limited", async () => {
+  const [body, unsent] = [await envelope(fileVault(1)), await envelope(fileVault(2))];
+  assert.equal((await upload("MAC11", body)).status, 200);
+  const flipped = (/** @type {Buffer} */ bytes, /** @type {number} */ fromEnd, bits = 1) =>
+    Buffer.from(bytes.map((byte, place) => (place === bytes.length - fromEnd ? byte ^ bits : byte)));
+  // Counted from the end. The first byte of the vector turns the B of the key into C, b or a control character.
+  const [PADDING, VECTOR, RSA] = [9, 42, 150];
+  const wrong = [
+    ...[1, 0x20, 0x40].map((bits) => flipped(body, VECTOR, bits)),
+    ...[body, unsent].flatMap((bytes) => [flipped(bytes, PADDING), flipped(bytes, RSA)]),
+    await envelope(fileVault(1), "-des3", "other"),
+    await envelope("No Recovery Passwords on Disk"),
+  ];
+  const copied = await upload("MAC12", body);
+  assert.equal(copied.status, 400, BROKEN);
+  for (const serial of ["MAC11", "MAC12"])
+    for (const bytes of wrong) {
+      const { status, json } = await upload(serial, bytes);
+      assert.deepEqual([status, json.error?.message], [400, copied.json.error.message], BROKEN);
+    }
+  for (const bytes of [
+    Buffer.alloc(0),
+    body.subarray(0, -1),
+    Buffer.alloc(4000, "3080", "hex"),
+    Buffer.from("30800488ffffffffffffffff", "hex"),
+    Buffer.alloc(5000),
+  ])
+    assert.match((await upload("MAC12", bytes)).json.error.message, /FileVaultPRK/);
+  assert.deepEqual([await states("MAC11"), await states("MAC12")], [["active"], []]);
+  assert.equal((await checkIn("MAC16", fileVault(1), await device("MAC16"))).status, 200);
+  for (const bytes of [unsent, flipped(unsent, PADDING)])
+    assert.equal((await upload("MAC16", bytes)).status, 403, "other refusals do not depend on the content");
+  const pcs = { headers: { "x-api-key": PCS } };
+  for (let n = 0; n <= 60; n++) assert.equal((await upload("MAC12", body, pcs)).status, n < 60 ? 400 : 429);
+});
+
+test("the OpenAPI document is valid", async () => {
+  const { text, json } = await cluster.call(null, "/checkin/openapi.json");
+  assert.deepEqual(Object.keys(json.paths).sort(), [
+    "/checkin/",
+    "/checkin/filevault/{serial}/",
+    "/verify/{serial}/{secret_type}/",
+  ]);
+  fs.writeFileSync(file("openapi.json"), text);
+  await run("openapi-spec-validator", [file("openapi.json")]);
+});
+
+test("wrong settings are refused by name, without the key", async () => {
+  for (const [name, value] of [
+    ["fleet_keys", `macs:${MACS}`],
+    ["device_crl", file("devices.crl")],
+    ["envelope_key", file("MAC5.key")],
+  ]) {
+    const words = ["server", "--check", "--config", cluster.nodes[0].config, `--set=web.checkin.${name}=${value}`];
+    const { code, stderr } = await run(process.env.STRONGROOM_PROGRAM ?? "", words).catch((error) => error);
+    assert.ok(code && stderr.includes(`web.checkin.${name}`) && !stderr.includes(MACS), stderr);
+  }
+});
+
+test("the settings limit a fleet and an address", async () => {
+  await cluster.restart([3], {
+    ...SETTINGS,
+    "web.checkin.new_keys_per_hour": "1",
+    "web.checkin.requests_per_hour": "3",
+  });
+  const answers = [];
+  for (const serial of ["MAC13", "MAC14", "MAC13", "MAC13"])
+    answers.push(await checkIn(serial, fileVault(1), { ...FLEET, node: 3 }));
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [200, 429, 200, 429],
+  );
+  assert.ok(answers[1].headers["retry-after"] > 600);
+});
+
+test("without a quorum a known key gets 200, and a new one 503", async () => {
+  for (const node of [2, 3]) await cluster.kill(node);
+  const answers = await Promise.all([
+    checkIn("MAC1", fileVault(2)),
+    cluster.call(null, "/verify/MAC1/recovery_key/", FLEET),
+    checkIn("MAC1", fileVault(4)),
+    upload("MAC15", await envelope(fileVault(1))),
+    cluster.call(null, "/verify/MAC15/recovery_key/", FLEET),
+  ]);
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [200, 200, 503, 503, 503],
+    BROKEN,
+  );
+  await cluster.restart([2], SETTINGS);
+  await eventually(async () => assert.equal((await checkIn("MAC1", fileVault(4))).status, 200));
+});
+
+test("no log has a recovery key or a fleet key", () => {
+  const logs = cluster.nodes.map(({ log }) => fs.readFileSync(log, "utf8")).join();
+  for (const text of ["TEST-ONLY", key(2).secret, key(3).secret, MACS, PCS, "panicked"])
+    assert.ok(!logs.includes(text), BROKEN);
+});
