@@ -61,10 +61,10 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     "/api/v1/keys/{id}/confirm": { machine },
     "/api/v1/approvals/{id}": { granted: true },
     "/api/v1/compliance": DOCUMENT,
-"/api/v1/policies/{id}": { policy: { grace_days: 1 }, replaces: 0 },
-"/api/v1/policies/{id}/preview": {},
-"/api/v1/exemptions": { machine, reason: "walk" },
-"/api/v1/exemptions/{id}": { machine, decision: "reject" },
+    "/api/v1/policies/{id}": { policy: { grace_days: 1 }, replaces: 0 },
+    "/api/v1/policies/{id}/preview": {},
+    "/api/v1/exemptions": { machine, reason: "walk" },
+    "/api/v1/exemptions/{id}": { machine, decision: "reject" },
   };
   for (const [, method, route, who] of rows) {
     const allowed = [];
@@ -80,11 +80,13 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
         notice: "on",
         approval: key_id,
         granted: "true",
-name: machine, exemption: key_id, decision: "reject",
+        name: machine,
+        exemption: key_id,
+        decision: "reject",
       });
       const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
       const query = (!body && { "/api/v1/keys": `?machine=${machine}`, "/computer": `?name=${machine}` }[route]) || "";
-const id = /policies|rules/.test(route) ? "compliance" : key_id;
+      const id = /policies|rules/.test(route) ? "compliance" : key_id;
       const path = route.replace("{id}", route.includes("machines") ? machine : id) + query;
       const { status, text } = await cluster.call(profile, path, { body, headers: { cookie } });
       assert.ok([200, 303, 401, 403, 404].includes(status), `${method} ${route} as ${role}: ${text}`);
@@ -95,7 +97,10 @@ const id = /policies|rules/.test(route) ? "compliance" : key_id;
     }
     assert.deepEqual(
       allowed.sort(),
-      who.split(", ").flatMap((name) => groups[name] ?? name).sort(),
+      who
+        .split(", ")
+        .flatMap((name) => groups[name] ?? name)
+        .sort(),
       `${BROKEN}: ${method} ${route}: ${allowed}`,
     );
   }

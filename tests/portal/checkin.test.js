@@ -95,7 +95,8 @@ async function envelope(content, options = "-des3", recipient = "envelope") {
 }
 
 /** @param {string} serial
- * @param {Buffer} body */
+ * @param {Buffer} body
+ * @param {Sender} sender */
 function upload(serial, body, sender = FLEET) {
   return cluster.call(null, `/checkin/filevault/${serial}/`, { ...sender, body });
 }
@@ -211,6 +212,21 @@ test("a check-in neither retires nor buries the key of another identity", async 
   assert.ok(!(await states("PC-0002")).includes("retired"), BROKEN);
 });
 
+test("a machine with the most keys takes the successor of a revealed one", async () => {
+  for (let n = 1; n <= 17; n++)
+    assert.equal((await checkIn("MAC17", fileVault(n), { ...FLEET, node: 1 + (n % 3) })).status, n <= 16 ? 200 : 409);
+  await reveal("MAC17");
+  assert.equal((await checkIn("MAC17", fileVault(16))).json.rotation_required, true);
+  assert.equal((await checkIn("MAC17", fileVault(17))).status, 200, BROKEN);
+  assert.deepEqual(await states("MAC17"), ["active", ...Array(16).fill("retired")]);
+});
+
+test("the key of another volume makes no key wait", async () => {
+  await cluster.escrow({ ...key(18), volume: "D:" });
+  await checkIn("PC-0018", key(19).secret);
+  assert.deepEqual(await states("PC-0018"), ["active", "active"]);
+});
+
 test("keys imported in the name of a fleet are its own, and a retry finishes their rotation", async () => {
   const importer = await cluster.issue("importer", "fleet-key-macs");
   await cluster.ok(importer, "/api/v1/keys", { body: key(5) });
@@ -287,6 +303,15 @@ test("envelopes are escrowed and rotated, in DER and BER", async () => {
     "a new envelope is no new key",
   );
   assert.deepEqual(await states("MAC10"), ["active", "disclosed", "retired", "retired", "retired"]);
+});
+
+test("a late envelope of a replaced key retires nothing", async () => {
+  const sender = await device("MAC18");
+  for (const n of [1, 2]) await checkIn("MAC18", fileVault(n), sender);
+  const body = await envelope(fileVault(1));
+  for (const attempt of ["first", "second"])
+    assert.equal((await upload("MAC18", body, sender)).json.rotation_required, true, attempt);
+  assert.deepEqual(await states("MAC18"), ["pending", "active", "retired"], BROKEN);
 });
 
 test("copied, altered and wrong envelopes get one answer, and are limited", async () => {

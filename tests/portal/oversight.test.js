@@ -97,7 +97,10 @@ test("the computers that need attention come first, and the list is filtered, so
 
   await computers(page, "sort=name");
   await press(page, "Next page");
-  assert.deepEqual(await listed(page), Array.from({ length: 10 }, (_, place) => key(51 + place).machine));
+  assert.deepEqual(
+    await listed(page),
+    Array.from({ length: 10 }, (_, place) => key(51 + place).machine),
+  );
   await page.getByLabel("Name").fill(" pc-005 ");
   await page.getByLabel("State", { exact: true }).selectOption("Not compliant");
   await page.getByLabel("Order").selectOption("Newest report first");
@@ -117,7 +120,10 @@ test("each week of the course, and a day in the past, have the figures of the re
   assert.equal(course.length, 13);
   for (const { at, machines } of course.slice(0, -1)) {
     const lines = await cluster.cli("auditor", "report", "enterprise", "--format", "json", "--as-of", at);
-    const rows = lines.split("\n").map((line) => JSON.parse(line).row).filter((row) => row?.machines);
+    const rows = lines
+      .split("\n")
+      .map((line) => JSON.parse(line).row)
+      .filter((row) => row?.machines);
     assert.deepEqual(machines, Object.fromEntries(rows.map((row) => [row.status, row.machines])), at);
   }
   const page = await signedIn(cluster, "operator");
@@ -133,7 +139,13 @@ test("only an auditor learns who saw a key, and the help desk learns no user", a
   await press(auditor, "PC-0001");
   await says(auditor, "Users: CORP\\user1", "Shown, not replaced yet", "3 of 3 nodes", "helpdesk (helpdesk)", HOSTILE);
   await inspect(auditor, "machine");
-  for (const path of ["/computers", "/computers/export", "/computer?name=pc-0001", "/api/v1/fleet", "/api/v1/machines/PC-0001"]) {
+  for (const path of [
+    "/computers",
+    "/computers/export",
+    "/computer?name=pc-0001",
+    "/api/v1/fleet",
+    "/api/v1/machines/PC-0001",
+  ]) {
     for (const role of ["helpdesk", "operator"]) {
       const { text } = await cluster.call(role, path);
       assert.equal(text.includes("user1"), role === "operator", `${role} at ${path}`);
@@ -164,14 +176,21 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   await inspect(page, "rules-form");
   await page.getByLabel("Days until a report is too old").fill("60");
   await press(page, "Preview");
-  await says(page, "Not compliant instead of compliant", "Such as PC-0001, PC-0002, PC-0003", "Not compliant instead of not known");
+  await says(
+    page,
+    "Not compliant instead of compliant",
+    "Such as PC-0001, PC-0002, PC-0003",
+    "Not compliant instead of not known",
+  );
   await inspect(page, "rules-preview");
   assert.equal((await cluster.ok("auditor", "/api/v1/policies/compliance")).version, 0);
   await press(page, "Back to the form");
   await press(page, "Preview");
   await press(page, "Save");
   await says(page, "The rules are saved", "Version 1, by officer", "XTS-AES-128");
-  await eventually(async () => assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).course[12].machines["non-compliant"], 7));
+  await eventually(async () =>
+    assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).course[12].machines["non-compliant"], 7),
+  );
   await press(other, "Preview");
   await says(other, "Somebody has changed these rules");
   assert.equal(await other.getByLabel("Days until a report is too old").inputValue(), "60");
@@ -183,7 +202,9 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   await press(page, "Preview");
   await says(page, "11\nKeys need a second person", "</textarea><b>; Forgotten PIN");
   await press(page, "Save");
-  const { json } = await cluster.call("helpdesk-advanced", `/api/v1/keys/${key(20).key_id}/reveal`, { body: { reason: "x" } });
+  const { json } = await cluster.call("helpdesk-advanced", `/api/v1/keys/${key(20).key_id}/reveal`, {
+    body: { reason: "x" },
+  });
   assert.ok(json.error.approval, BROKEN);
   const { effects } = await cluster.ok("officer", "/api/v1/policies/reveals/preview", { body: {} });
   assert.deepEqual([effects[0].effect, effects[0].machines], ["Keys no longer need a second person", 11]);
@@ -212,7 +233,9 @@ test("an operator asks for an exemption, and an officer approves and ends it", a
 test("a grant through the API ends as requested, unless it says otherwise", async () => {
   const [machine, until] = [key(57).machine, `${daysAgo(-7).slice(0, 10)}T12:00:00Z`];
   for (const more of [{}, { until: until.slice(0, 10) }, { for_good: true }]) {
-    const { exemption } = await cluster.ok("operator", "/api/v1/exemptions", { body: { machine, reason: "lab", until } });
+    const { exemption } = await cluster.ok("operator", "/api/v1/exemptions", {
+      body: { machine, reason: "lab", until },
+    });
     await cluster.ok("officer", `/api/v1/exemptions/${exemption}`, { body: { machine, decision: "grant", ...more } });
     const { summary } = await cluster.ok("auditor", `/api/v1/machines/${machine}`);
     assert.equal(Date.parse(summary.status_until), more.for_good ? Number.NaN : Date.parse(until));
@@ -223,14 +246,24 @@ test("a grant through the API ends as requested, unless it says otherwise", asyn
 test("an auditor filters the trail, reads a record, and downloads an export that verifies", async () => {
   const page = await signedIn(cluster, "auditor");
   await press(page, "Audit trail");
-  await says(page, "Unbroken from record 1 to", "the same on 3 of 3 nodes", "Rules for compliance changed", "Exemption ended");
+  await says(
+    page,
+    "Unbroken from record 1 to",
+    "the same on 3 of 3 nodes",
+    "Rules for compliance changed",
+    "Exemption ended",
+  );
   await inspect(page, "audit");
-  for (let n = 0; n < 50; n++) await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(2).key_id}/reveal`, { body: { reason: "x" } });
+  for (let n = 0; n < 50; n++)
+    await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(2).key_id}/reveal`, { body: { reason: "x" } });
   await page.reload();
   const numbers = await page.getByRole("rowheader").allInnerTexts();
   await press(page, "Older records");
   numbers.push(...(await page.getByRole("rowheader").allInnerTexts()));
-  assert.deepEqual(numbers, numbers.map((_, place) => `${numbers.length - place}`));
+  assert.deepEqual(
+    numbers,
+    numbers.map((_, place) => `${numbers.length - place}`),
+  );
 
   await page.getByLabel("To", { exact: true }).fill(daysAgo(0).slice(0, 10));
   await page.getByLabel("Computer").fill("pc-0001");
@@ -239,7 +272,14 @@ test("an auditor filters the trail, reads a record, and downloads an export that
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
   assert.ok(csv.split("\n").length === 3 && csv.includes(`"'=1+1;`), csv);
   await page.getByText("Prove it yourself").click();
-  await cluster.cli("auditor", "audit", "verify", await download(page, "Download the signed export"), "--expect-seq", numbers[0]);
+  await cluster.cli(
+    "auditor",
+    "audit",
+    "verify",
+    await download(page, "Download the signed export"),
+    "--expect-seq",
+    numbers[0],
+  );
   await page.goto(`/audit/${await page.getByRole("rowheader").innerText()}`);
   await says(page, "Key requested", "helpdesk (helpdesk) asked for this", "CORP\\user2", HOSTILE);
   await inspect(page, "record");
@@ -249,7 +289,8 @@ test("an auditor filters the trail, reads a record, and downloads an export that
 
 test("the cluster names the command for each warning, and the last node still shows every page", async () => {
   const page = await signedIn(cluster, "auditor");
-  const shows = (/** @type {string[]} */ ...texts) => eventually(() => page.goto("/cluster").then(() => says(page, ...texts)));
+  const shows = (/** @type {string[]} */ ...texts) =>
+    eventually(() => page.goto("/cluster").then(() => says(page, ...texts)));
   await shows("All nodes are running.", "1 of them can stop", "Leader", "Schedule backups");
   await cluster.cli("operator", "backup", "hook", "freeze", "--config", cluster.nodes[2].config);
   await shows("verified at node 3");
@@ -261,7 +302,12 @@ test("the cluster names the command for each warning, and the last node still sh
   await cluster.kill(2);
   await shows("There is no majority", "recover-cluster --plan");
   assert.equal(await consistency(), "local");
-  for (const [path, text] of [["/computers", "60 in all"], ["/computer?name=PC-0001", "1 of 3 nodes"], ["/audit", "1 of 3 nodes"], ["/rules", "Version 1"]]) {
+  for (const [path, text] of [
+    ["/computers", "60 in all"],
+    ["/computer?name=PC-0001", "1 of 3 nodes"],
+    ["/audit", "1 of 3 nodes"],
+    ["/rules", "Version 1"],
+  ]) {
     await page.goto(path);
     await says(page, text, "answering alone");
   }

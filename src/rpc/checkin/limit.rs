@@ -56,6 +56,9 @@ impl HourlyLimit {
     /// Uncounts the last event of `subject`.
     pub fn give_back(&self, subject: impl Hash) {
         let (_, counts) = &mut *lock(&self.counts);
-        counts.entry(counts.hasher().hash_one(subject)).and_modify(|count| *count = count.saturating_sub(1));
+        let subject = counts.hasher().hash_one(subject);
+        if let Some(count @ 2..) = counts.remove(&subject) {
+            counts.insert(subject, count - 1);
+        }
     }
 }

@@ -227,24 +227,32 @@ impl Checkins {
                 SecretKind::BitlockerPassword => &self.settings.bitlocker_volume,
                 _ => &self.settings.root_volume,
             };
-            self.escrow(sender, &key, volume, user.as_ref(), held.stores_as_pending(sender, key.kind))
-                .await?;
+            let pending = held.stores_as_pending(sender, key.kind, volume, fingerprint);
+            self.escrow(sender, &key, volume, user.as_ref(), pending)
+                .await
+                .inspect_err(|_| self.release(sender))?;
             held = self.holdings(sender).await?;
         }
         let current = held.key_with(fingerprint);
         let current =
             current.ok_or_else(|| Status::unavailable("the keys of the machine have changed: try again"))?;
-        if held.should_confirm(sender, current) {
+        if held.should_confirm(sender, current) && (is_new || self.context.node.leader_in_contact().is_some())
+        {
             self.confirm(sender, current).await?;
         } else if held.is_news(user.as_ref(), now()) {
             self.note_contact(sender, current, key.secret, user.as_ref()).await;
         }
-        Ok(CheckinOutcome { is_new, must_rotate: held.must_rotate(current) })
+        if current.history.replaced_by.is_some() {
+            tracing::warn!(machine = %sender.serial, key_id = %current.key.id, "a replaced key has checked in");
+        }
+        // A device destroys its key before it sends the next one, which must then be taken.
+        let must_rotate = held.must_rotate(current) && held.check_room(sender, now()).is_ok();
+        Ok(CheckinOutcome { is_new, must_rotate })
     }
 
     /// Counts a new key towards the limits.
     fn reserve(&self, sender: &CheckinSender, held: &MachineHoldings) -> Result<(), Status> {
-        held.check_room(sender)?;
+        held.check_room(sender, now())?;
         self.keys_of_machine.take(sender.with_machine())?;
         if sender.proof == CheckinProof::FleetKey {
             self.keys_of_fleet

@@ -4,18 +4,21 @@ use tonic::Status;
 
 use super::{CheckinProof, CheckinSender};
 use crate::domain::enrolment::DeviceRecord;
-use crate::domain::ids::{MachineId, Role, Timestamp, UserName};
+use crate::domain::ids::{MachineId, Role, Timestamp, UserName, VolumeId};
 use crate::domain::lookup;
 use crate::domain::records::{Fingerprint, KeyState, MachineRecord};
 use crate::domain::rotation::{MachineKeyState, all_keys_of};
 use crate::domain::secrets::SecretKind;
 use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::HOUR_MS;
+use crate::domain::tally::{DAY_MS, HOUR_MS};
 
 /// A repeated check-in is recorded as a contact if the last contact is this old, in milliseconds.
 const CONTACT_EVERY_MS: u64 = 12 * HOUR_MS;
-/// Most keys of one fleet on one machine that are not replaced. More could push the real key out of a search.
+/// Most recent keys of one fleet on one machine that are not replaced. More could push the real key out of a search.
+/// Twice as many while one of them must be rotated, so that its successor finds room.
 const UNREPLACED_PER_FLEET_MAX: usize = 16;
+/// Older keys do not count: a device that rotates by itself leaves all its keys unreplaced.
+const RECENT_MS: u64 = 90 * DAY_MS;
 
 /// The stored facts about the machine of a check-in.
 pub(super) struct MachineHoldings {
@@ -58,28 +61,46 @@ impl MachineHoldings {
     /// The stored key with this secret. Of several it is the first, so a later copy never settles its rotation.
     pub fn key_with(&self, secret: Fingerprint) -> Option<&MachineKeyState> {
         let same = self.keys.iter().filter(|known| known.key.fingerprint == secret);
-        same.min_by_key(|known| (known.history.replaced_by.is_some(), known.key.position))
+        // A BitLocker key gives way to its copy under the id of its protector.
+        let gives_way = |known: &MachineKeyState| {
+            known.key.kind == SecretKind::BitlockerPassword && known.history.replaced_by.is_some()
+        };
+        same.min_by_key(|known| (gives_way(known), known.key.position))
     }
 
     /// Checks that `sender` may add a key.
-    pub fn check_room(&self, sender: &CheckinSender) -> Result<(), Status> {
-        let own = self.unreplaced().filter(|known| sender.has_escrowed(known)).count();
-        if sender.proof == CheckinProof::FleetKey && own >= UNREPLACED_PER_FLEET_MAX {
+    pub fn check_room(&self, sender: &CheckinSender, now: Timestamp) -> Result<(), Status> {
+        let own = || self.unreplaced().filter(|known| sender.has_escrowed(known));
+        let recent = own().filter(|known| now.0.saturating_sub(known.key.escrowed_at.0) < RECENT_MS).count();
+        let most = UNREPLACED_PER_FLEET_MAX * if own().any(|known| self.is_owed(known)) { 2 } else { 1 };
+        if sender.proof == CheckinProof::FleetKey && recent >= most {
             return Err(Status::failed_precondition(format!(
-                "this machine has {UNREPLACED_PER_FLEET_MAX} keys of this fleet, which is the most: an importer \
+                "this machine has {most} recent keys of this fleet, which is the most: an importer \
                  must confirm the key in use"
             )));
         }
         Ok(())
     }
 
-    /// Whether a new key is stored as pending, so that the portal lists it behind the keys of other identities.
-    /// It is not if one of those is pending: apply retires the oldest of too many pending keys.
-    pub fn stores_as_pending(&self, sender: &CheckinSender, kind: SecretKind) -> bool {
-        let others = || self.unreplaced().filter(|known| !sender.has_escrowed(known));
-        sender.proof == CheckinProof::FleetKey
-            && others().next().is_some()
-            && !others().any(|known| known.key.kind == kind && known.key.state == KeyState::Pending)
+    /// Whether a key is stored as pending, so that the portal lists it behind those in use: the copy of a replaced
+    /// key, and the key of a fleet beside those of other identities. It is not if one of those is pending: apply
+    /// retires the oldest of too many pending keys.
+    pub fn stores_as_pending(
+        &self,
+        sender: &CheckinSender,
+        kind: SecretKind,
+        volume: &VolumeId,
+        secret: Fingerprint,
+    ) -> bool {
+        let others = || {
+            self.unreplaced().filter(|known| {
+                let is_rival = known.key.volume.is_same(volume) || known.key.volume.is_of_directory();
+                is_rival && known.key.kind == kind && !sender.has_escrowed(known)
+            })
+        };
+        let is_replaced = self.key_with(secret).is_some_and(|known| known.history.replaced_by.is_some());
+        (is_replaced || (sender.proof == CheckinProof::FleetKey && others().next().is_some()))
+            && !others().any(|known| known.key.state == KeyState::Pending)
     }
 
     /// Whether to confirm `current`, which retires older keys. No escrow can add an older key, so the answer still

@@ -36,8 +36,11 @@ impl ApiCall {
         Ok(with_header(answer.await?, "strongroom-consistency", consistency))
     }
 
-    async fn document(&self, read: impl Future<Output = Result<impl Serialize, Status>>) -> ApiResult {
-        self.caught_up(async { Ok(json_response(&read.await?)) }).await
+    fn document(
+        &self,
+        read: impl Future<Output = Result<impl Serialize, Status>>,
+    ) -> impl Future<Output = ApiResult> {
+        self.caught_up(Box::pin(async { Ok(json_response(&read.await?)) }))
     }
 }
 
