@@ -173,6 +173,7 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   await page.getByLabel("Days until a report is too old").fill("99999");
   await press(page, "Preview");
   assert.match(await page.locator(".problem").innerText(), /3650/);
+  await says(page, "Please correct: Days until a report is too old");
   await inspect(page, "rules-form");
   await page.getByLabel("Days until a report is too old").fill("60");
   await press(page, "Preview");

@@ -147,7 +147,7 @@ fn history(bundle: &Bundle, past: Option<Timestamp>) -> Vec<HistoryEvent> {
     let mut events = vec![event(bundle.machine.first_seen, "First known to the cluster", String::new())];
     for known in &bundle.keys {
         let (key, history) = (&known.key, &known.history);
-        let detail = format!("Disk {}, key {:.8}", key.volume, key.id.to_string().to_uppercase());
+        let detail = format!("Key {:.8} of disk {}", key.id.to_string().to_uppercase(), key.volume);
         let steps = [
             (Some(key.escrowed_at), "Key stored"),
             (history.disclosed_at, "Key shown"),

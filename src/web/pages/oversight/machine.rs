@@ -70,7 +70,8 @@ impl MachinePage<'_> {
     }
 
     fn recover_link(&self, machine: &MachineAnswer) -> Option<String> {
-        self.v.identity(DESK).ok().map(|_| self.v.link("/", &[], ("q", machine.summary.machine.as_str())))
+        (self.v.identity(DESK).is_ok() && !machine.keys.is_empty())
+            .then(|| self.v.link("/", &[], ("q", machine.summary.machine.as_str())))
     }
 
     fn trail_link(&self, machine: &MachineAnswer) -> String {

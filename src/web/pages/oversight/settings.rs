@@ -72,7 +72,7 @@ pub(super) fn settings_of(kind: PolicyKind) -> Vec<RuleSetting> {
             ("required.os", "System disks must be encrypted", "", switch()),
             ("required.fixed", "Other built-in disks must be encrypted", "", switch()),
             ("required.removable", "Removable disks must be encrypted", "", switch()),
-            ("recovery_key", "Their keys must be stored", "", switch()),
+            ("recovery_key", "Keys of encrypted disks must be stored", "", switch()),
             ("minimum_cipher.os", "Weakest cipher of system disks", "", ciphers()),
             ("minimum_cipher.fixed", "Weakest cipher of other built-in disks", "", ciphers()),
             ("minimum_cipher.removable", "Weakest cipher of removable disks", "", ciphers()),
