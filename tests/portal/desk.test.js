@@ -210,7 +210,7 @@ test("an officer sees the age of the last verified backup, and the help desk doe
   const officer = await signedIn(cluster, "officer");
   await says(officer, "There is no verified backup.");
   for (const step of ["freeze", "thaw"]) {
-    await cluster.cli("operator", "backup", "hook", step, "--config", cluster.nodes[2].config);
+    await cluster.cli("operator", "backup", "hook", step, "--config", cluster.nodes[0].config);
   }
   await eventually(async () => {
     await officer.reload();
