@@ -80,7 +80,7 @@ async fn main() {
     // `cargo bench` passes a flag of its own.
     let machines = std::env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(MACHINES);
     let beginning = running::now_ms() - BEFORE_MS;
-    let mut test = running::form(tempfile::tempdir().expect("a directory"), CONFIG).await;
+    let mut test = running::form(running::program(), tempfile::tempdir().expect("a directory"), CONFIG).await;
     running::takes_compliance(&test).await;
 
     load::machines(&test, machines).await.show("machines imported");

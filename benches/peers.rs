@@ -4,7 +4,7 @@
 //! on disk, run on one disk with real fsync and mutual TLS. They are driven in turn with the same closed
 //! loop: each client has its own connection, and sends its next write when the last one is answered. Two
 //! lower bounds stand beside them: one writer that appends the same bytes with `fdatasync`, and a gRPC server
-//! over mutual TLS that only echoes. Then lookups, reveals, bulk imports, restarts, failovers and snapshots
+//! over mutual TLS that only echoes. Then visits of devices, lookups, reveals, bulk imports, restarts, failovers and snapshots
 //! under load are measured for ours alone. `README.md` beside this file has the details and results.
 //! `STRONGROOM_PROGRAM` measures another binary than the one that is built with the bench. Systems that are
 //! not installed are skipped with a message.
@@ -28,6 +28,9 @@ mod figures;
 mod keys;
 #[path = "peers/load.rs"]
 mod load;
+#[allow(dead_code, reason = "only the documents are needed here")]
+#[path = "shared/machines.rs"]
+mod machines;
 #[path = "peers/meter.rs"]
 mod meter;
 #[path = "shared/metrics.rs"]
@@ -56,10 +59,13 @@ mod systems;
 mod trust;
 #[path = "shared/upload.rs"]
 mod upload;
+#[path = "peers/visits.rs"]
+mod visits;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
 use figures::{Figures, Table};
 use systems::Systems;
@@ -77,15 +83,57 @@ struct Arguments {
     /// Duration of each measurement.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
-    /// Numbers of concurrent clients, up to 1,024.
-    #[arg(long, default_value = "1,64,256", value_delimiter = ',', value_parser = clients)]
+    /// Numbers of concurrent clients, up to 2,560.
+    #[arg(long, default_value = "1,64,256,640,2560", value_delimiter = ',', value_parser = clients)]
     clients: Vec<usize>,
+    /// Fills every system with so many keys, and compares again with 64 and 256 clients.
+    #[arg(long, default_value = "300000,1000000", value_delimiter = ',')]
+    keys: Vec<u64>,
+    /// Another etcd program, beside the one in the search path.
+    #[arg(long, value_name = "PROGRAM")]
+    etcd: Vec<PathBuf>,
+    /// Another build of Strongroom, which takes turns with this one.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Vec<PathBuf>,
+    /// Only these parts of the bench.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
     /// Machines in the cluster whose snapshots are measured.
     #[arg(long, default_value_t = 100_000)]
     machines: u64,
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Writes with each number of `--clients`.
+    Writes,
+    /// Writes over each number of `--keys`.
+    Filled,
+    /// etcd takes part in the writes.
+    Etcd,
+    /// PostgreSQL takes part in the writes.
+    Postgres,
+    /// The echo and `fdatasync` take part in the writes.
+    Bounds,
+    /// Whole visits of devices.
+    Visits,
+    /// Lookups and reveals.
+    Reads,
+    /// Imports, a restart, failovers and snapshots.
+    Operations,
+}
+
+impl Arguments {
+    fn has(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+
+    fn time(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
 }
 
 fn clients(text: &str) -> Result<usize, String> {
@@ -96,46 +144,46 @@ fn clients(text: &str) -> Result<usize, String> {
 #[tokio::main]
 async fn main() {
     let arguments = Arguments::parse();
-    let time = Duration::from_secs(arguments.seconds);
     let disk = disk::Disk::of(&std::env::temp_dir());
     println!("{}", disk.machine());
     println!("{} rounds of {} s; {}\n", arguments.rounds, arguments.seconds, payload::description());
 
-    let mut systems = Systems::start(disk).await;
+    let mut systems = Systems::start(disk, &arguments).await;
     let mut table = Table::default();
-    compare(&systems, &arguments, time, &mut table).await;
+    if arguments.has(Part::Writes) {
+        compare(&systems, &arguments, 0, &arguments.clients, &mut table).await;
+    }
+    ours_alone::requests(&systems.ours(), &arguments).await;
+    for keys in arguments.keys.iter().filter(|_| arguments.has(Part::Filled)) {
+        systems.fill(*keys).await;
+        compare(&systems, &arguments, *keys, &[64, 256], &mut table).await;
+    }
     table.show();
     systems.stop_others().await;
 
-    let (ours, disk) = systems.into_ours();
-    ours_alone::measure(ours, time, arguments.rounds, &table).await;
-    ours_alone::snapshots_under_load(&disk, arguments.machines).await;
-}
-
-/// Drives all systems in turn.
-async fn compare(systems: &Systems, arguments: &Arguments, time: Duration, table: &mut Table) {
-    for (turn, clients) in arguments.clients.iter().copied().enumerate() {
-        for round in 1..=arguments.rounds {
-            if turn == 0 {
-                systems.rest().await;
-                let figures = Figures::of(&systems.sync(time).await);
-                progress(round, 1, figures::SYNC, &figures);
-                table.note(1, figures::SYNC, figures);
-            }
-            for system in systems.all() {
-                systems.rest().await;
-                let run = system.run(clients, time, systems.disk()).await;
-                if let Some(failure) = &run.first_failure {
-                    eprintln!("{}: {} failed; the first: {failure}", system.name(), run.failed);
-                }
-                let figures = Figures::of(&run);
-                progress(round, clients, system.name(), &figures);
-                table.note(clients, system.name(), figures);
-            }
-        }
+    if arguments.has(Part::Operations) {
+        let (ours, disk) = systems.into_ours();
+        ours_alone::operations(ours, &arguments).await;
+        ours_alone::snapshots_under_load(&disk, arguments.machines).await;
     }
 }
 
-fn progress(round: u64, clients: usize, name: &str, figures: &Figures) {
-    eprintln!("round {round}, {clients} clients, {name}: {:.0} a second", figures.rate);
+/// Drives all systems in turn. Each holds at least `keys` keys.
+async fn compare(systems: &Systems, arguments: &Arguments, keys: u64, clients: &[usize], table: &mut Table) {
+    for clients in clients.iter().copied() {
+        for round in 1..=arguments.rounds {
+            let mut note = |name: &str, run: load::Run| {
+                let figures = Figures::of(&run);
+                eprintln!("round {round}, {clients} clients, {name}: {:.0} a second", figures.rate);
+                table.note((keys, clients), name, figures);
+            };
+            if clients == 1 && arguments.has(Part::Bounds) {
+                note("fdatasync", systems.disk().sync(arguments.time()).await);
+            }
+            for system in systems.all().iter().filter(|system| keys == 0 || system.stores()) {
+                systems.rest().await;
+                note(system.name(), system.run(clients, arguments.time(), systems.disk()).await);
+            }
+        }
+    }
 }

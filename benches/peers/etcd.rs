@@ -3,6 +3,7 @@
 //!
 //! The few fields that are needed of its protocol are numbered as in etcd's API documentation.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +15,7 @@ use tonic::transport::Channel;
 use crate::echo::unary;
 use crate::load::Client;
 use crate::payload;
-use crate::process::{Process, command, free_ports, installed, run};
+use crate::process::{Process, command, free_ports, run};
 use crate::trust::{Trust, channel};
 
 /// How to install it.
@@ -23,6 +24,9 @@ pub const INSTALL: &str =
 
 const NAMES: [&str; 3] = ["node1", "node2", "node3"];
 const PUT: &str = "/etcdserverpb.KV/Put";
+const TXN: &str = "/etcdserverpb.KV/Txn";
+/// Most puts in a transaction, by default.
+const TXN_PUTS: u64 = 128;
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// A running cluster; it ends when dropped.
@@ -49,6 +53,25 @@ struct PutRequest {
     value: Vec<u8>,
 }
 
+impl PutRequest {
+    fn number(n: u64) -> Self {
+        let (key, value) = payload::key_and_value(n);
+        Self { key: key.into(), value }
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, required, tag = "2")]
+    request_put: PutRequest,
+}
+
 /// Its fields are not needed.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
@@ -71,12 +94,12 @@ struct ResponseHeader {
 }
 
 impl Etcd {
-    /// Starts the cluster; `None` if etcd is not installed.
-    pub async fn start(trust: &Trust, dir: TempDir) -> Option<Self> {
-        let program = installed("etcd")?;
+    /// Starts a cluster of `program`.
+    pub async fn start(program: &Path, trust: &Trust, dir: TempDir) -> Self {
+        let program = program.canonicalize().expect("an etcd program");
         let mut asked = command(&program, None);
         asked.arg("--version");
-        let version = run(asked).await.lines().next().unwrap_or_default().to_owned();
+        let version = run(asked).await.lines().next().unwrap_or_default().replace(" Version:", "");
 
         trust.write(&dir.path().join("tls"));
         let ports: [u16; 6] = free_ports();
@@ -92,7 +115,7 @@ impl Etcd {
         }
         let tls = trust.tls(FileNames::CLIENT);
         let order = order(&mut nodes, &tls).await;
-        Some(Self { version, nodes, order, tls, puts: Arc::default(), _dir: dir })
+        Self { version, nodes, order, tls, puts: Arc::default(), _dir: dir }
     }
 
     pub fn version(&self) -> &str {
@@ -111,6 +134,20 @@ impl Etcd {
             clients.push(EtcdClient { channel, puts: self.puts.clone() });
         }
         clients
+    }
+
+    /// Puts keys until there are so many.
+    pub async fn fill(&self, keys: u64) {
+        let fill = async |EtcdClient { channel, puts }| {
+            while puts.load(Ordering::Relaxed) < keys {
+                let first = puts.fetch_add(TXN_PUTS, Ordering::Relaxed);
+                let success = (first..first + TXN_PUTS)
+                    .map(|n| RequestOp { request_put: PutRequest::number(n) })
+                    .collect();
+                let PutResponse {} = unary(&channel, TXN, TxnRequest { success }).await.expect("put");
+            }
+        };
+        futures_util::future::join_all(self.clients(16).await.into_iter().map(fill)).await;
     }
 
     pub async fn stop(&mut self) {
@@ -179,8 +216,8 @@ pub struct EtcdClient {
 
 impl Client for EtcdClient {
     async fn request(&mut self) -> Result<(), String> {
-        let (key, value) = payload::key_and_value(self.puts.fetch_add(1, Ordering::Relaxed));
-        let PutResponse {} = unary(&self.channel, PUT, PutRequest { key: key.into(), value }).await?;
+        let put = PutRequest::number(self.puts.fetch_add(1, Ordering::Relaxed));
+        let PutResponse {} = unary(&self.channel, PUT, put).await?;
         Ok(())
     }
 }

@@ -2,11 +2,8 @@
 
 use crate::load::Run;
 
-pub const ECHO: &str = "gRPC echo";
-pub const ETCD: &str = "etcd";
+/// The name of the measured build.
 pub const OURS: &str = "strongroom";
-pub const POSTGRES: &str = "PostgreSQL";
-pub const SYNC: &str = "fdatasync";
 
 /// The number of writes to which processor time refers.
 const WRITES: f64 = 1_000.0;
@@ -67,62 +64,48 @@ pub fn median(mut of: Vec<f64>) -> Option<f64> {
     Some(if of.len().is_multiple_of(2) { f64::midpoint(of[middle - 1], *upper) } else { *upper })
 }
 
-/// All figures, by the number of clients and the system, in the order of the runs.
+/// The keys that every system held at least, and the number of clients.
+type Setting = (u64, usize);
+
+/// All figures, by the setting and the system, in the order of the runs.
 #[derive(Default)]
-pub struct Table(Vec<(usize, &'static str, Vec<Figures>)>);
+pub struct Table(Vec<(Setting, String, Vec<Figures>)>);
 
 impl Table {
-    pub fn note(&mut self, clients: usize, name: &'static str, figures: Figures) {
-        let row = self.0.iter_mut().find(|(of, named, _)| (*of, *named) == (clients, name));
-        match row {
+    pub fn note(&mut self, setting: Setting, name: &str, figures: Figures) {
+        match self.0.iter_mut().find(|(of, named, _)| *of == setting && named == name) {
             Some((.., runs)) => runs.push(figures),
-            None => self.0.push((clients, name, vec![figures])),
+            None => self.0.push((setting, name.to_owned(), vec![figures])),
         }
     }
 
-    /// The numbers of clients with which ours was driven.
-    pub fn clients(&self) -> Vec<usize> {
-        let ours = self.0.iter().filter(|(_, name, _)| *name == OURS);
-        ours.map(|(clients, ..)| *clients).collect()
-    }
-
-    pub fn median(&self, clients: usize, name: &str) -> Option<Figures> {
-        let (.., runs) = self.0.iter().find(|(of, named, _)| (*of, *named) == (clients, name))?;
+    fn median(&self, setting: Setting, name: &str) -> Option<Figures> {
+        let (.., runs) = self.0.iter().find(|(of, named, _)| *of == setting && named == name)?;
         Figures::median(runs)
     }
 
-    /// Prints medians, then ratios.
+    /// Prints the medians, and the ratios of ours to each.
     pub fn show(&self) {
         println!(
-            "| clients | system | a second | p50 ms | p99 ms | CPU s per 1,000 | load's CPU s per 1,000 | \
-             disk flushes a write | failed |\n|--:|---|--:|--:|--:|--:|--:|--:|--:|"
+            "\n| keys | clients | system | a second | p50 ms | p99 ms | CPU ms | load's | flushes | failed | \
+             ours to it: rate, p50, p99 |\n|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|---|"
         );
-        for (clients, name, runs) in &self.0 {
+        for (setting @ (keys, clients), name, runs) in &self.0 {
             let Some(Figures { rate, p50, p99, cpu, own_cpu, flushes, failed }) = Figures::median(runs)
             else {
                 continue;
             };
+            let ratios = self
+                .median(*setting, OURS)
+                .filter(|_| name != OURS)
+                .map(|ours| format!("{:.2}, {:.2}, {:.2}", ours.rate / rate, ours.p50 / p50, ours.p99 / p99));
             println!(
-                "| {clients} | {name} | {rate:.0} | {p50:.2} | {p99:.2} | {} | {own_cpu:.3} | {} | {failed} |",
+                "| {keys} | {clients} | {name} | {rate:.0} | {p50:.2} | {p99:.2} | {} | {own_cpu:.3} | {} | {failed} | {} |",
                 or_dash(cpu, 3),
                 or_dash(flushes, 2),
+                ratios.unwrap_or_default(),
             );
         }
-        println!("\n| clients | ours to | a second | p50 | p99 | CPU |\n|--:|---|--:|--:|--:|--:|");
-        for clients in self.clients() {
-            for other in [ETCD, POSTGRES, ECHO, SYNC] {
-                self.show_ratio(clients, other);
-            }
-        }
-    }
-
-    fn show_ratio(&self, clients: usize, other: &str) {
-        let (Some(ours), Some(theirs)) = (self.median(clients, OURS), self.median(clients, other)) else {
-            return;
-        };
-        let cpu = ours.cpu.zip(theirs.cpu).map(|(ours, theirs)| ours / theirs);
-        let (rate, p50, p99) = (ours.rate / theirs.rate, ours.p50 / theirs.p50, ours.p99 / theirs.p99);
-        println!("| {clients} | {other} | {rate:.2} | {p50:.2} | {p99:.2} | {} |", or_dash(cpu, 2));
     }
 }
 

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt as _, stream};
 use hdrhistogram::Histogram;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
@@ -11,7 +12,11 @@ use tokio::task::JoinSet;
 use crate::meter::{Meter, Used};
 
 /// Most concurrent clients.
-pub const CLIENTS_MAX: usize = 1_024;
+pub const CLIENTS_MAX: usize = 2_560;
+/// Clients that connect at once, so that no handshake times out.
+const CONNECTING_MAX: usize = 128;
+/// Our nodes write their bases after a second without entries. That work belongs to the run.
+const AFTERMATH: Duration = Duration::from_millis(1_100);
 /// Times are recorded with three digits, up to a minute: clients give up sooner.
 const DIGITS: u8 = 3;
 const LONGEST_US: u64 = 60_000_000;
@@ -27,7 +32,7 @@ pub struct Run {
     /// Durations of answered requests, in microseconds.
     pub times: Histogram<u64>,
     pub failed: u64,
-    pub first_failure: Option<String>,
+    first_failure: Option<String>,
     /// From the first request to the last answer.
     pub took: Duration,
     pub used: Used,
@@ -71,19 +76,21 @@ pub async fn closed_loop<C: Client>(clients: Vec<C>, time: Duration, meter: &Met
         total.add(ended.expect("no client panics"));
     }
     total.took = began.elapsed();
+    if let Some(failure) = &total.first_failure {
+        eprintln!("{} failed; the first: {failure}", total.failed);
+    }
+    tokio::time::sleep(AFTERMATH).await;
+    meter.rest().await;
     total.used = meter.since(&before);
     total
 }
 
 async fn connected<C: Client>(clients: Vec<C>) -> Vec<C> {
-    let mut connecting = JoinSet::new();
-    for mut client in clients {
-        connecting.spawn(async move {
-            client.request().await.expect("a first request is answered");
-            client
-        });
-    }
-    connecting.join_all().await
+    let connecting = stream::iter(clients).map(async |mut client| {
+        client.request().await.expect("a first request is answered");
+        client
+    });
+    connecting.buffered(CONNECTING_MAX).collect().await
 }
 
 async fn one<C: Client>(mut client: C, time: Duration, start: Arc<Barrier>) -> Run {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 /// Ticks per second in `/proc/PID/stat`: `USER_HZ`, which is constant on Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -12,6 +13,13 @@ const PARENT: usize = 1;
 const TIMES: std::ops::Range<usize> = 11..15;
 /// Position of the flushes in the `stat` of a block device, since Linux 5.5.
 const FLUSHES: usize = 15;
+
+/// The period over which processes are checked for rest.
+const REST: Duration = Duration::from_millis(300);
+/// Most seconds of processor time in that period: their background work takes less.
+const REST_MAX_CPU: f64 = 0.05;
+/// Longest wait for rest.
+const REST_WAIT: Duration = Duration::from_secs(60);
 
 /// Reads the counters of some processes and a disk.
 pub struct Meter {
@@ -53,6 +61,19 @@ impl Meter {
             stat.split_whitespace().nth(FLUSHES)?.parse().ok()
         });
         Reading { ticks, own_ticks, flushes }
+    }
+
+    /// Waits until the processes have finished the work that they had put off.
+    pub async fn rest(&self) {
+        let began = Instant::now();
+        while began.elapsed() < REST_WAIT {
+            let before = self.read();
+            tokio::time::sleep(REST).await;
+            if self.since(&before).cpu.is_none_or(|cpu| cpu <= REST_MAX_CPU) {
+                return;
+            }
+        }
+        eprintln!("the systems do not come to rest");
     }
 
     pub fn since(&self, before: &Reading) -> Used {

@@ -1,18 +1,28 @@
 //! Three nodes of ours with default settings. Each request of a client escrows a new key and gets a signed
 //! receipt.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom::domain::ids::NodeId;
+use futures_util::stream;
+use strongroom::client::{BulkAnswer, ClientError};
+use strongroom::domain::ids::{NodeId, Role};
+use strongroom::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 
 use crate::common::{ALL, TestCluster};
 use crate::load::Client;
 use crate::{payload, running};
 
+/// Clients with one certificate: a node takes 512 connections of an identity.
+const CLIENTS_PER_IDENTITY: usize = 1_500;
+/// Keys of one call of an import.
+pub const STREAM: u64 = 16_384;
+
 /// A running cluster; it ends when dropped.
 pub struct Ours {
+    pub name: String,
     pub test: TestCluster,
     /// The number of keys that clients have escrowed, and of the next one: they are numbered from 0.
     pub escrows: Arc<AtomicU64>,
@@ -20,8 +30,46 @@ pub struct Ours {
 
 impl Ours {
     /// Starts a cluster with additional lines in the configuration of its nodes.
-    pub async fn start(dir: TempDir, config: &str) -> Self {
-        Self { test: running::form(dir, config).await, escrows: Arc::default() }
+    pub async fn start(name: &str, program: PathBuf, dir: TempDir, config: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            test: running::form(program, dir, config).await,
+            escrows: Arc::default(),
+        }
+    }
+
+    /// The profile of this name. It is issued at the first call.
+    pub fn profile(&self, role: Role, name: &str) -> PathBuf {
+        let layout = self.test.cluster.layout();
+        let profile = layout.profile(name);
+        if !profile.exists() {
+            let authority = Authority::open(&layout.authority()).expect("a CA");
+            let issued = authority.issue(IssueRequest::new(role, name)).expect("a certificate");
+            authority.write_profile(&profile, &issued).expect("a profile");
+        }
+        profile
+    }
+
+    /// Imports keys until there are so many.
+    pub async fn fill(&self, keys: u64) {
+        while let missing @ 1.. = keys.saturating_sub(self.escrows.load(Ordering::Relaxed)) {
+            self.import(missing.min(STREAM)).await;
+        }
+    }
+
+    /// Imports new keys. Repeats this, which is safe, if the cluster does not answer in time.
+    pub async fn import(&self, count: u64) {
+        let (client, first) =
+            (self.test.client("importer", &ALL), self.escrows.fetch_add(count, Ordering::Relaxed));
+        loop {
+            let all = stream::iter((first..first + count).map(|n| ((), payload::deposit(n))));
+            let answered = |(), answer| assert!(matches!(answer, BulkAnswer::Kept(_)), "{answer:?}");
+            match client.escrow_many(all, answered).await {
+                Ok(()) => return,
+                Err(error @ ClientError::Unavailable { .. }) => eprintln!("imported again: {error}"),
+                Err(error) => panic!("{error}"),
+            }
+        }
     }
 
     pub fn pids(&self) -> Vec<u32> {
@@ -30,8 +78,13 @@ impl Ours {
 
     /// Clients that escrow keys.
     pub async fn clients(&self, count: usize) -> Vec<EscrowClient> {
-        let clients = self.connections("importer", count).await.into_iter();
-        clients.map(|client| EscrowClient { client, escrows: self.escrows.clone() }).collect()
+        let mut clients = Vec::new();
+        for first in (0..count).step_by(CLIENTS_PER_IDENTITY) {
+            let name = format!("load-{first}");
+            self.profile(Role::Importer, &name);
+            clients.extend(self.connections(&name, CLIENTS_PER_IDENTITY.min(count - first)).await);
+        }
+        clients.into_iter().map(|client| EscrowClient { client, escrows: self.escrows.clone() }).collect()
     }
 
     /// Clients with the credentials of `profile`: the first at the leader, the next ones at the other nodes

@@ -1,32 +1,30 @@
-//! Measurements of ours alone: lookups, reveals, bulk imports, restarts, failovers, and escrows during
+//! Measurements of ours alone: visits, lookups, reveals, bulk imports, restarts, failovers, and escrows during
 //! snapshots.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use futures_util::stream;
-use strongroom::client::{BulkAnswer, ClientError};
 use strongroom::domain::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 
-use crate::common::{ALL, SOON, TestCluster};
+use crate::common::{ALL, SOON};
 use crate::disk::Disk;
-use crate::figures::{Figures, OURS, Table, median};
+use crate::figures::{Figures, OURS, median};
 use crate::keys::key;
 use crate::load::{Client, closed_loop};
 use crate::meter::Meter;
-use crate::ours::Ours;
+use crate::ours::{Ours, STREAM};
 use crate::payload::deposit;
 use crate::restart::{Started, start};
 use crate::steady::{Steady, Tally};
-use crate::{running, snapshots};
+use crate::{Arguments, Part, machines, running, snapshots, visits};
 
-/// Clients that look up or reveal keys.
+/// Clients that visit, look up or reveal keys.
 const CLIENTS: usize = 64;
 /// Distance between two requested keys.
 const STRIDE: u64 = 7_919;
-/// Keys of one call of the client.
-const STREAM: u64 = 16_384;
+/// Fewest keys among which they look.
+const KEYS_MIN: u64 = 100_000;
 /// Keys that are escrowed while a node is down.
 const MISSED: u64 = 20_000;
 /// Number of failovers.
@@ -42,37 +40,66 @@ const TURNS_MAX: u64 = 20;
 const BEFORE_MS: u64 = 24 * TURN_MS;
 const TURN_MS: u64 = 60 * 60 * 1_000;
 
-/// Measures and prints everything but snapshots.
-pub async fn measure(mut ours: Ours, time: Duration, rounds: u64, table: &Table) {
-    println!("\n| of ours alone | a second | p50 ms | p99 ms | a CPU second of the nodes | failed |");
+#[derive(Clone, Copy)]
+enum Request {
+    Visit { is_first: bool },
+    Lookup,
+    Reveal,
+}
+
+/// Measures and prints the requests that other systems do not have. The builds take turns.
+pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
+    println!("| {CLIENTS} clients | a second | p50 ms | p99 ms | a CPU second of the nodes | failed |");
     println!("|---|--:|--:|--:|--:|--:|");
-    let keys = ours.escrows.load(Ordering::Relaxed);
-    let (mut lookups, mut reveals) = (Vec::new(), Vec::new());
-    for _ in 0..rounds {
-        let clients = readers(&ours).await.map(|(client, next)| Lookup { client, keys, next });
-        lookups.push(driven(&ours, clients.collect(), time).await);
-        let clients = readers(&ours).await.map(|(client, next)| Reveal { client, keys, next });
-        reveals.push(driven(&ours, clients.collect(), time).await);
+    let all = [
+        (Part::Visits, Request::Visit { is_first: true }, "visits, full handshake"),
+        (Part::Visits, Request::Visit { is_first: false }, "visits of a running agent"),
+        (Part::Reads, Request::Lookup, "lookups"),
+        (Part::Reads, Request::Reveal, "reveals"),
+    ];
+    for (_, request, what) in all.into_iter().filter(|(part, ..)| arguments.has(*part)) {
+        let mut runs = vec![Vec::new(); builds.len()];
+        for _ in 0..arguments.rounds {
+            for (ours, runs) in builds.iter().zip(&mut runs) {
+                runs.push(request.measure(ours, arguments.time()).await);
+            }
+        }
+        for (ours, runs) in builds.iter().zip(runs) {
+            show(&if ours.name == OURS { what.to_owned() } else { format!("{what}, {}", ours.name) }, &runs);
+        }
     }
-    show(&format!("lookups, local, {CLIENTS} clients"), &lookups);
-    show(&format!("reveals, {CLIENTS} clients"), &reveals);
+}
+
+impl Request {
+    async fn measure(self, ours: &Ours, time: Duration) -> Figures {
+        if let Self::Visit { is_first } = self {
+            return driven(ours, visits::devices(ours, CLIENTS, is_first).await, time).await;
+        }
+        ours.fill(KEYS_MIN).await;
+        let keys = ours.escrows.load(Ordering::Relaxed);
+        let readers = ours.connections("helpdesk-advanced", CLIENTS).await.into_iter().zip(0..);
+        if matches!(self, Self::Lookup) {
+            driven(ours, readers.map(|(client, next)| Lookup { client, keys, next }).collect(), time).await
+        } else {
+            driven(ours, readers.map(|(client, next)| Reveal { client, keys, next }).collect(), time).await
+        }
+    }
+}
+
+/// Measures and prints imports, memory, a restart and failovers.
+pub async fn operations(mut ours: Ours, arguments: &Arguments) {
     println!();
-    import_rate(&ours, time, rounds, table).await;
+    show_import_rate(&ours, arguments).await;
+    let peaks = ours.pids().into_iter().map(|pid| machines::memory_mib(&pid.to_string()).1);
+    println!("- memory of a node in this whole run: at most {} MiB", peaks.max().unwrap_or(0));
     show_restart(&mut ours).await;
     show_failovers(&mut ours).await;
 }
 
-/// Clients that may reveal keys, each with the number of its first key.
-async fn readers(ours: &Ours) -> impl Iterator<Item = (strongroom::client::Client, u64)> {
-    ours.connections("helpdesk-advanced", CLIENTS).await.into_iter().zip(0..)
-}
-
 async fn driven<C: Client>(ours: &Ours, clients: Vec<C>, time: Duration) -> Figures {
-    let run = closed_loop(clients, time, &Meter::new(ours.pids(), None)).await;
-    if let Some(failure) = &run.first_failure {
-        eprintln!("{OURS}: {} failed; the first: {failure}", run.failed);
-    }
-    Figures::of(&run)
+    let meter = Meter::new(ours.pids(), None);
+    meter.rest().await;
+    Figures::of(&closed_loop(clients, time, &meter).await)
 }
 
 fn show(what: &str, runs: &[Figures]) {
@@ -119,44 +146,17 @@ impl Client for Reveal {
     }
 }
 
-/// Prints the median rate of bulk imports, and its ratio to the rates of single escrows.
-async fn import_rate(ours: &Ours, time: Duration, rounds: u64, table: &Table) {
-    let mut rates = Vec::new();
-    for _ in 0..rounds {
-        let (began, mut count) = (Instant::now(), 0);
-        while began.elapsed() < time {
-            count += import(&ours.test, ours.escrows.fetch_add(STREAM, Ordering::Relaxed), STREAM).await;
-        }
-        rates.push(count as f64 / began.elapsed().as_secs_f64());
+/// Prints the rate of a bulk import.
+async fn show_import_rate(ours: &Ours, arguments: &Arguments) {
+    let (began, mut count) = (Instant::now(), 0);
+    while began.elapsed().as_secs() < arguments.seconds * arguments.rounds {
+        ours.import(STREAM).await;
+        count += STREAM;
     }
-    let rate = median(rates).unwrap_or(f64::NAN);
-    let times = table.clients().into_iter().filter_map(|clients| {
-        let single = table.median(clients, OURS)?.rate;
-        Some(format!("{:.1} times that of {clients} clients", rate / single))
-    });
     println!(
-        "- bulk import, one importer: {rate:.0} keys a second; {}",
-        times.collect::<Vec<_>>().join(", ")
+        "- bulk import, one importer: {:.0} keys a second",
+        count as f64 / began.elapsed().as_secs_f64()
     );
-}
-
-/// Imports keys from number `first` on, and returns how many. Repeats this, which is safe, if the cluster
-/// does not answer in time.
-async fn import(test: &TestCluster, first: u64, count: u64) -> u64 {
-    let client = test.client("importer", &ALL);
-    loop {
-        let mut kept = 0;
-        let all = stream::iter((first..first + count).map(|n| ((), deposit(n))));
-        let answered = |(), answer| {
-            assert!(matches!(answer, BulkAnswer::Kept(_)), "{answer:?}");
-            kept += 1;
-        };
-        match client.escrow_many(all, answered).await {
-            Ok(()) => return kept,
-            Err(error @ ClientError::Unavailable { .. }) => eprintln!("imported again: {error}"),
-            Err(error) => panic!("{error}"),
-        }
-    }
 }
 
 /// Kills a follower, and restarts it after more keys have come.
@@ -164,14 +164,13 @@ async fn show_restart(ours: &mut Ours) {
     let leader = ours.test.leader().await;
     let node = *ALL.iter().find(|node| **node != leader).expect("there are three");
     ours.test.cluster.kill(node).await.expect("killed");
-    let first = ours.escrows.fetch_add(MISSED, Ordering::Relaxed);
-    import(&ours.test, first, MISSED).await;
+    ours.import(MISSED).await;
     let Started { answers, ready, caught_up } = start(&mut ours.test, node).await;
     let [answers, ready, caught_up] = [answers, ready, caught_up].map(|took| took.as_secs_f64());
     println!(
         "- restart after kill -9, {} keys kept, {MISSED} of them missed: answers after {answers:.2} s, \
          ready after {ready:.2} s, caught up after {caught_up:.2} s",
-        first + MISSED,
+        ours.escrows.load(Ordering::Relaxed),
     );
 }
 
@@ -203,10 +202,10 @@ async fn show_failovers(ours: &mut Ours) {
 
 /// Measures and prints escrows during snapshots of a cluster with so many machines.
 pub async fn snapshots_under_load(disk: &Disk, machines: u64) {
-    let ours = Ours::start(disk.directory(), SNAPSHOTS_OFTEN).await;
+    let ours = Ours::start(OURS, running::program(), disk.directory(), SNAPSHOTS_OFTEN).await;
     let test = &ours.test;
     running::takes_compliance(test).await;
-    import(test, 0, machines).await;
+    ours.fill(machines).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
 
     let mut steady = Steady::new(test).await;

@@ -33,6 +33,8 @@ const USER: &str = "postgres";
 const CONNECTIONS: usize = CLIENTS_MAX + 44;
 const TABLE: &str = "CREATE TABLE escrow (id text PRIMARY KEY, record bytea NOT NULL)";
 const INSERT: &str = "INSERT INTO escrow (id, record) VALUES ($1, $2)";
+const INSERT_MANY: &str = "INSERT INTO escrow SELECT * FROM unnest($1::text[], $2::bytea[])";
+const MANY_ROWS: u64 = 10_000;
 const STANDBYS: &str = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'";
 
 /// A running primary and its standbys; they end when dropped.
@@ -99,6 +101,17 @@ impl Postgres {
             clients.push(PostgresClient { client, insert, rows: self.rows.clone() });
         }
         clients
+    }
+
+    /// Inserts rows until there are so many.
+    pub async fn fill(&self, keys: u64) {
+        let client = connect(&self.tls, self.port).await.expect("connected");
+        while self.rows.load(Ordering::Relaxed) < keys {
+            let first = self.rows.fetch_add(MANY_ROWS, Ordering::Relaxed);
+            let (ids, records): (Vec<_>, Vec<_>) =
+                (first..first + MANY_ROWS).map(payload::key_and_value).unzip();
+            client.execute(INSERT_MANY, &[&ids, &records]).await.expect("inserted");
+        }
     }
 
     pub async fn stop(&mut self) {

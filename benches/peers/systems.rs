@@ -1,24 +1,18 @@
 //! The compared systems, and how they are driven in turn.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::disk::Disk;
 use crate::echo::Echo;
 use crate::etcd::{self, Etcd};
-use crate::figures;
+use crate::figures::OURS;
 use crate::load::{Run, closed_loop};
 use crate::meter::Meter;
 use crate::ours::Ours;
 use crate::postgres::{self, Postgres};
-use crate::running;
+use crate::process::installed;
 use crate::trust::Trust;
-
-/// The period over which the systems are checked for rest.
-const REST: Duration = Duration::from_millis(300);
-/// Most seconds of processor time in that period: their background work takes less.
-const REST_MAX_CPU: f64 = 0.05;
-/// Longest wait for rest.
-const REST_WAIT: Duration = Duration::from_secs(15);
+use crate::{Arguments, Part, running};
 
 /// One of the systems.
 pub enum System {
@@ -36,25 +30,34 @@ pub struct Systems {
 
 impl Systems {
     /// Starts the systems and prints their versions.
-    pub async fn start(disk: Disk) -> Self {
+    pub async fn start(disk: Disk, arguments: &Arguments) -> Self {
         let trust = Trust::new(disk.directory());
-        let mut all = vec![System::Ours(Ours::start(disk.directory(), "").await)];
-        println!("{}: {}", figures::OURS, running::program().display());
-        match Etcd::start(&trust, disk.directory()).await {
-            Some(etcd) => {
-                println!("{}: {}", figures::ETCD, etcd.version());
-                all.push(System::Etcd(etcd));
-            }
-            None => println!("{}: SKIPPED, it is not installed: {}", figures::ETCD, etcd::INSTALL),
+        println!("{OURS}: {}", running::program().display());
+        let mut all = vec![System::Ours(Ours::start(OURS, running::program(), disk.directory(), "").await)];
+        for program in &arguments.against {
+            let name = program.display().to_string();
+            all.push(System::Ours(Ours::start(&name, program.clone(), disk.directory(), "").await));
         }
-        match Postgres::start(&trust, disk.directory()).await {
-            Some(postgres) => {
-                println!("{}: {}", figures::POSTGRES, postgres.version());
-                all.push(System::Postgres(postgres));
+        if arguments.has(Part::Etcd) {
+            if installed("etcd").is_none() {
+                println!("etcd: SKIPPED, it is not installed: {}", etcd::INSTALL);
             }
-            None => println!("{}: SKIPPED, it is not installed: {}", figures::POSTGRES, postgres::INSTALL),
+            for program in installed("etcd").iter().chain(&arguments.etcd) {
+                all.push(System::Etcd(Etcd::start(program, &trust, disk.directory()).await));
+            }
         }
-        all.push(System::Echo(Echo::start(&trust).await));
+        if arguments.has(Part::Postgres) {
+            match Postgres::start(&trust, disk.directory()).await {
+                Some(postgres) => {
+                    println!("{}", postgres.version());
+                    all.push(System::Postgres(postgres));
+                }
+                None => println!("PostgreSQL: SKIPPED, it is not installed: {}", postgres::INSTALL),
+            }
+        }
+        if arguments.has(Part::Bounds) {
+            all.push(System::Echo(Echo::start(&trust).await));
+        }
         println!();
         Self { disk, all }
     }
@@ -67,23 +70,30 @@ impl Systems {
         &self.disk
     }
 
-    /// Measures the lower bound of the disk.
-    pub async fn sync(&self, time: Duration) -> Run {
-        self.disk.sync(time).await
+    /// The builds of ours, the measured one first.
+    pub fn ours(&self) -> Vec<&Ours> {
+        self.all
+            .iter()
+            .filter_map(|system| if let System::Ours(ours) = system { Some(ours) } else { None })
+            .collect()
+    }
+
+    /// Brings every system to at least so many keys, in bulk.
+    pub async fn fill(&self, keys: u64) {
+        for system in &self.all {
+            eprintln!("filling {} with {keys} keys", system.name());
+            match system {
+                System::Echo(_) => {}
+                System::Etcd(etcd) => etcd.fill(keys).await,
+                System::Ours(ours) => ours.fill(keys).await,
+                System::Postgres(postgres) => postgres.fill(keys).await,
+            }
+        }
     }
 
     /// Waits until no system is busy with work from an earlier turn, which would slow down the next one.
     pub async fn rest(&self) {
-        let meter = Meter::new(self.all.iter().flat_map(System::pids).collect(), None);
-        let began = Instant::now();
-        while began.elapsed() < REST_WAIT {
-            let before = meter.read();
-            tokio::time::sleep(REST).await;
-            if meter.since(&before).cpu.is_none_or(|cpu| cpu <= REST_MAX_CPU) {
-                return;
-            }
-        }
-        eprintln!("the systems do not come to rest");
+        Meter::new(self.all.iter().flat_map(System::pids).collect(), None).rest().await;
     }
 
     /// Stops all systems but ours.
@@ -109,13 +119,18 @@ impl Systems {
 }
 
 impl System {
-    pub fn name(&self) -> &'static str {
+    pub fn name(&self) -> &str {
         match self {
-            Self::Echo(_) => figures::ECHO,
-            Self::Etcd(_) => figures::ETCD,
-            Self::Ours(_) => figures::OURS,
-            Self::Postgres(_) => figures::POSTGRES,
+            Self::Echo(_) => "gRPC echo",
+            Self::Etcd(etcd) => etcd.version(),
+            Self::Ours(ours) => &ours.name,
+            Self::Postgres(_) => "PostgreSQL",
         }
+    }
+
+    /// Whether it keeps what is written.
+    pub fn stores(&self) -> bool {
+        !matches!(self, Self::Echo(_))
     }
 
     /// Its processes without their children; none if it is part of this process.

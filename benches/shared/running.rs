@@ -15,10 +15,10 @@ pub fn program() -> PathBuf {
     std::env::var_os("STRONGROOM_PROGRAM").map_or_else(common::program, PathBuf::from)
 }
 
-/// A cluster in `dir`, with additional lines in the configuration of its nodes.
-pub async fn form(dir: TempDir, config: &str) -> TestCluster {
+/// A cluster of `program` in `dir`, with additional lines in the configuration of its nodes.
+pub async fn form(program: PathBuf, dir: TempDir, config: &str) -> TestCluster {
     let mut cluster =
-        LocalCluster::open_or_create(dir.path(), &common::plan(config), program()).expect("a layout");
+        LocalCluster::open_or_create(dir.path(), &common::plan(config), program).expect("a layout");
     cluster.form().await.expect("a cluster forms");
     TestCluster { cluster, dir }
 }

@@ -1,0 +1,73 @@
+//! Whole visits: a device connects, asks what it owes, sends its unchanged compliance document, and goes.
+
+use std::path::PathBuf;
+
+use strongroom::client::{ClientOptions, Deposit, EndpointAddress, Preference};
+use strongroom::domain::ids::{MachineId, Role};
+use strongroom::tls::{Tls, TlsPaths};
+
+use crate::common::ALL;
+use crate::keys::key;
+use crate::load::Client;
+use crate::ours::Ours;
+use crate::{machines, payload, running};
+
+/// The number of the first device: behind the machines of the escrows.
+const FIRST: u64 = 900_000_000;
+
+/// A device with a certificate of its own, and a key for each of its two volumes in escrow.
+pub struct Device {
+    number: u64,
+    machine: MachineId,
+    profile: PathBuf,
+    /// The credentials, if they are kept from one visit to the next.
+    tls: Option<Tls>,
+    endpoints: Vec<EndpointAddress>,
+}
+
+/// So many devices. With `is_first`, every visit is like the first after the agent has started.
+pub async fn devices(ours: &Ours, count: usize, is_first: bool) -> Vec<Device> {
+    running::takes_compliance(&ours.test).await;
+    let address = |id| ours.test.cluster.layout().node(id).expect("a node").api_address();
+    let endpoints = Vec::from(ALL.map(|id| address(id).parse().expect("an address")));
+    let mut devices = Vec::new();
+    for number in (FIRST..).take(count) {
+        let machine = payload::deposit(number).machine;
+        let profile = ours.profile(Role::Agent, machine.as_str());
+        let mut device = Device { number, machine, profile, tls: None, endpoints: endpoints.clone() };
+        device.tls = (!is_first).then(|| device.credentials());
+        for (volume, place) in [("C:", 0), ("D:", 1)] {
+            let (volume, key_id) = (volume.parse().expect("a volume"), Some(key(number, place)));
+            device
+                .client()
+                .escrow(&Deposit { volume, key_id, ..payload::deposit(number) })
+                .await
+                .expect("kept");
+        }
+        devices.push(device);
+    }
+    devices
+}
+
+impl Device {
+    fn credentials(&self) -> Tls {
+        self.tls.clone().unwrap_or_else(|| Tls::load(TlsPaths::profile(&self.profile)).expect("credentials"))
+    }
+
+    /// A client of the next node, without a connection.
+    fn client(&mut self) -> strongroom::client::Client {
+        self.endpoints.rotate_left(1);
+        let options = ClientOptions { preference: Preference::AsGiven, ..ClientOptions::default() };
+        strongroom::client::Client::new(self.endpoints.clone(), self.credentials(), options)
+            .expect("a client")
+    }
+}
+
+impl Client for Device {
+    async fn request(&mut self) -> Result<(), String> {
+        let client = self.client();
+        client.rotation(&self.machine, 0).await.map_err(|error| error.to_string())?;
+        let document = machines::document(self.number, running::now_ms());
+        client.put_compliance(&document).await.map(drop).map_err(|error| error.to_string())
+    }
+}
