@@ -5,14 +5,19 @@
 //! only one batch is in flight at a time. A command that finds none in flight is sent immediately, so an idle
 //! cluster adds no delay. Commands that arrive meanwhile form the next batch. Interactive commands, such as
 //! reveals, are never batched and never wait for a batch.
+//!
+//! On a busy processor, commands wait in sockets rather than here, so batches would stay small just when their cost
+//! matters. Therefore a batch waits for company if there were many callers a moment ago: see `Company`.
 
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 
 use crate::task::spawn;
 
@@ -21,6 +26,13 @@ pub const COMMANDS_PER_GROUP_MAX: usize = 256;
 /// A batch is closed by the command that brings it to this size: some hundred escrows, or one batch of an
 /// import. The next batch waits until all of this one is applied.
 pub const GROUP_FULL_BYTES: usize = 32 * 1024;
+
+/// With fewer callers than this, no batch waits.
+const CALLERS_MIN: usize = 8;
+/// The share of the recent callers for which a batch waits. Not all: one that has left must not delay the others.
+const COMPANY_PERCENT: usize = 90;
+/// Longest a batch waits for company, however slow the last one was.
+const COMPANY_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// Sends a batch and returns one result for each command, in order.
 type SendBatch<T, A> = dyn Fn(Vec<T>) -> Pin<Box<dyn Future<Output = Vec<A>> + Send>> + Send + Sync;
@@ -109,31 +121,66 @@ async fn send_batches<T, A>(
 {
     while let Some(first) = queued.recv().await {
         let Ok(_in_flight) = in_flight.acquire().await else { return };
-        let (commands, waiters) = next_batch(first, &mut queued);
-        if !waiters.is_empty() {
+        let (mut first, mut company) = (Some(first), Company::none());
+        // The permit is kept while company is expected: otherwise the first caller to return would go alone.
+        while first.is_some() || company.commands > 0 {
+            let (commands, waiters) = next_batch(first.take(), &mut queued, company).await;
+            if waiters.is_empty() {
+                break;
+            }
+            let began = Instant::now();
             // A panic must not end this task: no later command would get a result.
             let results = AssertUnwindSafe(async { send(commands).await }).catch_unwind().await;
+            company = Company::after(waiters.len() + queued.len(), began.elapsed());
             send_results(waiters, results.unwrap_or_default());
         }
     }
 }
 
-/// Takes `first` and the commands queued behind it, up to the limits of a batch. Drops
+/// What the next batch waits for: so many commands, until this time at the latest.
+#[derive(Clone, Copy)]
+struct Company {
+    commands: usize,
+    until: Instant,
+}
+
+impl Company {
+    fn none() -> Self {
+        Self { commands: 0, until: Instant::now() }
+    }
+
+    /// After a batch that `took` so long, and had so many `callers` in it or behind it. If fewer come, the next
+    /// batch is late by no more than twice that time.
+    fn after(callers: usize, took: Duration) -> Self {
+        if callers < CALLERS_MIN {
+            return Self::none();
+        }
+        Self {
+            commands: callers * COMPANY_PERCENT / 100,
+            until: Instant::now() + COMPANY_WAIT_MAX.min(took * 2),
+        }
+    }
+}
+
+/// Takes `first`, the commands queued behind it and their `company`, up to the limits of a batch. Drops
 /// commands whose caller has given up.
-fn next_batch<T: AsRef<[u8]>, A>(
-    first: QueuedCommand<T, A>,
+async fn next_batch<T: AsRef<[u8]>, A>(
+    mut first: Option<QueuedCommand<T, A>>,
     queued: &mut mpsc::UnboundedReceiver<QueuedCommand<T, A>>,
+    company: Company,
 ) -> (Vec<T>, Vec<CommandWaiter<A>>) {
     let (mut commands, mut waiters, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut next = Some(first);
-    while let Some(QueuedCommand { command, waiter }) = next {
+    while commands.len() < COMMANDS_PER_GROUP_MAX && bytes < GROUP_FULL_BYTES {
+        let mut next = first.take().or_else(|| queued.try_recv().ok());
+        if next.is_none() && commands.len() < company.commands {
+            next = timeout_at(company.until, queued.recv()).await.ok().flatten();
+        }
+        let Some(QueuedCommand { command, waiter }) = next else { break };
         if !waiter.result.is_closed() {
             bytes += command.as_ref().len();
             commands.push(command);
             waiters.push(waiter);
         }
-        let is_full = commands.len() >= COMMANDS_PER_GROUP_MAX || bytes >= GROUP_FULL_BYTES;
-        next = if is_full { None } else { queued.try_recv().ok() };
     }
     (commands, waiters)
 }
@@ -237,6 +284,39 @@ mod tests {
             (0..20).map(|number| batches.submit(number.to_string().into(), permit.clone(), Batching::Always));
         assert!(join_all(submissions).await.iter().all(Option::is_some));
         assert_eq!(log.sizes(), [20]);
+    }
+
+    #[test]
+    fn only_many_callers_are_waited_for_and_only_briefly() {
+        assert_eq!(Company::after(CALLERS_MIN - 1, Duration::from_secs(1)).commands, 0);
+        let short = COMPANY_WAIT_MAX / 10;
+        for (took, longest) in [(short, short * 2), (Duration::from_secs(60), COMPANY_WAIT_MAX)] {
+            let company = Company::after(100, took);
+            assert_eq!(company.commands, COMPANY_PERCENT);
+            assert!(company.until <= Instant::now() + longest);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_batch_leaves_when_its_company_is_there_or_its_time_is_up() {
+        let (queue, mut queued) = mpsc::unbounded_channel::<QueuedCommand<&str, ()>>();
+        let permit = Arc::new(Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap());
+        let arrive = || {
+            let (result, received) = oneshot::channel();
+            let waiter = CommandWaiter { result, _permit: permit.clone() };
+            assert!(queue.send(QueuedCommand { command: "escrow", waiter }).is_ok());
+            received
+        };
+        let company = Company { commands: 3, until: Instant::now() + Duration::from_secs(3_600) };
+        let mut batch = Box::pin(next_batch(None, &mut queued, company));
+        let _early = [arrive(), arrive()];
+        assert!((&mut batch).now_or_never().is_none());
+        let _late = [arrive(), arrive()];
+        assert_eq!(batch.await.0.len(), 4);
+
+        let _lone = arrive();
+        let company = Company { commands: 3, until: Instant::now() };
+        assert_eq!(next_batch(None, &mut queued, company).await.0.len(), 1);
     }
 
     #[tokio::test]
