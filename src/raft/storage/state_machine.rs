@@ -26,9 +26,9 @@ use crate::store::snapshot::SnapshotFile;
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;
 
-/// Largest batch, in bytes of commands, that may be applied on a runtime thread. It holds about eight
-/// escrows, or contacts of eighty machines, and takes half a millisecond.
-const APPLY_IN_PLACE_MAX_BYTES: usize = 4 * 1024;
+/// Largest batch, in bytes of commands, that may be applied on a runtime thread. It holds a full group of
+/// escrows, and takes a few milliseconds. The other runtime threads go on meanwhile.
+const APPLY_IN_PLACE_MAX_BYTES: usize = 40 * 1024;
 
 /// How long to retry the installation of a snapshot if the disk fails. No entries are applied meanwhile.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
