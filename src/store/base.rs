@@ -15,6 +15,7 @@ use super::StoreError;
 use super::applied::Applied;
 use super::block::{Block, LAST_BOUND, Packer};
 use super::files::create_dir;
+use super::filter::RowFilter;
 use super::format::{self, FormatError};
 use super::overlay::Changes;
 use crate::mutation::Mutation;
@@ -25,6 +26,8 @@ const APPLIED_KEY: &[u8] = &[0];
 const FIRST_ROW_KEY: &[u8] = &[1];
 /// Size of the segments of sled's log. This is its default: it refuses to open a database with another size.
 pub(super) const SEGMENT_BYTES: usize = 512 * 1024;
+/// The filter has this share of the size of the cache: by default, 11 bits a row for a million machines with two keys.
+const FILTER_SHARE: u64 = 8;
 /// How long sled's threads may hold its lock after the database was dropped.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -57,6 +60,7 @@ pub(super) fn is_being_written() -> bool {
 #[derive(Clone)]
 pub(super) struct Base {
     db: Db,
+    pub filter: Arc<RowFilter>,
     path: Arc<Path>,
 }
 
@@ -77,7 +81,10 @@ impl Base {
             let config = config.clone();
             let opened = std::thread::spawn(move || config.open()).join();
             match opened {
-                Ok(Ok(db)) => return Ok(Self { db, path: path.into() }),
+                Ok(Ok(db)) => {
+                    let filter = Arc::new(RowFilter::new(cache_bytes / FILTER_SHARE));
+                    return Ok(Self { db, filter, path: path.into() });
+                }
                 Ok(Err(error)) if is_locked(&error) && Instant::now() < deadline => {
                     std::thread::sleep(LOCK_RETRY);
                 }
@@ -100,6 +107,9 @@ impl Base {
 
     /// The value under `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if self.filter.lacks(key) {
+            return Ok(None);
+        }
         let Some((_, block)) = self.block(Bound::Included(key))? else { return Ok(None) };
         Ok(block.get(key)?.map(Bytes::copy_from_slice))
     }
@@ -169,6 +179,7 @@ impl Base {
     /// Writes changed rows and their position, together or not at all. Written apart, a crash between the two
     /// would apply an entry twice or never.
     pub fn write(&self, changes: &Changes, upto: &Applied) -> Result<(), StoreError> {
+        changes.keys().for_each(|key| self.filter.add(key));
         let (mut batch, mut packer) = (Batch::default(), Packer::default());
         let mut changes = changes.iter().peekable();
         while let Some((key, _)) = changes.peek() {

@@ -124,7 +124,9 @@ impl BaseDir {
         if path.exists() {
             fs::remove_dir_all(&path).map_err(StoreError::io("removing", &path))?;
         }
-        Ok((number, Base::open(&path, self.cache_bytes)?))
+        let base = Base::open(&path, self.cache_bytes)?;
+        base.filter.complete_before(None);
+        Ok((number, base))
     }
 
     /// Puts a database into use, in one step. The previous one stays until [`BaseDir::remove`].

@@ -70,6 +70,7 @@
 //! | [`log`] | the Raft log, over raft-log |
 //! | [`machine`] | the state machine: apply, view, snapshot, install |
 //! | `shared`, `overlay`, `base`, `base_dir`, `base_writer`, `rebuild`, [`scan`], `scrub` | its parts |
+//! | `filter` | rows that the base certainly lacks |
 //! | `removal` | removal of large files in small steps |
 //! | [`compaction`] | rewriting the base when its files have grown far beyond its rows |
 //! | [`block`] | how rows are packed into sled's values |
@@ -97,6 +98,7 @@ pub mod digest;
 pub mod directory;
 pub mod export;
 mod files;
+mod filter;
 pub mod format;
 pub mod journal;
 pub mod log;

@@ -79,7 +79,9 @@ impl Scrub {
             base.slice((lower, Bound::Unbounded), STEP_MAX_ROWS, STEP_MAX_BYTES)?;
         for (key, value) in rows {
             self.counted.change(&key, None, Some(&value));
+            base.filter.add(&key);
         }
+        base.filter.complete_before(stopped_at.as_deref());
         if let Some(key) = stopped_at {
             self.cursor = Some(key.to_vec());
             self.due = Instant::now() + STEP_EVERY;

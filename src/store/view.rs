@@ -44,8 +44,9 @@ impl View {
         let bounds = || (range.lower.as_ref().map(Vec::as_slice), Bound::Excluded(range.end.as_slice()));
         let mut changed = changes.range::<[u8], _>(bounds()).peekable();
         let mut overlaid = self.rows.range::<[u8], _>(bounds()).peekable();
+        let in_base = || self.base.range((range.lower.clone(), Bound::Excluded(range.end.clone())));
         let mut resting =
-            self.base.range((range.lower.clone(), Bound::Excluded(range.end.clone()))).peekable();
+            (!self.base.filter.lacks_prefix(&range.prefix)).then(in_base).into_iter().flatten().peekable();
         let mut values = Vec::new();
         while values.len() < limit {
             let base_key = match resting.peek() {
@@ -73,6 +74,7 @@ impl View {
 
 /// The keys of a table that begin with a prefix and come after some key.
 pub(super) struct PrefixRange {
+    pub prefix: Vec<u8>,
     pub lower: Bound<Vec<u8>>,
     pub end: Vec<u8>,
 }
@@ -91,9 +93,9 @@ impl PrefixRange {
         let lower = match after.map(row_key::<R>) {
             Some(after) if after >= end => Bound::Included(end.clone()),
             Some(after) if after >= first => Bound::Excluded(after),
-            _ => Bound::Included(first),
+            _ => Bound::Included(first.clone()),
         };
-        Self { lower, end }
+        Self { prefix: first, lower, end }
     }
 }
 

@@ -84,7 +84,8 @@ impl SnapshotRows {
 impl Rows for SnapshotRows {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         let key = row_key::<R>(key);
-        Ok(self.read(&PrefixRange { end: [&key[..], &[0]].concat(), lower: Bound::Included(key) }, 1)?.pop())
+        let (end, lower) = ([&key[..], &[0]].concat(), Bound::Included(key.clone()));
+        Ok(self.read(&PrefixRange { prefix: key, lower, end }, 1)?.pop())
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
