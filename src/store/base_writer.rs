@@ -168,10 +168,11 @@ impl BaseWriter {
         if !sealed.views_are_gone(view_patience) {
             return Err(StoreError::Busy);
         }
-        self.scrub.before_write(&self.base, &sealed.changes)?;
-        before(&self.base, &sealed.changes)?;
-        self.base.write(&sealed.changes, &sealed.upto)?;
-        self.compaction.wrote(&sealed.changes, &self.dir);
+        let changes = sealed.changes();
+        self.scrub.before_write(&self.base, &changes)?;
+        before(&self.base, &changes)?;
+        self.base.write(&changes, &sealed.upto)?;
+        self.compaction.wrote(&changes, &self.dir);
         self.shared.forget_oldest();
         Ok(true)
     }

@@ -15,7 +15,7 @@
 //!
 //! # Reads
 //!
-//! A [`view::View`] is the overlay at one index (a persistent map: sharing it costs a pointer) over the base.
+//! A [`view::View`] is the overlay at one index (it keeps the versions of its rows) over the base.
 //! The base must not run ahead of a view, so a run of entries reaches the base only after all views from
 //! before its end are dropped. Views are therefore for requests. A report scans the base once ([`export`])
 //! into temporary files ([`spool`]), and its reader, however slow, reads those.
@@ -69,7 +69,7 @@
 //! | [`mod@format`] | versioned encoding; the only file that names bincode |
 //! | [`log`] | the Raft log, over raft-log |
 //! | [`machine`] | the state machine: apply, view, snapshot, install |
-//! | `shared`, `overlay`, `base`, `base_dir`, `base_writer`, `rebuild`, [`scan`], `scrub` | its parts |
+//! | `shared`, `overlay`, `versions`, `base`, `base_dir`, `base_writer`, `rebuild`, [`scan`], `scrub` | its parts |
 //! | `filter` | rows that the base certainly lacks |
 //! | `removal` | removal of large files in small steps |
 //! | [`compaction`] | rewriting the base when its files have grown far beyond its rows |
@@ -118,6 +118,7 @@ mod shared;
 pub mod snapshot;
 pub mod spool;
 pub mod staging;
+mod versions;
 pub mod view;
 
 use std::io;

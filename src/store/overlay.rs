@@ -1,49 +1,74 @@
 //! The overlay: rows in memory that were applied and are not in the base yet.
 //!
-//! It holds the same rows twice. `rows` is one ordered map for readers. It is persistent (copies share
-//! nodes), so a reader keeps the state at its index for the price of a pointer while applying goes on.
-//! `active` and `sealed` hold the rows by generation, in the order in which they go to the base. A generation
-//! ends with an entry, so the base always stands at the end of one.
+//! It consists of generations, in the order in which they go to the base. Entries are added to the active one; the
+//! others are sealed. A generation ends with an entry. It keeps the [versions](super::versions) of its rows, so a
+//! reader keeps the state at its index while applying goes on.
 //!
-//! The only row of a table (the keyring, the policy) is read all the time. `rows` always holds it, or that
+//! The only row of a table (the keyring, the policy) is read all the time. The overlay always holds it, or that
 //! there is none, even if the base has the same. The same goes for every row whose key within its table is
 //! empty.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::ops::Bound;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use rpds::RedBlackTreeMapSync;
 
 use super::applied::Applied;
+use super::versions::VersionedRows;
 use crate::mutex::lock;
 
 /// A row's new value, or `None` where the row was removed.
 pub(super) type RowChange = Option<Bytes>;
 /// Changed rows in the order of keys.
 pub(super) type Changes = BTreeMap<Bytes, RowChange>;
-/// Changed rows as readers see them, and always those of [`is_only_row`].
-pub(super) type OverlayRows = RedBlackTreeMapSync<Bytes, OverlayRow>;
+/// The rows of a generation. The lock is held for one lookup or one entry, and never while the disk is used.
+type SharedRows = Arc<RwLock<VersionedRows>>;
 
 /// Held by every view. A generation may go to the base when the last view from before its end is dropped:
 /// that view would read rows that are newer than itself.
 pub(super) type Epoch = Sender<Infallible>;
 
-/// Memory of a row in the maps beyond its bytes, rounded up.
+/// Memory of a row in [`Changes`] beyond its bytes, rounded up.
 const ROW_OVERHEAD_BYTES: usize = 256;
 
-/// A row and the generation that last changed it; 0 for a row of the base.
-#[derive(Debug, Clone)]
-pub(super) struct OverlayRow {
-    pub change: RowChange,
-    generation: u64,
+/// The overlay after one entry, as readers see it.
+#[derive(Clone)]
+pub(super) struct OverlayRows {
+    /// Those of [`is_only_row`] that exist.
+    only: BTreeMap<u8, Bytes>,
+    /// The generations, the newest first, and how many entries of each are visible.
+    generations: VecDeque<(SharedRows, usize)>,
+}
+
+impl OverlayRows {
+    /// The change of a row; `None` if the base has to be asked.
+    pub fn get(&self, key: &[u8]) -> Option<RowChange> {
+        if is_only_row(key) {
+            return Some(self.only.get(&key[0]).cloned());
+        }
+        self.generations.iter().find_map(|(rows, entries)| read(rows).get(key, *entries))
+    }
+
+    /// The first changed row in `range`.
+    pub fn first(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> Option<(Bytes, RowChange)> {
+        let firsts =
+            self.generations.iter().filter_map(|(rows, entries)| read(rows).range(range, *entries).next());
+        // Among equal keys this takes the first, which is the newest.
+        firsts.min_by(|(one, _), (other, _)| one.cmp(other))
+    }
+}
+
+/// A panic while an entry was added ends applying, and no reader sees that entry.
+fn read(rows: &SharedRows) -> RwLockReadGuard<'_, VersionedRows> {
+    rows.read().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The changes of a complete run of entries, ready for the base.
 pub(super) struct Generation {
-    pub changes: Changes,
+    rows: SharedRows,
     /// The position and digest after its last entry.
     pub upto: Applied,
     bytes: usize,
@@ -53,6 +78,11 @@ pub(super) struct Generation {
 }
 
 impl Generation {
+    /// The last change of each row.
+    pub fn changes(&self) -> Changes {
+        read(&self.rows).range((Bound::Unbounded, Bound::Unbounded), usize::MAX).collect()
+    }
+
     /// Its number; they ascend.
     pub fn number(&self) -> u64 {
         self.number
@@ -68,8 +98,7 @@ impl Generation {
 
 /// The overlay.
 pub(super) struct Overlay {
-    rows: OverlayRows,
-    active: Changes,
+    rows: Arc<OverlayRows>,
     active_bytes: usize,
     active_number: u64,
     sealed: VecDeque<Arc<Generation>>,
@@ -82,10 +111,9 @@ impl Overlay {
     /// An empty overlay over a base with these [only rows](is_only_row).
     pub fn new(only_rows: Changes) -> Self {
         let (epoch, views) = channel();
-        let resting = |change| OverlayRow { change, generation: 0 };
+        let only = only_rows.into_iter().filter_map(|(key, value)| Some((key[0], value?))).collect();
         Self {
-            rows: only_rows.into_iter().map(|(key, change)| (key, resting(change))).collect(),
-            active: Changes::new(),
+            rows: Arc::new(OverlayRows { only, generations: [Default::default()].into() }),
             active_bytes: 0,
             active_number: 1,
             sealed: VecDeque::new(),
@@ -96,7 +124,7 @@ impl Overlay {
     }
 
     /// The rows as they are now, and the token that keeps the base from running ahead of them.
-    pub fn share(&self) -> (OverlayRows, Epoch) {
+    pub fn share(&self) -> (Arc<OverlayRows>, Epoch) {
         (self.rows.clone(), self.epoch.clone())
     }
 
@@ -117,7 +145,7 @@ impl Overlay {
 
     /// Changed rows that are not in the base yet; a row counts once for each generation that changed it.
     pub fn len(&self) -> usize {
-        self.sealed.iter().map(|sealed| sealed.changes.len()).sum::<usize>() + self.active.len()
+        self.rows.generations.iter().map(|(rows, _)| read(rows).len()).sum()
     }
 
     /// The number of the newest generation that waits for the base.
@@ -131,14 +159,21 @@ impl Overlay {
     }
 
     /// Adds the changes of one entry.
-    pub fn put(&mut self, changes: Changes) {
-        for (key, change) in changes {
-            let size = row_bytes(&key, &change);
-            let slot = OverlayRow { change: change.clone(), generation: self.active_number };
-            self.rows.insert_mut(key.clone(), slot);
-            let replaced = self.active.insert(key.clone(), change).map_or(0, |old| row_bytes(&key, &old));
-            self.active_bytes = self.active_bytes + size - replaced;
-            self.bytes = self.bytes + size - replaced;
+    pub fn put(&mut self, changes: &Changes) {
+        if changes.is_empty() {
+            return;
+        }
+        let OverlayRows { only, generations } = Arc::make_mut(&mut self.rows);
+        let (active, entries) = &mut generations[0];
+        let bytes = active.write().unwrap_or_else(PoisonError::into_inner).push(changes);
+        *entries += 1;
+        self.active_bytes += bytes;
+        self.bytes += bytes;
+        for (key, change) in changes.iter().filter(|(key, _)| is_only_row(key)) {
+            match change {
+                Some(value) => only.insert(key[0], value.clone()),
+                None => only.remove(&key[0]),
+            };
         }
     }
 
@@ -149,12 +184,13 @@ impl Overlay {
         let views_before = std::mem::replace(&mut self.views, views);
         let number = self.active_number;
         self.sealed.push_back(Arc::new(Generation {
-            changes: std::mem::take(&mut self.active),
+            rows: self.rows.generations[0].0.clone(),
             upto,
             bytes: std::mem::take(&mut self.active_bytes),
             number,
             views_before: views_before.into(),
         }));
+        Arc::make_mut(&mut self.rows).generations.push_front(Default::default());
         self.active_number += 1;
         number
     }
@@ -167,12 +203,7 @@ impl Overlay {
     /// Forgets the oldest generation, which is in the base now.
     pub fn forget_oldest(&mut self) {
         let Some(sealed) = self.sealed.pop_front() else { return };
-        for key in sealed.changes.keys().filter(|key| !is_only_row(key)) {
-            // A newer change still masks the base.
-            if self.rows.get(key).is_some_and(|slot| slot.generation == sealed.number) {
-                self.rows.remove_mut(key);
-            }
-        }
+        Arc::make_mut(&mut self.rows).generations.pop_back();
         self.bytes -= sealed.bytes;
     }
 }
@@ -201,16 +232,16 @@ mod tests {
     }
 
     fn seen(rows: &OverlayRows, key: &str) -> Option<RowChange> {
-        rows.get(key.as_bytes()).map(|slot| slot.change.clone())
+        rows.get(key.as_bytes())
     }
 
     #[test]
     fn a_row_changed_again_outlives_its_older_generation() {
         let mut overlay = empty();
-        overlay.put(change("aa", Some("1")));
-        overlay.put(change("bb", Some("1")));
+        overlay.put(&change("aa", Some("1")));
+        overlay.put(&change("bb", Some("1")));
         overlay.seal(Applied::default());
-        overlay.put(change("aa", None));
+        overlay.put(&change("aa", None));
         overlay.forget_oldest();
         let (rows, _) = overlay.share();
         assert_eq!(seen(&rows, "aa"), Some(None));
@@ -223,9 +254,9 @@ mod tests {
     #[test]
     fn a_shared_view_does_not_move_and_holds_back_the_generations_after_it() {
         let mut overlay = empty();
-        overlay.put(change("aa", Some("1")));
+        overlay.put(&change("aa", Some("1")));
         let (rows, view) = overlay.share();
-        overlay.put(change("aa", Some("2")));
+        overlay.put(&change("aa", Some("2")));
         overlay.seal(Applied::default());
         let later = overlay.share();
         assert_eq!(seen(&rows, "aa"), Some(Some("1".into())));
@@ -237,12 +268,37 @@ mod tests {
     }
 
     #[test]
+    fn every_view_sees_its_own_entry_by_key_and_in_order() {
+        let (mut overlay, mut expected, mut views) = (empty(), Changes::new(), Vec::new());
+        let keys = ["aa", "bb", "cc", "a key that is too long to lie in the map", "dd"];
+        for entry in 0..60 {
+            let changes = change(keys[entry * 3 % 5], [Some("1"), None, Some(""), Some("4")][entry % 4]);
+            overlay.put(&changes);
+            expected.extend(changes);
+            views.push((overlay.share().0, expected.clone()));
+            if entry % 13 == 12 {
+                overlay.seal(Applied::default());
+            }
+        }
+        assert_eq!(overlay.oldest().unwrap().changes(), views[12].1);
+        overlay.forget_oldest();
+        for (rows, expected) in views {
+            for key in keys {
+                assert_eq!(seen(&rows, key), expected.get(key.as_bytes()).cloned());
+                let behind = (Bound::Excluded(key.as_bytes()), Bound::Unbounded);
+                let next = expected.range::<[u8], _>(behind).next();
+                assert_eq!(rows.first(behind), next.map(|(key, change)| (key.clone(), change.clone())));
+            }
+        }
+    }
+
+    #[test]
     fn the_only_row_of_a_table_stays_when_the_base_has_it() {
         let resting = Changes::from([("r".into(), Some("1".into())), ("s".into(), None)]);
         let mut overlay = Overlay::new(resting);
         let (before, _) = overlay.share();
-        overlay.put(change("r", None));
-        overlay.put(change("s", Some("2")));
+        overlay.put(&change("r", None));
+        overlay.put(&change("s", Some("2")));
         overlay.seal(Applied::default());
         overlay.forget_oldest();
         assert_eq!((overlay.bytes(), overlay.len()), (0, 0));

@@ -108,7 +108,8 @@ impl<'a> Scan<'a> {
             let keep = |base: &Base, changes: &Changes| {
                 for key in changes.keys().filter(|key| ahead.iter().any(|range| contains(range, key))) {
                     if !undo.rows.contains_key(key) {
-                        undo.put(key.clone(), base.get(key)?);
+                        // A clone would keep all rows of its entry in memory.
+                        undo.put(Bytes::copy_from_slice(key), base.get(key)?);
                     }
                 }
                 Ok(())

@@ -111,7 +111,7 @@ impl SharedState {
     /// Makes the whole effect of an entry visible at once. Returns whether that sealed a generation.
     pub fn commit(&self, effect: Effect) -> bool {
         let mut state = self.lock();
-        state.overlay.put(effect.changes);
+        state.overlay.put(&effect.changes);
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -21,7 +22,7 @@ use crate::domain::state::{Row, Rows, State, StateError};
 pub struct View {
     pub(super) base: Base,
     pub(super) position: Option<LogPosition>,
-    pub(super) rows: OverlayRows,
+    pub(super) rows: Arc<OverlayRows>,
     pub(super) _epoch: Epoch,
 }
 
@@ -34,7 +35,7 @@ impl View {
     /// The value under the key of a row, from the overlay or else from the base.
     fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.rows.get(key) {
-            Some(slot) => Ok(slot.change.clone()),
+            Some(change) => Ok(change),
             None => self.base.get(key),
         }
     }
@@ -43,7 +44,7 @@ impl View {
     fn values(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
         let bounds = || (range.lower.as_ref().map(Vec::as_slice), Bound::Excluded(range.end.as_slice()));
         let mut changed = changes.range::<[u8], _>(bounds()).peekable();
-        let mut overlaid = self.rows.range::<[u8], _>(bounds()).peekable();
+        let mut overlaid = self.rows.first(bounds());
         let in_base = || self.base.range((range.lower.clone(), Bound::Excluded(range.end.clone())));
         let mut resting =
             (!self.base.filter.lacks_prefix(&range.prefix)).then(in_base).into_iter().flatten().peekable();
@@ -56,12 +57,15 @@ impl View {
             };
             let keys = [
                 changed.peek().map(|(key, _)| *key),
-                overlaid.peek().map(|(key, _)| *key),
+                overlaid.as_ref().map(|(key, _)| key),
                 base_key.as_ref(),
             ];
             let Some(key) = keys.into_iter().flatten().min().cloned() else { break };
             let change = changed.next_if(|(at, _)| **at == key).map(|(_, change)| change.clone());
-            let slot = overlaid.next_if(|(at, _)| **at == key).map(|(_, slot)| slot.change.clone());
+            let slot = overlaid.take_if(|(at, _)| *at == key).map(|(_, change)| change);
+            if slot.is_some() {
+                overlaid = self.rows.first((Bound::Excluded(&key), bounds().1));
+            }
             let row = resting.next_if(|row| row.as_ref().is_ok_and(|(at, _)| *at == key));
             let row = row.transpose()?.map(|(_, value)| Some(value));
             if let Some(Some(value)) = change.or(slot).or(row) {
