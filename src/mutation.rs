@@ -75,6 +75,8 @@ mutations! {
     PositionApart = "position-apart",
     /// A small file is replaced without a sync.
     ReplaceUnsynced = "replace-unsynced",
+    /// The batches of a large write to the base leave no mark.
+    RunUnmarked = "run-unmarked",
     /// A quorum read is answered from the local replica without asking the leader (etcd #20418).
     SkipReadIndex = "skip-read-index",
     /// The log is purged before the snapshot that replaces it is synced.

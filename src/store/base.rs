@@ -1,24 +1,25 @@
 //! The base: all rows up to some entry, in sled, as [`block`](super::block)s. It is a cache of snapshot and
 //! log, and is treated as one.
 
+mod write;
+
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use sled::{Batch, Db, IVec};
+use sled::{Db, IVec};
 
+pub(super) use self::write::is_being_written;
 use super::StoreError;
 use super::applied::Applied;
-use super::block::{Block, LAST_BOUND, Packer};
+use super::block::{Block, LAST_BOUND};
 use super::files::create_dir;
 use super::filter::RowFilter;
 use super::format::{self, FormatError};
 use super::overlay::Changes;
-use crate::mutation::Mutation;
 
 /// The key of [`Applied`]: table number 0, which no table of rows has.
 const APPLIED_KEY: &[u8] = &[0];
@@ -26,35 +27,11 @@ const APPLIED_KEY: &[u8] = &[0];
 const FIRST_ROW_KEY: &[u8] = &[1];
 /// Size of the segments of sled's log. This is its default: it refuses to open a database with another size.
 pub(super) const SEGMENT_BYTES: usize = 512 * 1024;
-/// The filter has this share of the size of the cache: by default, 11 bits a row for a million machines with two keys.
+/// The filter has this share of the size of the cache: by default, 8 bits a row for a million machines with two keys.
 const FILTER_SHARE: u64 = 8;
 /// How long sled's threads may hold its lock after the database was dropped.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
-
-/// Batches that are being written. Meanwhile sled blocks the readers of all databases of the process.
-static WRITING: AtomicUsize = AtomicUsize::new(0);
-
-/// A batch while it is written.
-struct Writing;
-
-impl Writing {
-    fn begin() -> Self {
-        WRITING.fetch_add(1, Ordering::Relaxed);
-        Self
-    }
-}
-
-impl Drop for Writing {
-    fn drop(&mut self) {
-        WRITING.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Whether a reader of any base would have to wait for one that is being written.
-pub(super) fn is_being_written() -> bool {
-    WRITING.load(Ordering::Relaxed) > 0
-}
 
 /// One sled database. Clones share it.
 #[derive(Clone)]
@@ -174,32 +151,6 @@ impl Base {
         let Some(found) = self.db.range::<&[u8], _>((from, Bound::Unbounded)).next() else { return Ok(None) };
         let (bound, packed) = found?;
         Ok(Some((bound, Block::unpack(&packed)?)))
-    }
-
-    /// Writes changed rows and their position, together or not at all. Written apart, a crash between the two
-    /// would apply an entry twice or never.
-    pub fn write(&self, changes: &Changes, upto: &Applied) -> Result<(), StoreError> {
-        changes.keys().for_each(|key| self.filter.add(key));
-        let (mut batch, mut packer) = (Batch::default(), Packer::default());
-        let mut changes = changes.iter().peekable();
-        while let Some((key, _)) = changes.peek() {
-            let (bound, before) =
-                self.block(Bound::Included(key))?.unwrap_or_else(|| (LAST_BOUND.into(), Block::empty()));
-            let rows = before.changed(&mut changes, &bound)?;
-            if rows.is_empty() {
-                batch.remove(bound);
-                continue;
-            }
-            for (bound, packed) in packer.pack(&rows, &bound) {
-                batch.insert(bound, packed);
-            }
-        }
-        if Mutation::PositionApart.is_active() {
-            self.db.insert(APPLIED_KEY, format::encode(upto))?;
-        }
-        batch.insert(APPLIED_KEY, format::encode(upto));
-        let _writing = Writing::begin();
-        Ok(self.db.apply_batch(batch)?)
     }
 
     /// Hands everything written to the operating system: it survives this process, but not a power loss.

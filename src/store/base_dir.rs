@@ -107,6 +107,7 @@ impl BaseDir {
             self.distrust();
         }
         let base = Base::open(&path, self.cache_bytes)?;
+        base.read_apart(Base::redo)?;
         let Some(applied) = base.applied()? else {
             return Err(StoreError::Damaged("the base does not say where it stands".to_owned()));
         };

@@ -28,6 +28,10 @@ use crate::mutation::Mutation;
 /// files.
 const OLD_READERS_PATIENCE: Duration = Duration::from_secs(1);
 
+/// Writes are heavy if the overlay grows by so many bytes between two looks: some hundred escrows. Then the base
+/// writer waits for a full generation.
+const HEAVY_BYTES: usize = 256 * 1024;
+
 /// Takes the result of a task to its caller.
 pub(super) type Done<T> = oneshot::Sender<Result<T, StoreError>>;
 
@@ -79,8 +83,9 @@ impl BaseWriter {
 
     fn run(mut self, tasks: &Receiver<BaseTask>) {
         let _guard = WriterPanicGuard { shared: self.shared.clone(), witness: self.dir.witness_path() };
-        let (mut flushed, mut quiet_since) = (true, Instant::now());
+        let (mut flushed, mut quiet_since, mut last_bytes) = (true, Instant::now(), 0);
         loop {
+            self.shared.note_free_bytes(self.dir.free_bytes().unwrap_or(0));
             let task = tasks.recv_timeout(self.compaction.rest(self.drain_every));
             self.scrub_on();
             self.compact_on();
@@ -88,9 +93,12 @@ impl BaseWriter {
                 continue;
             }
             quiet_since = Instant::now();
+            let (bytes, _, sealed) = self.shared.overlay_stats();
+            let is_heavy = sealed == 0 && bytes >= last_bytes + HEAVY_BYTES;
             match task {
                 Ok(BaseTask::Close(done)) => return self.close(done),
                 Ok(BaseTask::Job(job)) => job(&mut self),
+                Err(RecvTimeoutError::Timeout) if is_heavy => {}
                 // Idle: drain what little there is, and hand it to the operating system.
                 Err(RecvTimeoutError::Timeout) if self.shared.overlay_len() > 0 => {
                     let drained = self.drain();
@@ -107,6 +115,7 @@ impl BaseWriter {
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             flushed = false;
+            last_bytes = self.shared.overlay_stats().0;
         }
     }
 

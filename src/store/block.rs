@@ -79,7 +79,7 @@ impl Block {
     /// Its rows after the next `changes`, up to `bound`, are applied.
     pub(super) fn changed<'a, 'c: 'a>(
         &'a self,
-        changes: &mut Peekable<btree_map::Iter<'c, Bytes, RowChange>>,
+        changes: &mut Peekable<btree_map::Range<'c, Bytes, RowChange>>,
         bound: &[u8],
     ) -> Result<BlockRows<'a>, StoreError> {
         let mut rows = BlockRows::new();

@@ -49,12 +49,13 @@ pub struct MachineOptions {
     pub cache_bytes: u64,
     /// Bounds of a compaction of the base.
     pub compaction_limits: CompactionLimits,
-    /// How long the base writer waits for more before it drains what there is.
+    /// How long the base writer waits for more before it drains what there is, unless writes are heavy.
     pub drain_every: Duration,
     /// Whether an entry must follow the last one without a gap. Only openraft's test suite, which applies
     /// single entries of a log, switches this off.
     pub every_entry: bool,
-    /// Bytes written to the base at once. sled blocks readers meanwhile.
+    /// Memory of the overlay at which its rows go to the base, in bytes. The more there are, the more of them share
+    /// a block, and the longer a restart replays the log.
     pub generation_max_bytes: usize,
     /// The metrics it updates.
     pub metrics: MachineMetrics,
@@ -73,7 +74,7 @@ impl Default for MachineOptions {
             compaction_limits: CompactionLimits::default(),
             drain_every: Duration::from_secs(1),
             every_entry: true,
-            generation_max_bytes: 1024 * 1024,
+            generation_max_bytes: 16 * 1024 * 1024,
             metrics: MachineMetrics::default(),
             overlay_max_bytes: 64 * 1024 * 1024,
             scan_limits: ScanLimits::default(),

@@ -7,7 +7,7 @@
 //! 2. [`machine`]: once committed, the entry is applied. Its rows, the applied position and the digest take
 //!    effect together, in memory: in the *overlay*.
 //! 3. In the background, the *base writer* thread moves runs of entries from the overlay to the *base*, which
-//!    is sled. Each run is one batch, with its position in the same batch. The base is never fsynced for an
+//!    is sled. A run takes effect with its position, or not at all. The base is never fsynced for an
 //!    acknowledgement: it is a cache of snapshot and log, and saves replaying everything at a restart.
 //! 4. [`snapshot`]: now and then ([`policy`]) the base writer scans the base as it is at one index and writes
 //!    it to a file, fsynced. Between the slices of the scan it goes on with step 3. The log is purged on the
@@ -27,7 +27,8 @@
 //!
 //! What the node does when it starts after:
 //!
-//! - *a kill:* The base stands at some earlier entry. The log is applied from there.
+//! - *a kill:* The base stands at some earlier entry, once an interrupted run is finished. The log is applied
+//!   from there.
 //! - *a power loss:* The base may hold anything, so it is read through. With a wrong digest it counts as
 //!   damaged.
 //! - *a base that is damaged, older than the snapshot, or of another history than the log:* It is moved aside

@@ -49,6 +49,9 @@ impl Replaced {
     /// Opens it for reading. Blocks. Its rows may be damaged: compare each key with its fingerprint.
     pub fn view(&self) -> Result<View, StoreError> {
         let base = Base::open(&self.path, CACHE_BYTES)?;
+        if let Err(error) = base.read_apart(Base::redo) {
+            tracing::warn!(%error, "an old state may lack its newest rows");
+        }
         let applied = base.applied()?.unwrap_or_default();
         SharedState::new(OpenBase::new(base, applied)?, usize::MAX, usize::MAX).view()
     }

@@ -13,6 +13,12 @@ use super::overlay::{Changes, Generation, Overlay};
 use super::view::View;
 use crate::mutex::lock;
 
+/// With less room than this on the disk, generations are small. A large one may rewrite hundreds of megabytes of
+/// blocks, and a node takes writes until a few dozen are left.
+const TIGHT_BELOW_BYTES: u64 = 1024 * 1024 * 1024;
+/// Generations then have this share of their usual size.
+const TIGHT_GENERATION_SHARE: usize = 16;
+
 /// A base before anything is applied over it.
 pub(super) struct OpenBase {
     pub base: Base,
@@ -36,6 +42,8 @@ pub(super) struct SharedState {
     room: Condvar,
     overlay_max_bytes: usize,
     generation_max_bytes: usize,
+    /// Set while the disk has little room.
+    is_tight: AtomicBool,
     /// Set before closing: long work that can be repeated gives way.
     closing: AtomicBool,
 }
@@ -70,7 +78,14 @@ impl SharedState {
     pub fn new(opened: OpenBase, overlay_max_bytes: usize, generation_max_bytes: usize) -> Self {
         let (current, room, closing) =
             (CurrentState::new(opened).into(), Condvar::new(), AtomicBool::new(false));
-        Self { current, room, overlay_max_bytes, generation_max_bytes, closing }
+        Self {
+            current,
+            room,
+            overlay_max_bytes,
+            generation_max_bytes,
+            is_tight: AtomicBool::new(false),
+            closing,
+        }
     }
 
     /// No code panics while the state under the lock is half changed.
@@ -118,12 +133,18 @@ impl SharedState {
         }
         let digest = state.applied.digest();
         state.recent.push_back(digest);
-        if state.overlay.active_bytes() < self.generation_max_bytes {
+        let share = if self.is_tight.load(Ordering::Relaxed) { TIGHT_GENERATION_SHARE } else { 1 };
+        if state.overlay.active_bytes() < self.generation_max_bytes / share {
             return false;
         }
         let upto = state.applied.clone();
         state.overlay.seal(upto);
         true
+    }
+
+    /// Notes the room on the disk, which bounds the next generations.
+    pub fn note_free_bytes(&self, free: u64) {
+        self.is_tight.store(free < TIGHT_BELOW_BYTES, Ordering::Relaxed);
     }
 
     /// Seals what is applied by now. Returns its position and the number of that generation: another may be
@@ -242,5 +263,22 @@ impl SharedState {
     pub fn overlay_stats(&self) -> (usize, usize, usize) {
         let state = self.lock();
         (state.overlay.bytes(), state.overlay.len(), state.overlay.sealed_len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generations_are_small_while_the_disk_has_little_room() {
+        let root = tempfile::tempdir().unwrap();
+        let base = OpenBase::new(Base::open(root.path(), 1024 * 1024).unwrap(), Applied::default()).unwrap();
+        let shared = SharedState::new(base, usize::MAX, TIGHT_GENERATION_SHARE * 1_000);
+        for (free, seals) in [(u64::MAX, false), (TIGHT_BELOW_BYTES - 1, true), (TIGHT_BELOW_BYTES, false)] {
+            shared.note_free_bytes(free);
+            let changes = [("key".into(), Some(vec![7; 1_000].into()))].into();
+            assert_eq!(shared.commit(Effect { changes, ..Effect::default() }), seals, "{free}");
+        }
     }
 }

@@ -2,18 +2,22 @@
 //! looked at goes to the disk; of whole clusters it is in `tests/nodes/nemesis`.
 
 use std::fs;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
+use strongroom::domain::command::{Action, Command};
 use strongroom::domain::ids::{KeyId, RequestId, Timestamp};
 use strongroom::domain::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom::domain::records::{LogPosition, Source};
-use strongroom::raft::storage::StorageOptions;
+use strongroom::raft::storage::{Storage, StorageOptions};
+use strongroom::store::directory::DataDir;
 use strongroom::store::journal::{Journal, JournalError};
 use strongroom::store::log::{Log, LogOptions, StoredVote};
 use uuid::Uuid;
 
 use super::disks::Disk;
-use super::support::{Node, assert_same, small, undrained};
+use super::sample;
+use super::support::{Node, assert_same, files, small, undrained};
 
 /// A disk whose power can be cut, and a directory on it. `None` if this process may not mount one.
 fn disk() -> Option<(tempfile::TempDir, Disk, PathBuf)> {
@@ -111,6 +115,57 @@ async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
     let node = Node::open(&root, options()).await.unwrap();
     assert_same(&node.storage, &expected);
     node.storage.machine.scrub().await.unwrap();
+}
+
+/// A full disk stops the run halfway. The kernel may have written sled's file by then, or not.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
+    const ROW_BYTES: u64 = 4_096;
+    const KEYS: u64 = 1_500;
+    for is_written in [false, true] {
+        let Some((_dir, disk, root)) = disk() else { return };
+        let options = || StorageOptions { machine: undrained(), log: LogOptions::default(), ..small() };
+        let mut node = Node::begin(&root, options()).await;
+        node.escrow(0, 20).await;
+        node.storage.machine.snapshot().await.unwrap();
+        for first in (100..100 + KEYS).step_by(50) {
+            let group: Vec<_> = (first..first + 50).map(|number| incompressible(number, ROW_BYTES)).collect();
+            node.apply_group(&group.iter().collect::<Vec<_>>()).await;
+        }
+        node.storage.log.sync().await.unwrap();
+        // Room for the file of the run, and for half of its blocks.
+        disk.fill_but(KEYS * ROW_BYTES * 7 / 4);
+        node.storage.machine.drain().await.unwrap_err();
+        let run = files(&root, |name| name == "run").pop().expect("the run has begun");
+        assert!(fs::metadata(&run).unwrap().len() > KEYS * ROW_BYTES, "its file is whole");
+        if is_written {
+            fs::File::open(run.with_file_name("db")).unwrap().sync_all().unwrap();
+        }
+        disk.copy();
+        let expected = node.expected.clone();
+        drop(node);
+        disk.put_copy_in_place();
+        disk.make_room();
+        forget_boot(&root);
+        if is_written {
+            let data = DataDir::open_or_create(&root).unwrap();
+            let storage = Storage::open(&data, options()).await.unwrap();
+            // The log is not applied yet: the run was finished from its file.
+            assert_same(&storage, &expected);
+        }
+        let node = Node::open(&root, options()).await.unwrap();
+        assert_same(&node.storage, &expected);
+        node.storage.machine.scrub().await.unwrap();
+    }
+}
+
+/// An escrow whose secret takes so many `bytes` in the base.
+fn incompressible(number: u64, bytes: u64) -> Command {
+    let mut command = sample::escrow(number, number);
+    let Action::Escrow(escrow) = &mut command.action else { unreachable!() };
+    let noise = |place| BuildHasherDefault::<DefaultHasher>::new().hash_one((number, place)).to_be_bytes();
+    escrow.sealed.ciphertext = (0..bytes / 8).flat_map(noise).collect();
+    command
 }
 
 /// After a power loss the machine boots anew, so nobody vouches for the base.
