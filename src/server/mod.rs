@@ -2,6 +2,7 @@
 
 mod admin;
 mod api;
+mod grpc;
 #[cfg(test)]
 pub(crate) mod in_process;
 mod notify;
@@ -309,9 +310,9 @@ impl Server {
         removed::ask_whether_removed(&context.node).await;
         spawn(context.draining.clone().run_until_cancelled_owned(context.clone().accept_devices()));
         spawn(context.draining.clone().run_until_cancelled_owned(Box::pin(context.backups.clone().run())));
-        let (api_router, health) = api::api(&context, bound(limits.max_in_flight)).await;
+        let (services, health) = api::api(&context, bound(limits.max_in_flight)).await;
         let clients = PortLimits::of(bound(limits.max_connections));
-        let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, api_router);
+        let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, services);
         let web = web.map(|(listener, setup)| serve_web(listener, setup, &context, clients));
         let ports = OpenPorts { api, peer, admin, web, health };
         let watching = CancellationToken::new();

@@ -8,21 +8,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
-use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderMap;
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
+use tonic::body::Body as GrpcBody;
 use tonic::{Code, Status};
 use tracing::{Instrument, Span};
 
 use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::metrics::{CODES, MethodMetrics, RequestMetrics};
-
-/// Health and reflection. They are not observed, and must answer even when the node is overloaded.
-pub(super) const EXEMPT_PREFIX: &str = "/grpc.";
 
 /// The kind of caller that a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,48 +29,50 @@ pub(super) enum CallerKind {
     Node,
 }
 
-#[derive(Clone)]
-struct Observer {
-    caller: CallerKind,
-    metrics: RequestMetrics,
+/// Counts, times and logs the requests of a port.
+pub(super) struct Observer {
+    pub caller: CallerKind,
+    pub metrics: RequestMetrics,
 }
 
-/// `router` with its requests counted, timed and logged.
-pub(super) fn requests(router: Router, caller: CallerKind, metrics: &RequestMetrics) -> Router {
-    router.layer(from_fn_with_state(Observer { caller, metrics: metrics.clone() }, observe))
-}
-
-async fn observe(State(observer): State<Observer>, request: Request, next: Next) -> Response {
-    if request.uri().path().starts_with(EXEMPT_PREFIX) {
-        return next.run(request).await;
+impl Observer {
+    /// The answer that `serve` gives to `request`, observed until its end.
+    pub(super) fn observe<F: Future<Output = Response<GrpcBody>> + Send + 'static>(
+        &self,
+        request: Request,
+        serve: impl FnOnce(Request) -> F,
+    ) -> BoxFuture<'static, Response> {
+        let metrics = self.metrics.method(request.uri().path());
+        let given = request.headers().get(REQUEST_ID_KEY).and_then(|id| id.to_str().ok());
+        let given = given.and_then(|id| id.parse::<TraceId>().ok());
+        let id = given.or_else(|| (self.caller == CallerKind::Client).then(TraceId::draw));
+        // At the highest level, so that every log line of the request has its id.
+        let span = match &id {
+            Some(id) => tracing::error_span!("request", request_id = %id, method = metrics.method),
+            None => Span::none(),
+        };
+        // If the caller goes away, this is dropped, which records the request as cancelled.
+        let mut outcome = RequestOutcome {
+            began: Instant::now(),
+            metrics,
+            caller: self.caller,
+            span: span.clone(),
+            is_recorded: false,
+        };
+        let answering = serve(request).instrument(span);
+        async move {
+            let response = match id {
+                Some(id) => id.scope(answering).await,
+                None => answering.await,
+            };
+            if let Some(code) = code_in(response.headers()) {
+                outcome.record(code);
+                return response.map(Body::new);
+            }
+            response.map(|body| Body::new(ObservedBody { body, outcome }))
+        }
+        .boxed()
     }
-    let metrics = observer.metrics.method(request.uri().path());
-    let given = request.headers().get(REQUEST_ID_KEY).and_then(|id| id.to_str().ok());
-    let given = given.and_then(|id| id.parse::<TraceId>().ok());
-    let id = given.or_else(|| (observer.caller == CallerKind::Client).then(TraceId::draw));
-    // At the highest level, so that every log line of the request has its id.
-    let span = match &id {
-        Some(id) => tracing::error_span!("request", request_id = %id, method = metrics.method),
-        None => Span::none(),
-    };
-    // If the caller goes away, this is dropped, which records the request as cancelled.
-    let mut outcome = RequestOutcome {
-        began: Instant::now(),
-        metrics,
-        caller: observer.caller,
-        span: span.clone(),
-        is_recorded: false,
-    };
-    let answering = next.run(request).instrument(span);
-    let response = match id {
-        Some(id) => id.scope(answering).await,
-        None => answering.await,
-    };
-    if let Some(code) = code_in(response.headers()) {
-        outcome.record(code);
-        return response;
-    }
-    response.map(|body| Body::new(ObservedBody { body, outcome }))
 }
 
 fn code_in(headers: &HeaderMap) -> Option<Code> {
@@ -123,18 +123,18 @@ impl Drop for RequestOutcome {
 
 /// A body that records the outcome at its end, where gRPC puts it: in the trailers.
 struct ObservedBody {
-    body: Body,
+    body: GrpcBody,
     outcome: RequestOutcome,
 }
 
 impl HttpBody for ObservedBody {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = Status;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         match &frame {
             Some(Ok(frame)) => {
@@ -160,8 +160,6 @@ impl HttpBody for ObservedBody {
 #[cfg(test)]
 mod tests {
     use axum::body::to_bytes;
-    use axum::routing::any;
-    use tower::ServiceExt as _;
 
     use super::*;
     use crate::metrics::MetricValues;
@@ -178,9 +176,11 @@ mod tests {
 
     /// The id under which a request is served that brings `id`.
     async fn served_as(caller: CallerKind, id: Option<&str>) -> Option<String> {
-        let work = any(async || TraceId::current().map_or("none".to_owned(), |id| id.to_string()));
-        let router = requests(Router::new().route(ESCROW, work), caller, &RequestMetrics::default());
-        let response = router.oneshot(request(id)).await.unwrap();
+        let work = async |_| {
+            Response::new(GrpcBody::new(TraceId::current().map_or("none".to_owned(), |id| id.to_string())))
+        };
+        let response =
+            Observer { caller, metrics: RequestMetrics::default() }.observe(request(id), work).await;
         let body = to_bytes(response.into_body(), 1_000).await.unwrap();
         let id = String::from_utf8(body.to_vec()).unwrap();
         (id != "none").then_some(id)
@@ -218,9 +218,10 @@ mod tests {
     #[tokio::test]
     async fn the_code_is_read_where_grpc_puts_it() {
         let metrics = RequestMetrics::default();
-        let refused = any(async || Status::not_found("no such thing").into_http::<Body>());
-        let router = requests(Router::new().route(ESCROW, refused), CallerKind::Client, &metrics);
-        router.oneshot(request(None)).await.unwrap();
+        let refused = async |_| Status::not_found("no such thing").into_http();
+        Observer { caller: CallerKind::Client, metrics: metrics.clone() }
+            .observe(request(None), refused)
+            .await;
         assert_eq!(counted(&metrics), [("NOT_FOUND".to_owned(), 1)], "in the head");
 
         struct Trailing(bool);
@@ -237,14 +238,14 @@ mod tests {
             }
         }
         let metrics = RequestMetrics::default();
-        let kept = any(async || Response::new(Body::new(Trailing(false))));
-        let router = requests(Router::new().route(ESCROW, kept), CallerKind::Client, &metrics);
-        let response = router.clone().oneshot(request(None)).await.unwrap();
+        let kept = async |_| Response::new(GrpcBody::new(Trailing(false)));
+        let observer = Observer { caller: CallerKind::Client, metrics: metrics.clone() };
+        let response = observer.observe(request(None), kept).await;
         assert_eq!(counted(&metrics), [], "it is not over");
         to_bytes(response.into_body(), 1_000).await.unwrap();
         assert_eq!(counted(&metrics), [("OK".to_owned(), 1)], "in the trailers, once");
 
-        drop(router.oneshot(request(None)).await.unwrap());
+        drop(observer.observe(request(None), kept).await);
         assert_eq!(
             counted(&metrics),
             [("OK".to_owned(), 1), ("CANCELLED".to_owned(), 1)],

@@ -5,12 +5,17 @@
 //! the port, and it takes one of the port's slots, out of the share of its identity. Then it must send a
 //! request soon.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -70,6 +75,17 @@ const LEFT_AT_ONCE: &str = "tls handshake eof";
 /// Longest wait for cancelled tasks to end.
 const CUT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Answers the requests of a port.
+pub(super) trait RequestHandler: Send + Sync + 'static {
+    fn handle(&self, request: Request) -> BoxFuture<'static, Response>;
+}
+
+impl RequestHandler for Router {
+    fn handle(&self, request: Request) -> BoxFuture<'static, Response> {
+        self.clone().oneshot(request).map(|Ok(response)| response).boxed()
+    }
+}
+
 /// Who may connect.
 pub(super) enum Access {
     /// To the admin port: anyone, without TLS.
@@ -124,7 +140,7 @@ struct PortState {
     slots: SlotPool,
     handshakes: Arc<Semaphore>,
     http: auto::Builder<Tasks>,
-    router: Router,
+    handler: Box<dyn RequestHandler>,
     /// When cancelled, the port accepts no connections, and open ones end after their current requests.
     closing: CancellationToken,
     tasks: Tasks,
@@ -137,13 +153,13 @@ struct ConnectionSlot {
 }
 
 impl Port {
-    /// Serves `router` to the connections that come to `listener` and are admitted.
+    /// Serves `handler` to the connections that come to `listener` and are admitted.
     pub(super) fn serve(
         listener: TcpListener,
         access: Access,
         limits: PortLimits,
         metrics: &ConnectionMetrics,
-        router: Router,
+        handler: impl RequestHandler,
     ) -> Self {
         let tasks = Tasks::default();
         let state = Arc::new(PortState {
@@ -153,7 +169,7 @@ impl Port {
             access,
             limits,
             metrics: metrics.clone(),
-            router,
+            handler: Box::new(handler),
             closing: CancellationToken::new(),
             tasks,
         });
@@ -301,7 +317,7 @@ impl PortState {
                 } else if let Some(certificate) = certificate {
                     request.extensions_mut().insert(CallerConnection { certificate, address });
                 }
-                self.router.clone().oneshot(request)
+                self.handler.handle(request.map(Body::new)).map(Ok::<_, Infallible>)
             }
         });
         let mut connection = std::pin::pin!(self.http.serve_connection(TokioIo::new(io), service));
@@ -355,7 +371,11 @@ fn http(access: &Access, tasks: Tasks) -> auto::Builder<Tasks> {
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_INTERVAL);
     match access {
-        Access::Anyone | Access::Clients(_) => http,
+        Access::Anyone => http,
+        Access::Clients(_) => {
+            http.http2().auto_date_header(false);
+            http
+        }
         // One request at a time, so the limits on connections also bound the requests, and idle browsers leave.
         Access::Visitors(_) => http.http1_only(),
         Access::Nodes(_) => {

@@ -20,6 +20,8 @@ pub const VERSION: u8 = 1;
 /// Most bytes of one value, and so the most that a forged length can make us allocate. An age file for
 /// hundreds of members or a key package is far smaller.
 pub const VALUE_MAX_BYTES: usize = 16 * 1024 * 1024;
+/// Room for most rows and commands, so that their buffer need not grow.
+const USUAL_BYTES: usize = 256;
 
 /// Why bytes do not decode.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +48,8 @@ pub enum FormatError {
 
 /// Encodes `value`, with the version in front.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![VERSION];
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    bytes.push(VERSION);
     bincode::serde::encode_into_std_write(value, &mut bytes, config::standard())
         .expect("a vector takes every write, and every stored type has fields of known length only");
     bytes

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{ClusterName, Invalid, NAME_MAX_BYTES, NodeId, UserName, check_name};
 use crate::domain::named::named;
@@ -45,8 +45,8 @@ named!(Role, "role":
 );
 
 /// The identity of a caller: a SPIFFE id, `spiffe://<cluster>/<role>/<name>`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
+#[serde(try_from = "String")]
 pub struct Identity {
     /// The cluster that vouches for it.
     pub cluster: ClusterName,
@@ -105,11 +105,21 @@ impl Identity {
         let account = self.name.rsplit_once('/').map_or(self.name.as_str(), |(_, account)| account);
         account.to_lowercase()
     }
+
+    fn text(&self) -> String {
+        ["spiffe://", self.cluster.as_str(), "/", self.role.as_str(), "/", &self.name].concat()
+    }
 }
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "spiffe://{}/{}/{}", self.cluster, self.role, self.name)
+        f.write_str(&self.text())
+    }
+}
+
+impl Serialize for Identity {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&self.text())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Invalid, is_plain};
 use crate::domain::secrets::check_is_none;
@@ -16,8 +16,8 @@ pub const USER_PART_MAX_BYTES: usize = 64;
 pub const LOCAL_DOMAIN: &str = ".";
 
 /// A user of a machine, `DOMAIN\NAME`. Stored as written, compared without regard to case, as Windows does.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Debug, Clone, Deserialize)]
+#[serde(try_from = "String")]
 pub struct UserName {
     pub(super) domain: String,
     pub(super) name: String,
@@ -51,7 +51,11 @@ impl UserName {
 
     /// The form by which users are compared and indexed: both parts in lower case.
     pub fn folded(&self) -> String {
-        lower(&self.to_string())
+        lower(&self.text())
+    }
+
+    fn text(&self) -> String {
+        [&self.domain, r"\", &self.name].concat()
     }
 
     /// The same name in another domain.
@@ -141,7 +145,13 @@ impl From<UserName> for String {
 
 impl fmt::Display for UserName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, r"{}\{}", self.domain, self.name)
+        f.write_str(&self.text())
+    }
+}
+
+impl Serialize for UserName {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&self.text())
     }
 }
 
