@@ -63,11 +63,8 @@ pub struct LogOptions {
     pub cache_max_bytes: usize,
     /// Size at which a chunk file is closed, in bytes. A purge frees whole chunks only.
     pub chunk_max_bytes: usize,
-    /// How long the worker waits for more writes before it syncs. Every lonely write pays it, plus some 50 µs
-    /// of the kernel's timer slack; writes that arrive during a sync share the next one anyway. Measured with
-    /// `benches/store.rs`, 64 writes in flight: at 1 µs the worker syncs for the first writer that returns
-    /// from the last sync, and the others wait for one more sync; from 20 µs on it takes them along. 50 µs
-    /// leaves room for slower machines. At zero the worker would sync after every single write.
+    /// How long the worker collects writes before it syncs. Every lonely write pays it. At zero the worker would
+    /// sync after each write, even if others are queued. Routine commands need no more: they share their entries.
     pub flush_batch_wait: Duration,
     /// The metrics it updates.
     pub metrics: LogMetrics,
@@ -78,7 +75,7 @@ impl Default for LogOptions {
         Self {
             cache_max_bytes: 32 * 1024 * 1024,
             chunk_max_bytes: 16 * 1024 * 1024,
-            flush_batch_wait: Duration::from_micros(50),
+            flush_batch_wait: Duration::from_micros(1),
             metrics: LogMetrics::default(),
         }
     }
@@ -142,7 +139,7 @@ impl Log {
         config.wal.flush_batch_wait = Some(options.flush_batch_wait.max(Duration::from_nanos(1)));
         config.wal.flush_queue_max_bytes = Some(QUEUE_MAX_BYTES);
         config.wal.read_buffer_size = Some(READ_BUFFER_BYTES);
-        let wal = RaftLog::open(Arc::new(config)).map_err(StoreError::Log)?;
+        let wal = with_exact_timers(|| RaftLog::open(Arc::new(config))).map_err(StoreError::Log)?;
         Ok(Self(Arc::new(SharedLog::new(wal, options.chunk_max_bytes as u64, options.metrics.clone()))))
     }
 
@@ -418,6 +415,18 @@ impl Log {
             .await?;
         told.await.map_err(io::Error::other)?
     }
+}
+
+/// Runs `start`, whose threads inherit timers without slack. By default Linux prolongs every wait by 50 µs, and an
+/// escrow would pay that at the leader and at each follower.
+fn with_exact_timers<T>(start: impl FnOnce() -> T) -> T {
+    // A failure only costs latency.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::set_current_timer_slack(Some(std::num::NonZeroU64::MIN));
+    let started = start();
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::set_current_timer_slack(None);
+    started
 }
 
 #[cfg(test)]
