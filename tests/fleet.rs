@@ -38,6 +38,7 @@ async fn devices_that_come_back_together_are_all_served() {
             settings: AgentSettings { profile, ..AgentSettings::default() },
             endpoints: endpoints.clone(),
             timeout: CALL_TIMEOUT,
+            last_credentials: Default::default(),
         }
     }));
     test.cluster.form().await.expect("back again");

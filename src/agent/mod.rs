@@ -28,6 +28,7 @@ mod volume;
 
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -45,6 +46,7 @@ use crate::client::EndpointAddress;
 use crate::config::AgentSettings;
 use crate::raft::now;
 use crate::secret::Secret;
+use crate::tls::Tls;
 
 /// The longest pause after the first round that failed. It doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_secs(8);
@@ -62,6 +64,8 @@ pub struct Agent {
     pub endpoints: Vec<EndpointAddress>,
     /// The bound of one call to the cluster.
     pub timeout: Duration,
+    /// The credentials of the last round, whose TLS sessions the next one resumes.
+    pub last_credentials: Arc<Mutex<Option<Tls>>>,
 }
 
 /// A key for the daily use of a volume that the agent encrypts.
@@ -193,8 +197,12 @@ mod tests {
 
     #[test]
     fn pauses_grow_up_to_a_bound_and_differ() {
-        let agent =
-            Agent { settings: AgentSettings::default(), endpoints: Vec::new(), timeout: Duration::ZERO };
+        let agent = Agent {
+            settings: AgentSettings::default(),
+            endpoints: Vec::new(),
+            timeout: Duration::ZERO,
+            last_credentials: Default::default(),
+        };
         let (away, failed) = ([AgentErrorKind::Away.because("")], [AgentErrorKind::Failed.because("")]);
         for (problems, failures, longest) in
             [(&[][..], 0, 5_400), (&away, 1, 8), (&away, 4, 64), (&away, u32::MAX, 900), (&failed, 99, 5_400)]

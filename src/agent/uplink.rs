@@ -17,6 +17,7 @@ use crate::domain::compliance::MachineReport;
 use crate::domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
 use crate::domain::records::KeyState;
 use crate::domain::secrets::SecretKind;
+use crate::mutex::lock;
 use crate::seal::receipt::Receipt;
 use crate::secret::Secret;
 use crate::text::Utf8;
@@ -119,7 +120,11 @@ impl<'a> Uplink<'a> {
 
     async fn connect(&self) -> Result<(Client, Tls), AgentError> {
         let profile = &self.agent.settings.profile;
-        let load = || Tls::load(TlsPaths::profile(profile));
+        let load = || {
+            let (paths, mut last) = (TlsPaths::profile(profile), lock(&self.agent.last_credentials));
+            let loaded = if let Some(last) = last.take() { last.load_again(paths) } else { Tls::load(paths) };
+            loaded.inspect(|tls| *last = Some(tls.clone()))
+        };
         let old = TlsPaths::profile(profile).cert.exists().then(load).transpose()?;
         let tls = match (self.certify(profile, old.as_ref()).await, old) {
             (Ok(false), Some(old)) => old,
@@ -173,7 +178,7 @@ impl<'a> Uplink<'a> {
     }
 
     fn client(&self, tls: Tls) -> Result<Client, AgentError> {
-        let Agent { settings, endpoints, timeout } = self.agent;
+        let Agent { settings, endpoints, timeout, .. } = self.agent;
         // All devices have the same list. Beginning anywhere in it spreads them over the nodes.
         let mut endpoints: Vec<EndpointAddress> = endpoints.clone();
         let first = random_below(endpoints.len() as u64);

@@ -28,7 +28,8 @@ impl Context {
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         // Before the rows are read, so that they are at least as fresh.
         let freshness = wire::freshness(&self.node, "local");
-        let standing = self.read_state(move |view| {
+        let standing = self.node.read_briefly(move |node| {
+            let view = &node.view()?;
             let Some(machine) = lookup::machine(view, &machine)? else { return Ok(None) };
             Ok(Some(rotation::status(view, &machine)?))
         });

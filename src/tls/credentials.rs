@@ -1,9 +1,10 @@
 //! One generation of this process's credentials: read and checked as a whole, and replaced as a whole.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use rustls::client::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ServerConfig;
@@ -13,6 +14,7 @@ use zeroize::Zeroizing;
 
 use super::certificate::leaf_facts;
 use super::error::{CertificateFault, TlsError};
+use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified};
 use super::verifier::{Expected, PeerVerifier, provider, server_config};
 use super::{RevocationFile, TlsPaths, files, unix_now};
@@ -41,6 +43,8 @@ pub(super) struct Credentials {
     pub(super) clients: Acceptor,
     /// Accepts nodes only.
     pub(super) nodes: Acceptor,
+    /// Connects to any node, and keeps the tickets. rustls resumes only with the very same verifier.
+    pub(super) resuming: OnceLock<(Arc<ClientConfig>, Arc<PeerVerifier>)>,
     /// Shows whether the files have changed.
     pub(super) digest: [u8; 32],
     /// Counts reloads.
@@ -50,18 +54,24 @@ pub(super) struct Credentials {
     pub(super) own_fault: Option<CertificateFault>,
 }
 
-/// The server's side of handshakes. (For the client's side there is a verifier for each connection, which knows
-/// the expected node.)
+/// The server's side of handshakes.
 #[derive(Clone)]
 pub(super) struct Acceptor {
     pub(super) config: Arc<ServerConfig>,
     /// Judges the other side.
     pub(super) verifier: Arc<PeerVerifier>,
+    /// Used on the API port only.
+    pub(super) tickets: Arc<TicketKey>,
 }
 
 impl Acceptor {
     pub(super) fn new(own: &Arc<CertifiedKey>, verifier: Arc<PeerVerifier>) -> Result<Self, TlsError> {
-        Ok(Self { config: Arc::new(server_config(own, verifier.clone())?), verifier })
+        let tickets = Arc::<TicketKey>::default();
+        Ok(Self {
+            config: Arc::new(server_config(own, verifier.clone(), tickets.clone())?),
+            verifier,
+            tickets,
+        })
     }
 }
 
@@ -135,6 +145,7 @@ impl Credentials {
         Ok(Self {
             clients: acceptor(Expected::Client)?,
             nodes: acceptor(Expected::Node)?,
+            resuming: OnceLock::new(),
             generation: previous.map_or(0, |previous| previous.generation + 1),
             digest: files.digest(),
             own,

@@ -20,18 +20,21 @@ mod peer;
 mod preflight;
 mod revocation;
 mod signature;
+mod tickets;
 mod trust;
 mod verifier;
 mod watch;
 mod web;
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -61,6 +64,9 @@ pub use web::{WebCertificate, WebTls, https_connector};
 
 /// How long a whole handshake may take.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client whose certificate ends within this time resumes no session. A node can tell why it refuses a
+/// certificate only in a full handshake.
+const RESUMES_UNTIL: Duration = Duration::from_secs(3_600);
 /// Most bytes read from a refused client, so that it can read the reason.
 const REFUSED_DRAIN_MAX_BYTES: u64 = 256 * 1024;
 /// Longest wait for a refused client to hang up.
@@ -156,6 +162,18 @@ impl Tls {
     pub fn load(paths: TlsPaths) -> Result<Self, TlsError> {
         let files = Files::read(&paths)?;
         Self::of_files(paths, &files)
+    }
+
+    /// As [`Tls::load`], but shares these credentials, with their sessions, if the files are unchanged and the
+    /// certificate has not expired.
+    pub fn load_again(&self, paths: TlsPaths) -> Result<Self, TlsError> {
+        let files = Files::read(&paths)?;
+        let is_same = paths == self.shared.paths && files.digest() == self.shared.current.load().digest;
+        if is_same && unix_now() <= self.expires_at() {
+            Ok(self.clone())
+        } else {
+            Self::of_files(paths, &files)
+        }
     }
 
     fn of_files(paths: TlsPaths, files: &Files) -> Result<Self, TlsError> {
@@ -278,10 +296,11 @@ impl Tls {
         acceptor: fn(&Credentials) -> &Acceptor,
     ) -> Result<(server::TlsStream<TcpStream>, PeerCertificate), TlsError> {
         let credentials = self.shared.current.load_full();
-        let Acceptor { config, verifier } = acceptor(&credentials).clone();
+        let Acceptor { config, verifier, tickets } = acceptor(&credentials).clone();
         let stream = self.handshake(tcp, config.into()).await?;
-        let peer = PeerCertificate::judged(stream.get_ref().1, verifier, credentials.generation)?;
-        Ok((stream, peer))
+        let peer = PeerCertificate::judged(stream.get_ref().1, verifier, credentials.generation);
+        // The refused client has a new ticket by now. Only in a full handshake can it be told why it is refused.
+        Ok((stream, peer.inspect_err(|_| tickets.forget())?))
     }
 
     async fn handshake(
@@ -309,10 +328,11 @@ impl Tls {
         expected: ExpectedPeer,
     ) -> Result<(client::TlsStream<TcpStream>, PeerCertificate), TlsError> {
         let credentials = self.shared.current.load_full();
-        let verifier = Arc::new(node_verifier(&credentials, expected));
-        let config = Arc::new(client_config(&credentials.certified, verifier.clone())?);
-        // Neither sent nor compared: rustls requires a name, but we identify peers by their SPIFFE ids.
-        let name = ServerName::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+        let (config, verifier) = connector(&credentials, expected)?;
+        // Neither sent nor compared: we identify peers by their SPIFFE ids. But rustls files tickets by this name, so
+        // it differs for each address and port.
+        let address = BuildHasherDefault::<DefaultHasher>::new().hash_one(tcp.peer_addr().ok());
+        let name = ServerName::from(IpAddr::V6(Ipv6Addr::from_bits(address.into())));
         let handshake = Box::pin(TlsConnector::from(config).connect(name, tcp));
         let stream = match tokio::time::timeout(self.handshake_timeout, handshake).await {
             Err(_) => return Err(TlsError::HandshakeTimeout { after: self.handshake_timeout }),
@@ -345,6 +365,25 @@ impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Tls({})", self.identity())
     }
+}
+
+/// The client's side of a handshake with the `expected` node.
+fn connector(
+    credentials: &Credentials,
+    expected: ExpectedPeer,
+) -> Result<(Arc<ClientConfig>, Arc<PeerVerifier>), TlsError> {
+    let resumes = expected == ExpectedPeer::AnyNode
+        && credentials.own.expires_at > unix_now() + RESUMES_UNTIL.as_secs();
+    if let Some(resuming) = credentials.resuming.get().filter(|_| resumes) {
+        return Ok(resuming.clone());
+    }
+    let verifier = Arc::new(node_verifier(credentials, expected));
+    let mut config = client_config(&credentials.certified, verifier.clone())?;
+    if !resumes {
+        return Ok((Arc::new(config), verifier));
+    }
+    config.resumption = Resumption::default();
+    Ok(credentials.resuming.get_or_init(|| (Arc::new(config), verifier)).clone())
 }
 
 fn node_verifier(credentials: &Credentials, expected: ExpectedPeer) -> PeerVerifier {

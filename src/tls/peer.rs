@@ -46,7 +46,7 @@ impl PeerCertificate {
         generation: u64,
     ) -> Result<Self, TlsError> {
         let chain = connection.peer_certificates().ok_or(TlsError::NoPeerCertificate)?;
-        let verified = verifier.judge(chain, unix_now()).map_err(TlsError::Peer)?;
+        let verified = verifier.judge_once(chain, unix_now()).map_err(TlsError::Peer)?;
         let judged = JudgedChain {
             chain: chain.iter().map(|der| der.clone().into_owned()).collect(),
             verifier,

@@ -1,11 +1,15 @@
 //! The rules of a handshake, for rustls.
 //!
 //! TLS 1.3 only: all our clients speak it, and it hides the client's certificate. The web port also takes TLS
-//! 1.2, the newest that Windows 10 has. No tickets, stored sessions or early data: a resumed session would skip
-//! the certificates, and with them reload and revocation.
+//! 1.2, the newest that Windows 10 has.
+//!
+//! Clients of the API may resume a session, which saves both ends a signature and its check. The ticket holds the
+//! certificates, and they are judged again after every handshake. A reload replaces the [key](super::tickets) of the
+//! tickets. There is no early data, and other ports resume nothing.
 
+use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ClientConfig, Resumption};
@@ -18,9 +22,11 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 
 use super::error::{CertificateFault, TlsError};
+use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified, supported_algorithms};
 use super::{ExpectedPeer, ForeignDevice};
 use crate::domain::ids::{ClusterName, Role};
+use crate::mutex::lock;
 
 /// The protocols of a server, the preferred one first.
 const SERVER_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -28,6 +34,9 @@ const SERVER_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 const WEB_PROTOCOL: &[u8] = b"http/1.1";
 /// The protocol of our client.
 const CLIENT_PROTOCOL: &[u8] = b"h2";
+
+/// Verdicts that wait for the end of their handshakes. Beyond that, a chain is judged twice.
+const VERDICTS_MAX: usize = 64;
 
 /// The expected peer of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +59,14 @@ pub(super) struct PeerVerifier {
     hints: Vec<DistinguishedName>,
     /// The organisation's own CAs for devices. Only the web port has them.
     foreign: Option<Arc<TrustAnchors>>,
+    /// Chains that were accepted in a handshake, and in which second. rustls keeps nothing of a verdict.
+    verdicts: Mutex<VecDeque<(Vec<CertificateDer<'static>>, u64, Verified)>>,
 }
 
 impl PeerVerifier {
     pub(super) fn new(trust: Arc<TrustAnchors>, cluster: ClusterName, expected: Expected) -> Self {
         let hints = trust.subjects();
-        Self { trust, cluster, expected, hints, foreign: None }
+        Self { trust, cluster, expected, hints, foreign: None, verdicts: Mutex::default() }
     }
 
     /// Also lets the devices of these CAs complete a handshake. [`PeerVerifier::judge`] still refuses them.
@@ -103,16 +114,33 @@ impl PeerVerifier {
         Ok(verified)
     }
 
+    /// As [`PeerVerifier::judge`], but takes the verdict of the handshake if that is of the same second.
+    pub(super) fn judge_once(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: u64,
+    ) -> Result<Verified, CertificateFault> {
+        let mut verdicts = lock(&self.verdicts);
+        let place = verdicts.iter().position(|(judged, at, _)| *at == now && judged == chain);
+        let verdict = place.and_then(|place| verdicts.remove(place));
+        drop(verdicts);
+        verdict.map_or_else(|| self.judge(chain, now), |(.., verified)| Ok(verified))
+    }
+
     fn judge_for_rustls(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
-        let chain: Vec<_> = std::iter::once(own).chain(others).cloned().collect();
+        let chain: Vec<_> = std::iter::once(own).chain(others).map(|der| der.clone().into_owned()).collect();
         let judged = match self.judge_foreign(&chain, now.as_secs()) {
             Some(device) => device.map(drop),
-            None => self.judge(&chain, now.as_secs()).map(drop),
+            None => self.judge(&chain, now.as_secs()).map(|verified| {
+                let mut verdicts = lock(&self.verdicts);
+                verdicts.truncate(VERDICTS_MAX - 1);
+                verdicts.push_front((chain, now.as_secs(), verified));
+            }),
         };
         judged.map_err(|fault| fault.to_rustls(now.as_secs()))
     }
@@ -197,11 +225,13 @@ pub(super) fn provider() -> &'static Arc<CryptoProvider> {
 pub(super) fn server_config(
     own: &Arc<CertifiedKey>,
     verifier: Arc<PeerVerifier>,
+    tickets: Arc<TicketKey>,
 ) -> Result<ServerConfig, TlsError> {
     let (versions, protocols): (&[_], &[_]) = match verifier.expected {
         Expected::Visitor => (&[&TLS13, &TLS12], &[WEB_PROTOCOL]),
         _ => (&[&TLS13], &SERVER_PROTOCOLS),
     };
+    let resumes = verifier.expected == Expected::Client;
     let mut config = ServerConfig::builder_with_provider(provider().clone())
         .with_protocol_versions(versions)
         .map_err(TlsError::Unconfigurable)?
@@ -209,7 +239,10 @@ pub(super) fn server_config(
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own.clone())));
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     config.require_ems = true;
-    config.send_tls13_tickets = 0;
+    config.send_tls13_tickets = usize::from(resumes);
+    if resumes {
+        config.ticketer = tickets;
+    }
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.max_early_data_size = 0;
     Ok(config)

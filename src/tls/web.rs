@@ -46,7 +46,7 @@ impl WebTls {
         let verifier =
             PeerVerifier::new(node.trust.clone(), node.own.identity.cluster.clone(), Expected::Visitor)
                 .with_foreign(self.device_ca.as_ref().map(|ca| ca.current.load_full()));
-        let Acceptor { config, verifier } = Acceptor::new(&shown, Arc::new(verifier))?;
+        let Acceptor { config, verifier, .. } = Acceptor::new(&shown, Arc::new(verifier))?;
         let stream = self.node.handshake(tcp, config.into()).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         if let Some(device) = verifier.judge_foreign(chain, unix_now()) {

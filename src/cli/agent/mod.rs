@@ -122,7 +122,12 @@ impl AgentCommand {
         settings.zone = global.zone.clone().or(settings.zone);
         let Endpoints(configured) = settings.endpoints.join(",").parse()?;
         let endpoints = Some(global.endpoints()).filter(|given| !given.is_empty()).unwrap_or(configured);
-        Ok(Agent { settings, endpoints, timeout: Duration::from_secs(global.timeout) })
+        Ok(Agent {
+            settings,
+            endpoints,
+            timeout: Duration::from_secs(global.timeout),
+            last_credentials: Default::default(),
+        })
     }
 }
 

@@ -42,7 +42,7 @@ impl DemoDevice {
         let endpoints =
             layout.nodes.iter().map(|node| node.api_address().parse()).collect::<Result<_, _>>()?;
         Ok(Self {
-            agent: Agent { settings, endpoints, timeout: CALL_TIMEOUT },
+            agent: Agent { settings, endpoints, timeout: CALL_TIMEOUT, last_credentials: Default::default() },
             disk,
             key_id: None,
             _memory: memory,

@@ -21,6 +21,7 @@ use crate::raft::{Committed, NodeError};
 use crate::rpc::guard::Caller;
 use crate::rpc::serving::{ResponseStream, Serving, spawn};
 use crate::rpc::wire;
+use crate::store::view::View;
 
 /// Batches of one stream that are processed at once: while one waits for a quorum, the next is read.
 const BATCHES_IN_FLIGHT_MAX: usize = 4;
@@ -119,17 +120,21 @@ impl Context {
         reports: Vec<MachineReport>,
     ) -> Result<(Vec<UploadOutcome>, u64), Status> {
         // A contact for each report that says nothing new.
-        let (reports, contacts) = self
-            .read_state(move |view| {
-                let contact = |report: &MachineReport| {
-                    let (machine, digest) = (&report.machine, report.digest());
-                    let is_known = lookup::is_last_report(view, machine, &digest)?;
-                    Ok(is_known.then(|| Contact { machine: machine.clone(), at: report.at, digest }))
-                };
-                let contacts = reports.iter().map(contact).collect::<Result<Vec<_>, NodeError>>()?;
-                Ok((reports, contacts))
-            })
-            .await?;
+        let is_single = reports.len() == 1;
+        let compare = move |view: &View| {
+            let contact = |report: &MachineReport| {
+                let (machine, digest) = (&report.machine, report.digest());
+                let is_known = lookup::is_last_report(view, machine, &digest)?;
+                Ok(is_known.then(|| Contact { machine: machine.clone(), at: report.at, digest }))
+            };
+            let contacts = reports.iter().map(contact).collect::<Result<Vec<_>, NodeError>>()?;
+            Ok((reports, contacts))
+        };
+        let (reports, contacts) = if is_single {
+            self.node.read_briefly(move |node| compare(&node.view()?)).await?
+        } else {
+            self.read_state(compare).await?
+        };
         let (mut index, mut outcomes) = (0, vec![None; reports.len()]);
         let known: Vec<usize> = (0..reports.len()).filter(|place| contacts[*place].is_some()).collect();
         if !known.is_empty() {

@@ -30,6 +30,7 @@ fn impersonate(tls: Tls, issued: &Issued) -> Tls {
         own: current.own.clone(),
         trust: current.trust.clone(),
         own_fault: None,
+        resuming: Default::default(),
         ..*current
     }));
     tls
@@ -157,7 +158,7 @@ async fn a_client_without_a_certificate_is_refused_and_told_so() {
         .with_custom_certificate_verifier(trust)
         .with_no_client_auth();
     let (at_server, at_client) = loopback().await;
-    let name = ServerName::from(IpAddr::V4(Ipv4Addr::LOCALHOST));
+    let name = ServerName::from(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
     let call = async {
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, at_client).await.unwrap();
         stream.read_u8().await.unwrap_err()
@@ -166,30 +167,6 @@ async fn a_client_without_a_certificate_is_refused_and_told_so() {
     assert!(matches!(server, Err(TlsError::NoPeerCertificate)), "{:?}", server.err());
     let told = TlsError::refusal_by_peer(&told).unwrap();
     assert!(told.contains("none was offered"), "{told}");
-}
-
-#[tokio::test]
-async fn no_session_is_ever_resumed() {
-    let ca = TestCa::new("acme");
-    let (node, agent) = (ca.tls(Role::Node, "1"), ca.tls(Role::Agent, "PC-0001"));
-    let current = agent.shared.current.load_full();
-    let verifier = Arc::new(node_verifier(&current, ExpectedPeer::AnyNode));
-    let mut config = client_config(&current.certified, verifier).unwrap();
-    // A client that tries to resume.
-    config.resumption = rustls::client::Resumption::default();
-    let config = Arc::new(config);
-    for _ in 0..3 {
-        let (at_server, at_client) = loopback().await;
-        let name = ServerName::from(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let call = TlsConnector::from(config.clone()).connect(name, at_client);
-        let (served, called) = tokio::join!(node.accept(at_server), call);
-        let (mut served, mut called) = (served.unwrap().0, called.unwrap());
-        // A server offers resumption with its first bytes.
-        served.write_all(b"!").await.unwrap();
-        served.flush().await.unwrap();
-        called.read_u8().await.unwrap();
-        assert_eq!(called.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Full));
-    }
 }
 
 #[tokio::test]

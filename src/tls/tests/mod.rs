@@ -4,6 +4,7 @@ mod company;
 mod files;
 mod handshake;
 mod reload;
+mod resumption;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::ca::Selector;
 use super::*;
 
 /// A node that reads its revocation list from the CA.
-fn node_with_list(ca: &TestCa) -> (TlsPaths, Tls) {
+pub(super) fn node_with_list(ca: &TestCa) -> (TlsPaths, Tls) {
     let (mut paths, _) = ca.profile(IssueRequest::new(Role::Node, "1"));
     paths.crl = RevocationFile::Required(ca.authority.revocation_list_path());
     let tls = Tls::load(paths.clone()).unwrap();
