@@ -17,6 +17,7 @@ use crate::ours::{Ours, STREAM};
 use crate::payload::deposit;
 use crate::restart::{Started, start};
 use crate::steady::{Steady, Tally};
+use crate::visits::Visit;
 use crate::{Arguments, Part, machines, running, snapshots, visits};
 
 /// Clients that visit, look up or reveal keys.
@@ -42,7 +43,7 @@ const TURN_MS: u64 = 60 * 60 * 1_000;
 
 #[derive(Clone, Copy)]
 enum Request {
-    Visit { is_first: bool },
+    Visit(Visit),
     Lookup,
     Reveal,
 }
@@ -52,8 +53,9 @@ pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
     println!("| {CLIENTS} clients | a second | p50 ms | p99 ms | a CPU second of the nodes | failed |");
     println!("|---|--:|--:|--:|--:|--:|");
     let all = [
-        (Part::Visits, Request::Visit { is_first: true }, "visits, full handshake"),
-        (Part::Visits, Request::Visit { is_first: false }, "visits of a running agent"),
+        (Part::Visits, Request::Visit(Visit::First), "visits, full handshake"),
+        (Part::Visits, Request::Visit(Visit::Resumed), "visits, resumed"),
+        (Part::Visits, Request::Visit(Visit::Confirming), "rounds of the Linux agent"),
         (Part::Reads, Request::Lookup, "lookups"),
         (Part::Reads, Request::Reveal, "reveals"),
     ];
@@ -72,8 +74,8 @@ pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
 
 impl Request {
     async fn measure(self, ours: &Ours, time: Duration) -> Figures {
-        if let Self::Visit { is_first } = self {
-            return driven(ours, visits::devices(ours, CLIENTS, is_first).await, time).await;
+        if let Self::Visit(visit) = self {
+            return driven(ours, visits::devices(ours, CLIENTS, visit).await, time).await;
         }
         ours.fill(KEYS_MIN).await;
         let keys = ours.escrows.load(Ordering::Relaxed);

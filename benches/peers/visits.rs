@@ -15,8 +15,20 @@ use crate::{machines, payload, running};
 /// The number of the first device: behind the machines of the escrows.
 const FIRST: u64 = 900_000_000;
 
+/// A kind of visit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Visit {
+    /// By a process that has just started, with a full handshake.
+    First,
+    /// With the session of the last visit.
+    Resumed,
+    /// The same, but the device asks by confirming its two keys, as the Linux agent does.
+    Confirming,
+}
+
 /// A device with a certificate of its own, and a key for each of its two volumes in escrow.
 pub struct Device {
+    visit: Visit,
     number: u64,
     machine: MachineId,
     profile: PathBuf,
@@ -25,8 +37,8 @@ pub struct Device {
     endpoints: Vec<EndpointAddress>,
 }
 
-/// So many devices. With `is_first`, every visit is like the first after the agent has started.
-pub async fn devices(ours: &Ours, count: usize, is_first: bool) -> Vec<Device> {
+/// So many devices.
+pub async fn devices(ours: &Ours, count: usize, visit: Visit) -> Vec<Device> {
     running::takes_compliance(&ours.test).await;
     let address = |id| ours.test.cluster.layout().node(id).expect("a node").api_address();
     let endpoints = Vec::from(ALL.map(|id| address(id).parse().expect("an address")));
@@ -34,8 +46,8 @@ pub async fn devices(ours: &Ours, count: usize, is_first: bool) -> Vec<Device> {
     for number in (FIRST..).take(count) {
         let machine = payload::deposit(number).machine;
         let profile = ours.profile(Role::Agent, machine.as_str());
-        let mut device = Device { number, machine, profile, tls: None, endpoints: endpoints.clone() };
-        device.tls = (!is_first).then(|| device.credentials());
+        let mut device = Device { visit, number, machine, profile, tls: None, endpoints: endpoints.clone() };
+        device.tls = (visit != Visit::First).then(|| device.credentials());
         for (volume, place) in [("C:", 0), ("D:", 1)] {
             let (volume, key_id) = (volume.parse().expect("a volume"), Some(key(number, place)));
             device
@@ -66,7 +78,13 @@ impl Device {
 impl Client for Device {
     async fn request(&mut self) -> Result<(), String> {
         let client = self.client();
-        client.rotation(&self.machine, 0).await.map_err(|error| error.to_string())?;
+        if self.visit == Visit::Confirming {
+            for key_id in [key(self.number, 0), key(self.number, 1)] {
+                client.confirm_key(&self.machine, key_id).await.map_err(|error| error.to_string())?;
+            }
+        } else {
+            client.rotation(&self.machine, 0).await.map_err(|error| error.to_string())?;
+        }
         let document = machines::document(self.number, running::now_ms());
         client.put_compliance(&document).await.map(drop).map_err(|error| error.to_string())
     }

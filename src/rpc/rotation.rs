@@ -2,12 +2,18 @@
 
 use tonic::{Request, Status};
 
-use crate::domain::command::{Action, ConfirmKey, Reply};
-use crate::domain::ids::KeyId;
+use crate::domain::apply::apply;
+use crate::domain::command::{Action, Command, ConfirmKey, Reply};
+use crate::domain::compliance::contact::is_contact_due;
+use crate::domain::ids::{KeyId, MachineId};
 use crate::domain::policy::Operation;
+use crate::domain::state::StateError;
 use crate::domain::{lookup, rotation};
-use crate::proto::{ConfirmKeyRequest, ConfirmKeyResponse, RotationKey, RotationRequest, RotationResponse};
+use crate::proto::{
+    ConfirmKeyRequest, ConfirmKeyResponse, Consistency, RotationKey, RotationRequest, RotationResponse,
+};
 use crate::raft::{Committed, NodeError};
+use crate::store::view::{Transaction, View};
 
 use super::status::unexpected;
 use super::{Context, wire};
@@ -60,14 +66,21 @@ impl Context {
         let machine = self.known_machine(&machine)?;
         self.check_speaks_for(&caller, Operation::Escrow, &machine)?;
         let key_id = key_id.parse::<KeyId>()?;
-        let action = Action::ConfirmKey(ConfirmKey { machine, key_id });
+        let action = Action::ConfirmKey(ConfirmKey { machine: machine.clone(), key_id });
         let command = caller.command(wire::request_id(&request_id)?, action);
-        let Committed { position, reply } = self.commit(&command).await?;
+        let repeated = self.repeated_confirmation(&command, &machine).await?;
+        let is_repeated = repeated.is_some();
+        let Committed { position, reply } = match repeated {
+            Some(repeated) => repeated,
+            None => self.commit(&command).await?,
+        };
         let confirmed = match reply {
             Reply::KeyConfirmed(confirmed) => confirmed,
             other => return Err(unexpected(&other)),
         };
-        tracing::info!(key_id = %confirmed.key_id, replaced = confirmed.replaced.len(), "a device confirmed its key");
+        if !is_repeated {
+            tracing::info!(%key_id, replaced = confirmed.replaced.len(), "a device confirmed its key");
+        }
         Ok(ConfirmKeyResponse {
             key_id: confirmed.key_id.to_string(),
             state: confirmed.state.to_string(),
@@ -76,4 +89,35 @@ impl Context {
             index: position.index,
         })
     }
+
+    /// The answer to a confirmation that says nothing new, as an agent sends in every round. It takes a quorum read
+    /// instead of a log entry: a replica that is cut off would never tell the device that its key was seen.
+    async fn repeated_confirmation(
+        &self,
+        command: &Command,
+        machine: &MachineId,
+    ) -> Result<Option<Committed>, Status> {
+        let rehearse = || {
+            let (command, machine) = (command.clone(), machine.clone());
+            self.node.read_briefly(move |node| Ok(rehearse(node.view()?, &command, &machine)?))
+        };
+        if rehearse().await?.is_none() {
+            return Ok(None);
+        }
+        self.fresh(Consistency::Quorum.into()).await?;
+        Ok(rehearse().await?)
+    }
+}
+
+/// Applies a confirmation to a copy of the state. `None` if it has to be committed: it is refused, is due as a contact,
+/// or changes a key, which always leaves an audit record.
+fn rehearse(view: View, command: &Command, machine: &MachineId) -> Result<Option<Committed>, StateError> {
+    if is_contact_due(lookup::last_contact(&view, machine)?.map(|last| last.at), command.at) {
+        return Ok(None);
+    }
+    let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
+    let mut copy = Transaction::over(view);
+    let reply = apply(&mut copy, position, command)?;
+    let is_repeated = matches!(reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
+    Ok(is_repeated.then_some(Committed { position, reply }))
 }

@@ -130,6 +130,33 @@ async fn a_rotation_survives_kill_9_of_nodes_between_its_steps() {
     only_its_own_machine(&test, pending.key_id).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_confirmation_makes_no_entry_and_still_needs_a_quorum() {
+    const REPEATS: u64 = 30;
+    let mut test = desk_cluster().await;
+    let agents = ALL.map(|node| test.client("agent-PC-0001", &[node]));
+    let key_id = agents[0].escrow(&password(1, true)).await.expect("kept").key_id;
+    let first = agents[0].confirm_key(&machine(), key_id).await.expect("on record");
+    let mut last = first.index;
+    for agent in agents.iter().cycle().take(REPEATS as usize) {
+        let again = agent.confirm_key(&machine(), key_id).await.expect("repeated");
+        assert_eq!((again.state.as_str(), again.owed_since_ms), ("active", None));
+        last = again.index;
+    }
+    // A young cluster makes a few entries of its own.
+    assert!((first.index..first.index + REPEATS / 3).contains(&last), "from {} to {last}", first.index);
+
+    test.client("helpdesk-advanced", &ALL).recover(key_id, "locked out", None).await.expect("shown");
+    for agent in &agents {
+        assert_eq!(agent.confirm_key(&machine(), key_id).await.expect("repeated").state, "disclosed");
+    }
+
+    for node in &ALL[1..] {
+        test.cluster.kill(*node).await.expect("killed");
+    }
+    assert!(matches!(agents[0].confirm_key(&machine(), key_id).await, Err(ClientError::Unavailable { .. })));
+}
+
 async fn only_its_own_machine(test: &TestCluster, key_id: KeyId) {
     let other: MachineId = "PC-0002".parse().expect("a machine id");
     let agent = test.client("agent-PC-0001", &ALL);

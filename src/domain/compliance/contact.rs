@@ -16,6 +16,13 @@ pub const CONFIRMATIONS_MAX: usize = 8;
 /// How long an older report by a clock that is ahead is recognised as older, in milliseconds. Nobody retries
 /// for longer than a day, and a clock that was once far ahead must not silence its device.
 pub const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1_000;
+/// A request that says nothing new is recorded as a contact if the last one is this old, in milliseconds.
+const CONTACT_EVERY_MS: u64 = 12 * 60 * 60 * 1_000;
+
+/// Whether a repeated check-in or confirmation of a key is worth a log entry, as a contact after the `last` one.
+pub fn is_contact_due(last: Option<Timestamp>, now: Timestamp) -> bool {
+    last.is_none_or(|at| now.0.saturating_sub(at.0) >= CONTACT_EVERY_MS)
+}
 
 /// The last contact with a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

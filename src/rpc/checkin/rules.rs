@@ -3,6 +3,7 @@
 use tonic::Status;
 
 use super::{CheckinProof, CheckinSender};
+use crate::domain::compliance::contact::is_contact_due;
 use crate::domain::enrolment::DeviceRecord;
 use crate::domain::ids::{MachineId, Role, Timestamp, UserName, VolumeId};
 use crate::domain::lookup;
@@ -10,10 +11,8 @@ use crate::domain::records::{Fingerprint, KeyState, MachineRecord};
 use crate::domain::rotation::{MachineKeyState, all_keys_of};
 use crate::domain::secrets::SecretKind;
 use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::{DAY_MS, HOUR_MS};
+use crate::domain::tally::DAY_MS;
 
-/// A repeated check-in is recorded as a contact if the last contact is this old, in milliseconds.
-const CONTACT_EVERY_MS: u64 = 12 * HOUR_MS;
 /// Most recent keys of one fleet on one machine that are not replaced. More could push the real key out of a search.
 /// Twice as many while one of them must be rotated, so that its successor finds room.
 const UNREPLACED_PER_FLEET_MAX: usize = 16;
@@ -125,7 +124,7 @@ impl MachineHoldings {
 
     /// Whether a repeated check-in is worth a log entry.
     pub fn is_news(&self, user: Option<&UserName>, now: Timestamp) -> bool {
-        self.last_contact.is_none_or(|at| now.0.saturating_sub(at.0) >= CONTACT_EVERY_MS)
+        is_contact_due(self.last_contact, now)
             || self.machine.as_ref().zip(user).is_some_and(|(machine, user)| !machine.users.contains(user))
     }
 
