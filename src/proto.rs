@@ -33,7 +33,9 @@ macro_rules! debug_without_secrets {
 debug_without_secrets!(SignInLinkResponse: expires_at_ms);
 debug_without_secrets!(CustodyRequest: key_id);
 debug_without_secrets!(EnrolRequest: machine);
-debug_without_secrets!(EscrowRequest: request_id, machine, volume, kind, key_id, user, pending, machine_domain, made_at_ms);
+debug_without_secrets!(
+    EscrowRequest: request_id, machine, volume, kind, key_id, user, pending, machine_domain, made_at_ms, accepts_proof
+);
 debug_without_secrets!(
     RecoverResponse: key_id, machine, volume, kind, state, escrowed_at_ms, audit_sequence, freshness, journal,
     journal_sequence, users, receipt, revealed_at_ms, replaced_by

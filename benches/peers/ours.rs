@@ -76,7 +76,7 @@ impl Ours {
         ALL.iter().filter_map(|node| self.test.cluster.pid(*node)).collect()
     }
 
-    /// Clients that escrow keys.
+    /// Clients that escrow keys, as the agent does.
     pub async fn clients(&self, count: usize) -> Vec<EscrowClient> {
         let mut clients = Vec::new();
         for first in (0..count).step_by(CLIENTS_PER_IDENTITY) {
@@ -84,7 +84,10 @@ impl Ours {
             self.profile(Role::Importer, &name);
             clients.extend(self.connections(&name, CLIENTS_PER_IDENTITY.min(count - first)).await);
         }
-        clients.into_iter().map(|client| EscrowClient { client, escrows: self.escrows.clone() }).collect()
+        clients
+            .into_iter()
+            .map(|client| EscrowClient { client: client.accepting_proofs(), escrows: self.escrows.clone() })
+            .collect()
     }
 
     /// Clients with the credentials of `profile`: the first at the leader, the next ones at the other nodes

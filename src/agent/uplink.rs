@@ -188,7 +188,8 @@ impl<'a> Uplink<'a> {
             endpoints,
             tls,
             ClientOptions { zone: settings.zone.clone(), timeout: *timeout, preference },
-        )?)
+        )?
+        .accepting_proofs())
     }
 
     fn failed(&self, error: ClientError) -> AgentError {

@@ -119,6 +119,7 @@ pub type Recovered = RecoveredKey;
 #[derive(Clone)]
 pub struct Client {
     pool: Arc<Pool>,
+    accepts_proofs: bool,
 }
 
 impl Client {
@@ -134,7 +135,14 @@ impl Client {
         if endpoints.is_empty() || endpoints.len() > ENDPOINTS_MAX {
             return Err(ClientError::Endpoints { given: endpoints.len() });
         }
-        Ok(Self { pool: Arc::new(Pool::new(endpoints, tls, options)) })
+        Ok(Self { pool: Arc::new(Pool::new(endpoints, tls, options)), accepts_proofs: false })
+    }
+
+    /// Lets a busy node sign the receipts of this client together with others, which costs it less.
+    /// [`Receipt::verify`] checks them as any other; release 0.1.0 cannot.
+    #[must_use]
+    pub fn accepting_proofs(self) -> Self {
+        Self { accepts_proofs: true, ..self }
     }
 
     /// Escrows a recovery key. Returns the receipt once a quorum has the key on disk.
@@ -143,7 +151,9 @@ impl Client {
     /// Any [`ClientError`]. After [`ClientError::Unavailable`] the key may or may not be stored: repeating is
     /// safe.
     pub async fn escrow(&self, deposit: &Deposit) -> Result<Receipt, ClientError> {
-        let response = self.call(|request_id| escrow_request(request_id, deposit)).await?;
+        let request =
+            |id| proto::EscrowRequest { accepts_proof: self.accepts_proofs, ..escrow_request(id, deposit) };
+        let response = self.call(request).await?;
         let missing = ClientError::Malformed { what: "an escrow was answered without a receipt" };
         let malformed = |_| ClientError::Malformed { what: "the node's receipt is not well formed" };
         response.receipt.ok_or(missing)?.try_into().map_err(malformed)

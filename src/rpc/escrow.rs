@@ -19,7 +19,7 @@ use crate::proto::{
 };
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
-use crate::seal::receipt::Receipt;
+use crate::seal::receipt::{EscrowStatement, Receipt};
 use crate::seal::{Keyring, Part, SealContext};
 
 use super::guard::Caller;
@@ -92,13 +92,14 @@ pub(super) fn failure_outcome(code: Code) -> EscrowOutcome {
 impl Context {
     async fn escrow_one(&self, request: Request<EscrowRequest>) -> Result<proto::Receipt, Status> {
         let caller = self.admit(&request, Operation::Escrow)?;
+        let accepts_proof = request.get_ref().accepts_proof;
         let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request.into_inner())?;
         deposit.user = self.storable_user(deposit.user)?;
         match self.seal_and_commit(request, deposit, &caller).await? {
             Reply::Escrowed(escrowed) => {
                 let Escrowed { key_id, position, already_escrowed, .. } = &escrowed;
                 tracing::debug!(%key_id, index = position.index, already_escrowed, "escrowed");
-                self.sign_receipt(&escrowed)
+                self.sign_receipt(&escrowed, accepts_proof).await
             }
             other => Err(unexpected(&other)),
         }
@@ -155,9 +156,15 @@ impl Context {
         timeout_at(deadline, self.node.wait_applied(index)).await.unwrap_or_else(|_| Err(behind()))
     }
 
-    fn sign_receipt(&self, escrowed: &Escrowed) -> Result<proto::Receipt, Status> {
+    async fn sign_receipt(&self, escrowed: &Escrowed, accepts_proof: bool) -> Result<proto::Receipt, Status> {
         let cluster = self.node.cluster()?.ok_or(NodeError::NoCluster)?;
-        Receipt::sign(escrowed, cluster.id, &self.tls).map(proto::Receipt::from).map_err(|error| {
+        let statement = EscrowStatement::new(escrowed, cluster.id, self.tls.identity());
+        let signed = if accepts_proof {
+            self.group_signer.sign(statement, &self.tls).await
+        } else {
+            Receipt::new(statement, &self.tls)
+        };
+        signed.map(proto::Receipt::from).map_err(|error| {
             Status::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
         })
     }

@@ -44,6 +44,7 @@ use crate::mutation::Mutation;
 use crate::proto::Freshness;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
+use crate::seal::group::GroupSigner;
 use crate::store::view::View;
 use crate::tls::Tls;
 use crate::tls::ca::DeviceAuthority;
@@ -63,6 +64,8 @@ pub struct Context {
     pub node: Node,
     /// The node's credentials, which also sign receipts.
     pub tls: Tls,
+    /// Signs the receipts of one moment together.
+    pub group_signer: GroupSigner,
     /// Longest a reveal waits for a quorum.
     pub reveal_timeout: Duration,
     /// Cancelled when the node is stopping: new requests are then refused, so that clients try other nodes.

@@ -21,6 +21,7 @@ pub mod checkpoint;
 pub mod envelope;
 mod error;
 mod fingerprint;
+pub mod group;
 mod json;
 mod keyring;
 mod keyring_format;

@@ -99,11 +99,10 @@ impl Statement for EscrowStatement {
     }
 }
 
-impl Receipt {
-    /// This node's receipt for a key that `cluster` holds.
-    pub fn sign(escrowed: &Escrowed, cluster: ClusterId, tls: &Tls) -> Result<Self, TlsError> {
-        let node = tls.identity();
-        let statement = EscrowStatement {
+impl EscrowStatement {
+    /// The statement of `node` about a key that `cluster` holds.
+    pub fn new(escrowed: &Escrowed, cluster: ClusterId, node: Identity) -> Self {
+        Self {
             cluster,
             cluster_name: node.cluster.clone(),
             term: escrowed.position.term,
@@ -115,8 +114,14 @@ impl Receipt {
             at: escrowed.at,
             already_escrowed: escrowed.already_escrowed,
             node,
-        };
-        Self::new(statement, tls)
+        }
+    }
+}
+
+impl Receipt {
+    /// This node's receipt for a key that `cluster` holds.
+    pub fn sign(escrowed: &Escrowed, cluster: ClusterId, tls: &Tls) -> Result<Self, TlsError> {
+        Self::new(EscrowStatement::new(escrowed, cluster, tls.identity()), tls)
     }
 
     /// The position of the key in the log.

@@ -3,13 +3,14 @@
 //!
 //! A node signs with the private key of its certificate. The signature covers a label, every field of the
 //! statement and the certificates. Each is preceded by its length, so no byte can pass from one field to
-//! another.
+//! another. Statements of one moment may share a signature: see [`group`].
 
 use std::fmt::Display;
 use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
+use super::group::{self, PROOF_MAX_HASHES};
 use super::json::{base64, base64_list};
 use crate::domain::ids::{ClusterName, Identity, Role};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
@@ -47,6 +48,9 @@ pub struct Signed<T> {
     /// The signer's chain, DER, own first; base64 in JSON.
     #[serde(with = "base64_list")]
     pub certificates: Vec<Vec<u8>>,
+    /// If the signature is that of a [group], the hashes that lead from the statement to the root; base64 in JSON.
+    #[serde(default, with = "base64_list", skip_serializing_if = "Vec::is_empty")]
+    pub proof: Vec<Vec<u8>>,
 }
 
 impl<T> Deref for Signed<T> {
@@ -62,6 +66,8 @@ impl<T> Deref for Signed<T> {
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum StatementError {
+    #[error("its proof is not a list of at most {PROOF_MAX_HASHES} hashes of 32 bytes")]
+    MalformedProof,
     #[error("it names {named} as its signer, but was signed by {signer}")]
     OtherSigner { named: Identity, signer: Identity },
     #[error("it was signed by {signer}, which is not a node of cluster {cluster}")]
@@ -77,17 +83,21 @@ impl<T: Statement> Signed<T> {
     /// Signs a statement that names this process as its signer.
     pub fn new(statement: T, tls: &Tls) -> Result<Self, TlsError> {
         let (signature, certificates) = tls.sign(|certificates| signed_bytes(&statement, certificates))?;
-        Ok(Self { statement, signature, certificates })
+        Ok(Self { statement, signature, certificates, proof: Vec::new() })
     }
 
     /// Checks the signature against the CAs, and that the signer is the node of the cluster that the
     /// statement names.
     pub fn verify(&self, trust: &TrustAnchors) -> Result<(), StatementError> {
-        let Self { statement, signature, certificates } = self;
+        let Self { statement, signature, certificates, proof } = self;
         if certificates.len() > CERTIFICATES_MAX {
             return Err(StatementError::TooManyCertificates { found: certificates.len() });
         }
-        let bytes = signed_bytes(statement, certificates);
+        let bytes = if proof.is_empty() {
+            signed_bytes(statement, certificates)
+        } else {
+            group::signed_bytes(statement, proof, certificates).ok_or(StatementError::MalformedProof)?
+        };
         let signer = trust
             .verify_signed(certificates, &bytes, signature, statement.signing_time())
             .map_err(StatementError::Unverified)?;
@@ -103,18 +113,39 @@ impl<T: Statement> Signed<T> {
 }
 
 pub(super) fn signed_bytes<T: Statement>(statement: &T, certificates: &[Vec<u8>]) -> Vec<u8> {
-    let mut bytes = SignedBytes(Vec::with_capacity(2_048));
-    bytes.put(T::LABEL);
-    statement.write(&mut bytes);
-    bytes.put_number(certificates.len() as u64);
-    certificates.iter().for_each(|certificate| bytes.put(certificate));
-    bytes.0
+    SignedBytes::of(statement).end_with(certificates)
 }
 
 /// The bytes that a signature covers: field after field, each preceded by its length (32 bits, big endian).
 pub struct SignedBytes(Vec<u8>);
 
 impl SignedBytes {
+    /// Begins with a label.
+    pub(super) fn labelled(label: &[u8]) -> Self {
+        let mut bytes = Self(Vec::with_capacity(1_024));
+        bytes.put(label);
+        bytes
+    }
+
+    /// The label and the fields of a statement.
+    pub(super) fn of<T: Statement>(statement: &T) -> Self {
+        let mut bytes = Self::labelled(T::LABEL);
+        statement.write(&mut bytes);
+        bytes
+    }
+
+    /// The bytes so far.
+    pub(super) fn as_slice(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Adds the certificates of the signer, which come last.
+    pub(super) fn end_with(mut self, certificates: &[Vec<u8>]) -> Vec<u8> {
+        self.put_number(certificates.len() as u64);
+        certificates.iter().for_each(|certificate| self.put(certificate));
+        self.0
+    }
+
     /// Adds a field.
     pub(super) fn put(&mut self, field: &[u8]) {
         // The longest field is a certificate of some thousand bytes.

@@ -270,6 +270,7 @@ impl Server {
         let (node, tls) = assemble(config).await?;
         drop(starting);
         let context = Context {
+            group_signer: Default::default(),
             backups: BackupKeeper::new(&node, &tls, config),
             censuses: Censuses::default(),
             followed_chain: Arc::default(),

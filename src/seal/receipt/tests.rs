@@ -129,7 +129,7 @@ fn signed_with(issued: &Issued, at: Timestamp) -> Receipt {
     let certificates = vec![pem(&issued.cert_pem)];
     let bytes = crate::seal::signed::signed_bytes(&statement, &certificates);
     let signature = key.sign(&SystemRandom::new(), &bytes).unwrap().as_ref().to_vec();
-    Receipt { statement, signature, certificates }
+    Receipt { statement, signature, certificates, proof: Vec::new() }
 }
 
 /// A receipt of version 1 and its CA. They were made once, and the private keys were never kept. Receipts on

@@ -11,7 +11,7 @@ use crate::proto;
 use crate::seal::parse_fingerprint;
 
 impl From<Receipt> for proto::Receipt {
-    fn from(Receipt { statement, signature, certificates }: Receipt) -> Self {
+    fn from(Receipt { statement, signature, certificates, proof }: Receipt) -> Self {
         Self {
             cluster: statement.cluster.to_string(),
             cluster_name: statement.cluster_name.to_string(),
@@ -26,6 +26,7 @@ impl From<Receipt> for proto::Receipt {
             node: statement.node.to_string(),
             signature,
             certificates,
+            proof,
         }
     }
 }
@@ -47,12 +48,17 @@ impl TryFrom<proto::Receipt> for Receipt {
             already_escrowed: message.already_escrowed,
             node: message.node.parse()?,
         };
-        Ok(Self { statement, signature: message.signature, certificates: message.certificates })
+        Ok(Self {
+            statement,
+            signature: message.signature,
+            certificates: message.certificates,
+            proof: message.proof,
+        })
     }
 }
 
 impl From<DisclosureReceipt> for proto::DisclosureReceipt {
-    fn from(DisclosureReceipt { statement, signature, certificates }: DisclosureReceipt) -> Self {
+    fn from(DisclosureReceipt { statement, signature, certificates, .. }: DisclosureReceipt) -> Self {
         Self {
             cluster: statement.cluster.to_string(),
             cluster_name: statement.cluster_name.to_string(),
@@ -103,7 +109,12 @@ impl TryFrom<proto::DisclosureReceipt> for DisclosureReceipt {
             at: Timestamp(message.at_ms),
             node: message.node.parse()?,
         };
-        Ok(Self { statement, signature: message.signature, certificates: message.certificates })
+        Ok(Self {
+            statement,
+            signature: message.signature,
+            certificates: message.certificates,
+            proof: Vec::new(),
+        })
     }
 }
 
@@ -124,15 +135,19 @@ mod tests {
     #[test]
     fn receipts_arrive_with_every_field() {
         let (signature, certificates) = (vec![1], vec![vec![2], vec![3]]);
-        let receipt =
-            Receipt { statement: escrow(), signature: signature.clone(), certificates: certificates.clone() };
+        let receipt = Receipt {
+            statement: escrow(),
+            signature: signature.clone(),
+            certificates: certificates.clone(),
+            proof: vec![vec![4]],
+        };
         assert_eq!(Receipt::try_from(proto::Receipt::from(receipt.clone())).unwrap(), receipt);
 
         let journal = Some(JournalPlace { journal: Uuid::from_u128(7), sequence: 4 });
         let degraded = DisclosureStatement { audit_sequence: None, journal, user: None, ..disclosure() };
         for statement in [disclosure(), degraded] {
             let (signature, certificates) = (signature.clone(), certificates.clone());
-            let receipt = DisclosureReceipt { statement, signature, certificates };
+            let receipt = DisclosureReceipt { statement, signature, certificates, proof: Vec::new() };
             let message = proto::DisclosureReceipt::from(receipt.clone());
             assert_eq!(DisclosureReceipt::try_from(message).unwrap(), receipt);
         }
@@ -147,7 +162,8 @@ mod tests {
             |message| message.node = "node 2".into(),
         ];
         for spoil in spoilt {
-            let receipt = Receipt { statement: escrow(), signature: vec![1], certificates: vec![] };
+            let receipt =
+                Receipt { statement: escrow(), signature: vec![1], certificates: vec![], proof: vec![] };
             let mut message = proto::Receipt::from(receipt);
             spoil(&mut message);
             Receipt::try_from(message).expect_err("not well formed");
