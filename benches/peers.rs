@@ -4,8 +4,8 @@
 //! on disk, run on one disk with real fsync and mutual TLS. They are driven in turn with the same closed
 //! loop: each client has its own connection, and sends its next write when the last one is answered. Two
 //! lower bounds stand beside them: one writer that appends the same bytes with `fdatasync`, and a gRPC server
-//! over mutual TLS that only echoes. Then visits of devices, lookups, reveals, bulk imports, restarts, failovers and snapshots
-//! under load are measured for ours alone. `README.md` beside this file has the details and results.
+//! over mutual TLS that only echoes. Then visits of devices, lookups, reveals, bulk imports, restarts, failovers
+//! and snapshots under load are measured for ours alone. `README.md` beside this file has the details and results.
 //! `STRONGROOM_PROGRAM` measures another binary than the one that is built with the bench. Systems that are
 //! not installed are skipped with a message.
 //!
