@@ -4,7 +4,7 @@ name: strongroom
 
 x-node: &node
   # Built here and never pulled: a registry may have something else by this name.
-  image: strongroom:0.1.0
+  image: strongroom:0.2.0
   pull_policy: never
   build:
     context: ../..

@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: init
-          image: registry.acme.example/strongroom:0.1.0
+          image: registry.acme.example/strongroom:0.2.0
           imagePullPolicy: IfNotPresent
           args: [init, --config, /etc/strongroom/config/strongroom-1.toml, --offline-recipient, OFFLINE_RECIPIENT]
           env:

@@ -121,7 +121,7 @@ spec:
         - name: node
           # A release by its number, the same on every machine: with a tag that moves, a pod that is only restarted
           # would be an upgrade nobody asked for.
-          image: registry.acme.example/strongroom:0.1.0
+          image: registry.acme.example/strongroom:0.2.0
           imagePullPolicy: IfNotPresent
           args: [server, --config, /etc/strongroom/config/$(POD_NAME).toml]
           env:

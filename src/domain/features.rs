@@ -54,8 +54,10 @@ impl FeatureLevel {
     pub const BACKUPS: Self = Self(11);
     /// A machine forgets its users when its device is revoked or replaced.
     pub const REVOKED_USERS: Self = Self(11);
+    /// Everything that version 0.2.0 adds. From here on, each release has one level.
+    pub const VERSION_0_2: Self = Self(12);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self(11);
+    pub const SUPPORTED: Self = Self::VERSION_0_2;
 
     /// The lowest level that allows `command`.
     pub fn required_by(command: &Command) -> Self {
