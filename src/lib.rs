@@ -69,3 +69,6 @@ pub mod web;
 #[doc(hidden)]
 #[deprecated(note = "use `domain`")]
 pub use domain as escrow;
+#[doc(hidden)]
+#[deprecated(note = "use `metadata`")]
+pub use metadata as request_id;

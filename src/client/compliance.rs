@@ -17,10 +17,6 @@ pub enum ExemptionDecision {
     Revoke,
 }
 
-/// The old name of [`ExemptionDecision`].
-#[deprecated(note = "use `ExemptionDecision`")]
-pub type Decision = ExemptionDecision;
-
 impl Client {
     /// Stores a device's report about itself: a JSON document.
     ///

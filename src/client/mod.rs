@@ -42,9 +42,10 @@ pub(crate) use self::attempts::ATTEMPT_MIN;
 pub use self::attempts::ATTEMPT_TIMEOUT;
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
-#[allow(deprecated)]
-pub use self::compliance::Decision;
 pub use self::compliance::ExemptionDecision;
+// The old name. No type alias: `use Decision::Grant` does not work through one.
+#[doc(hidden)]
+pub use self::compliance::ExemptionDecision as Decision;
 pub use self::endpoint::EndpointAddress;
 #[allow(deprecated)]
 pub use self::error::{Answer, Trouble};
@@ -139,7 +140,7 @@ impl Client {
     }
 
     /// Lets a busy node sign the receipts of this client together with others, which costs it less.
-    /// [`Receipt::verify`] checks them as any other; release 0.1.0 cannot.
+    /// [`Receipt::verify`] checks them as any other; release 708426f cannot.
     #[must_use]
     pub fn accepting_proofs(self) -> Self {
         Self { accepts_proofs: true, ..self }

@@ -19,7 +19,8 @@ use crate::proto::{
 };
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
-use crate::seal::receipt::{EscrowStatement, Receipt};
+use crate::seal::Signed;
+use crate::seal::receipt::EscrowStatement;
 use crate::seal::{Keyring, Part, SealContext};
 
 use super::guard::Caller;
@@ -162,7 +163,7 @@ impl Context {
         let signed = if accepts_proof {
             self.group_signer.sign(statement, &self.tls).await
         } else {
-            Receipt::new(statement, &self.tls)
+            Signed::new(statement, &self.tls)
         };
         signed.map(proto::Receipt::from).map_err(|error| {
             Status::internal(format!("signing the receipt: {}", crate::error::chain(&error)))

@@ -12,6 +12,9 @@ use crate::domain::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 use crate::domain::records::LogPosition;
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
+#[doc(hidden)]
+pub use super::signed::StatementError as CheckpointError;
+
 /// The `type` of a checkpoint among the lines of an export.
 pub const CHECKPOINT_TYPE: &str = "checkpoint";
 

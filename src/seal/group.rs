@@ -166,7 +166,7 @@ mod tests {
             callers.extend((index % gone != gone - 1).then_some(caller));
         }
         for caller in callers {
-            receipts.push(caller.await.unwrap());
+            receipts.push(caller.await.unwrap().into());
         }
         receipts
     }

@@ -1,23 +1,39 @@
 //! Receipts of escrows. A device keeps one as proof that its key is escrowed.
 
 pub mod disclosure;
+mod flat;
 mod wire;
 
 use serde::{Deserialize, Serialize};
 
+use self::flat::flat_receipt;
 use super::json::{fingerprint, text};
 use super::signed::{Signed, SignedBytes, Statement, StatementError};
 use crate::domain::command::Escrowed;
 use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId};
 use crate::domain::records::{Fingerprint, LogPosition};
-use crate::tls::{SigningTime, Tls, TlsError};
+use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
-/// The receipt of an escrow.
-pub type Receipt = Signed<EscrowStatement>;
+flat_receipt!(
+    /// The receipt of an escrow.
+    Receipt(EscrowStatement) {
+        cluster: ClusterId,
+        cluster_name: ClusterName,
+        term: u64,
+        index: u64,
+        machine: MachineId,
+        volume: VolumeId,
+        key_id: KeyId,
+        fingerprint: Fingerprint,
+        at: Timestamp,
+        already_escrowed: bool,
+        node: Identity,
+    }
+);
 
+// No type alias: `use ReceiptError::Unverified` does not work through one.
 #[doc(hidden)]
-#[deprecated(note = "use `StatementError`")]
-pub type ReceiptError = StatementError;
+pub use super::signed::StatementError as ReceiptError;
 
 /// A node's statement that the cluster has escrowed a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]

@@ -234,10 +234,10 @@ impl TrustAnchors {
         certificates: &[Vec<u8>],
         message: &[u8],
         signature: &[u8],
-        time: SigningTime,
+        time: impl Into<SigningTime>,
     ) -> Result<Identity, TlsError> {
         let chain: Vec<_> = certificates.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
-        let at = match time {
+        let at = match time.into() {
             SigningTime::At(at) => at,
             SigningTime::NotBefore(earliest) => {
                 earliest.max(leaf_facts(&chain).map_err(TlsError::Peer)?.not_before)

@@ -63,6 +63,9 @@ pub struct SignedHead {
     pub node: NodeId,
 }
 
+#[doc(hidden)]
+pub use SignedHead as Signed;
+
 /// What the records must fulfil.
 #[derive(Debug, Clone, Default)]
 pub struct Expectation {

@@ -6,15 +6,36 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::flat::flat_receipt;
 use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use crate::domain::journal::JournalPlace;
 use crate::domain::records::{Fingerprint, KeyState};
 use crate::seal::json::{fingerprint, text};
-use crate::seal::signed::{Signed, SignedBytes, Statement};
-use crate::tls::SigningTime;
+use crate::seal::signed::{Signed, SignedBytes, Statement, StatementError};
+use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
-/// The receipt of a reveal.
-pub type DisclosureReceipt = Signed<DisclosureStatement>;
+flat_receipt!(
+    /// The receipt of a reveal.
+    DisclosureReceipt(DisclosureStatement) {
+        receipt: DisclosureTag,
+        cluster: ClusterId,
+        cluster_name: ClusterName,
+        term: u64,
+        index: u64,
+        audit_sequence: Option<u64>,
+        journal: Option<JournalPlace>,
+        key_id: KeyId,
+        machine: MachineId,
+        volume: VolumeId,
+        fingerprint: Fingerprint,
+        state: KeyState,
+        to: Identity,
+        user: Option<UserName>,
+        reason: String,
+        at: Timestamp,
+        node: Identity,
+    }
+);
 
 /// Where a reveal is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::domain::ids::Role;
 use crate::seal::signed::tests::{check_kind, trust};
 use crate::tls::ca::{CA_CERTIFICATE_FILE, IssueRequest, Issued, Validity};
 use crate::tls::tests::TestCa;
-use crate::tls::{TrustAnchors, unix_now};
+use crate::tls::unix_now;
 
 fn escrowed(at: Timestamp) -> Escrowed {
     Escrowed {
@@ -53,7 +53,24 @@ fn a_receipt_verifies_with_the_ca_alone_unless_any_field_is_changed() {
             receipt.volume = ":".parse().unwrap();
         },
     ];
-    check_kind(sign, "", &changes);
+    check_kind(|tls| sign(tls).into(), "", &changes);
+}
+
+#[test]
+fn a_receipt_does_not_verify_if_a_field_differs_from_its_copy() {
+    let ca = TestCa::new("acme");
+    let good = sign(&ca.tls(Role::Node, "1"));
+    good.verify(&trust(&ca)).unwrap();
+    let changes: [fn(&mut Receipt); 3] = [
+        |receipt| receipt.index += 1,
+        |receipt| receipt.statement.index += 1,
+        |receipt| (receipt.index, receipt.statement.index) = (7, 7),
+    ];
+    for change in changes {
+        let mut changed = good.clone();
+        change(&mut changed);
+        assert!(matches!(changed.verify(&trust(&ca)), Err(StatementError::Unverified(_))));
+    }
 }
 
 #[test]
@@ -129,7 +146,7 @@ fn signed_with(issued: &Issued, at: Timestamp) -> Receipt {
     let certificates = vec![pem(&issued.cert_pem)];
     let bytes = crate::seal::signed::signed_bytes(&statement, &certificates);
     let signature = key.sign(&SystemRandom::new(), &bytes).unwrap().as_ref().to_vec();
-    Receipt { statement, signature, certificates, proof: Vec::new() }
+    Signed { statement, signature, certificates, proof: Vec::new() }.into()
 }
 
 /// A receipt of version 1 and its CA. They were made once, and the private keys were never kept. Receipts on

@@ -8,10 +8,16 @@ use crate::domain::ids::{ClusterId, Invalid, Timestamp};
 use crate::domain::journal::JournalPlace;
 use crate::domain::records::Fingerprint;
 use crate::proto;
-use crate::seal::parse_fingerprint;
+use crate::seal::{Signed, parse_fingerprint};
 
 impl From<Receipt> for proto::Receipt {
-    fn from(Receipt { statement, signature, certificates, proof }: Receipt) -> Self {
+    fn from(receipt: Receipt) -> Self {
+        Signed::from(receipt).into()
+    }
+}
+
+impl From<Signed<EscrowStatement>> for proto::Receipt {
+    fn from(Signed { statement, signature, certificates, proof }: Signed<EscrowStatement>) -> Self {
         Self {
             cluster: statement.cluster.to_string(),
             cluster_name: statement.cluster_name.to_string(),
@@ -48,12 +54,8 @@ impl TryFrom<proto::Receipt> for Receipt {
             already_escrowed: message.already_escrowed,
             node: message.node.parse()?,
         };
-        Ok(Self {
-            statement,
-            signature: message.signature,
-            certificates: message.certificates,
-            proof: message.proof,
-        })
+        let proto::Receipt { signature, certificates, proof, .. } = message;
+        Ok(Signed { statement, signature, certificates, proof }.into())
     }
 }
 
@@ -109,12 +111,8 @@ impl TryFrom<proto::DisclosureReceipt> for DisclosureReceipt {
             at: Timestamp(message.at_ms),
             node: message.node.parse()?,
         };
-        Ok(Self {
-            statement,
-            signature: message.signature,
-            certificates: message.certificates,
-            proof: Vec::new(),
-        })
+        let (signature, certificates) = (message.signature, message.certificates);
+        Ok(Signed { statement, signature, certificates, proof: Vec::new() }.into())
     }
 }
 
@@ -135,19 +133,20 @@ mod tests {
     #[test]
     fn receipts_arrive_with_every_field() {
         let (signature, certificates) = (vec![1], vec![vec![2], vec![3]]);
-        let receipt = Receipt {
+        let receipt = Receipt::from(Signed {
             statement: escrow(),
             signature: signature.clone(),
             certificates: certificates.clone(),
             proof: vec![vec![4]],
-        };
+        });
         assert_eq!(Receipt::try_from(proto::Receipt::from(receipt.clone())).unwrap(), receipt);
 
         let journal = Some(JournalPlace { journal: Uuid::from_u128(7), sequence: 4 });
         let degraded = DisclosureStatement { audit_sequence: None, journal, user: None, ..disclosure() };
         for statement in [disclosure(), degraded] {
             let (signature, certificates) = (signature.clone(), certificates.clone());
-            let receipt = DisclosureReceipt { statement, signature, certificates, proof: Vec::new() };
+            let receipt =
+                DisclosureReceipt::from(Signed { statement, signature, certificates, proof: Vec::new() });
             let message = proto::DisclosureReceipt::from(receipt.clone());
             assert_eq!(DisclosureReceipt::try_from(message).unwrap(), receipt);
         }
@@ -163,7 +162,7 @@ mod tests {
         ];
         for spoil in spoilt {
             let receipt =
-                Receipt { statement: escrow(), signature: vec![1], certificates: vec![], proof: vec![] };
+                Signed { statement: escrow(), signature: vec![1], certificates: vec![], proof: vec![] };
             let mut message = proto::Receipt::from(receipt);
             spoil(&mut message);
             Receipt::try_from(message).expect_err("not well formed");

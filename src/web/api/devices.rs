@@ -88,7 +88,7 @@ struct EscrowBody {
 /// A node's signed statement that the cluster has the key. `strongroom receipt verify` checks it.
 #[derive(ToSchema)]
 #[schema(as = Receipt)]
-#[expect(dead_code, reason = "it describes the JSON of the generic `Signed`")]
+#[expect(dead_code, reason = "it describes the JSON of `Receipt`")]
 struct ReceiptSchema {
     #[serde(flatten)]
     statement: EscrowStatement,

@@ -34,7 +34,7 @@ fn place() -> JournalPlace {
     JournalPlace { journal: Uuid::from_u128(0x30a), sequence: 4 }
 }
 
-fn sign(tls: &Tls) -> DisclosureReceipt {
+fn sign(tls: &Tls) -> Signed<DisclosureStatement> {
     let at = Timestamp(unix_now() * 1_000 + 123);
     Signed::new(DisclosureStatement { at, node: tls.identity(), ..statement() }, tls).unwrap()
 }
