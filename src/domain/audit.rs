@@ -9,6 +9,7 @@
 //! | [`line`](mod@line) | a record as a line of an export |
 //! | [`check`] | checks an export line by line |
 //! | [`query`] | reads the trail in pages |
+//! | [`readers`] | which released programs can check a record |
 
 pub mod check;
 pub mod event;
@@ -16,6 +17,7 @@ pub mod facts;
 pub mod hash;
 pub mod line;
 pub mod query;
+pub mod readers;
 
 use std::fmt;
 

@@ -8,7 +8,7 @@ use crate::cli::lines::FileLines;
 use crate::cli::output::shown_path;
 use crate::cli::{Exit, Failure};
 use crate::domain::audit::ChainHead;
-use crate::domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, parse};
+use crate::domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
 use crate::seal::checkpoint::CHECKPOINT_TYPE;
 
 /// Opens an export to read its lines.
@@ -60,12 +60,12 @@ pub(super) fn exported_so_far(file: File, path: &Path) -> Result<ExportedSoFar, 
         }
     }
     if let Some(last) = last {
-        let record = parse(&String::from_utf8_lossy(&last)).ok().filter(|record| record.genuine);
+        let record = link(&String::from_utf8_lossy(&last)).ok().filter(|record| record.genuine);
         let record = record.ok_or_else(|| {
             Failure::failed(format!("{}: its last record is not one of the trail", path.display()))
                 .with_hint("`strongroom audit verify FILE` says where it departs from the trail; export anew")
         })?;
-        so_far.head = ChainHead { sequence: record.record.sequence, hash: record.hash };
+        so_far.head = ChainHead { sequence: record.sequence, hash: record.hash };
     } else if so_far.whole_bytes == 0 && so_far.bytes > LINE_MAX_BYTES as u64 {
         return Err(not_an_export(path));
     }
@@ -100,7 +100,7 @@ mod tests {
         let last = GOLDEN.lines().last().unwrap();
         let sequence = GOLDEN.lines().count() as u64;
         let whole = so_far(GOLDEN.as_bytes()).unwrap();
-        assert_eq!(whole.head, ChainHead { sequence, hash: parse(last).unwrap().hash });
+        assert_eq!(whole.head, ChainHead { sequence, hash: link(last).unwrap().hash });
         assert_eq!((whole.whole_bytes, whole.bytes), (GOLDEN.len() as u64, GOLDEN.len() as u64));
 
         // Wherever the last line was cut off, the export continues after the one before it.

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use super::ChainHead;
-use super::line::{StatedRecord, parse};
+use super::line::{Link, link};
 use crate::domain::ids::{Invalid, NodeId};
 use crate::domain::named::named;
 
@@ -168,7 +168,7 @@ impl Checker {
     /// Checks the next line, without its line end.
     pub fn line(&mut self, text: &str) {
         self.lines += 1;
-        let stated = parse(text);
+        let stated = link(text);
         if stated.is_ok() {
             self.readable += 1;
         }
@@ -253,8 +253,8 @@ impl Checker {
         })
     }
 
-    fn judge(&mut self, stated: Result<StatedRecord, Invalid>) {
-        let StatedRecord { record, hash, genuine } = match stated {
+    fn judge(&mut self, stated: Result<Link, Invalid>) {
+        let Link { sequence, previous, hash, genuine } = match stated {
             Ok(stated) => stated,
             Err(invalid) => {
                 return self.suspect(Misfit::Damaged(format!("its line is not a record: {invalid}")));
@@ -263,14 +263,14 @@ impl Checker {
         if !genuine {
             return self.suspect(Misfit::Damaged("its hash is not that of what it says".to_owned()));
         }
-        let (sequence, next) = (record.sequence, self.sequence + 1);
+        let next = self.sequence + 1;
         if sequence > next {
             self.suspect(Misfit::Later { sequence, hash });
         } else if sequence == self.sequence {
             self.fault(sequence, Tampering::Inserted, format!("two records are numbered {sequence}"));
         } else if sequence < next {
             self.fault(next, Tampering::Inserted, format!("record {sequence} stands in its place"));
-        } else if self.hash.is_some_and(|before| before != record.previous) {
+        } else if self.hash.is_some_and(|before| before != previous) {
             self.suspect(Misfit::Unconnected { hash });
         } else {
             (self.sequence, self.hash) = (sequence, Some(hash));
@@ -316,13 +316,13 @@ impl Checker {
 
 impl Suspicion {
     /// Looks at a valid record further on. `before` is the last record without a fault.
-    fn look_at(&mut self, later: &StatedRecord, before: u64, before_hash: Option<[u8; 32]>) {
-        let follows = before_hash.is_none_or(|hash| hash == later.record.previous);
-        self.met |= later.record.sequence == before + 1 && follows;
+    fn look_at(&mut self, later: &Link, before: u64, before_hash: Option<[u8; 32]>) {
+        let follows = before_hash.is_none_or(|hash| hash == later.previous);
+        self.met |= later.sequence == before + 1 && follows;
         match self.misfit {
             Misfit::Damaged(_) => {}
             Misfit::Later { hash, .. } => self.met_again |= later.hash == hash,
-            Misfit::Unconnected { hash } => self.followed |= later.record.previous == hash,
+            Misfit::Unconnected { hash } => self.followed |= later.previous == hash,
         }
     }
 

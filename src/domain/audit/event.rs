@@ -31,6 +31,8 @@ pub struct AuditRecord {
 }
 
 /// What an audit record is about.
+///
+/// A released event never gets further fields, or values that its release could not parse. Add an event instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditEvent {
     /// The cluster was initialised.

@@ -1,6 +1,10 @@
 //! The hash of an audit record.
+//!
+//! The events of version 0.1.0 are hashed field by field, so only a program that knows such an event can check it.
+//! Every later event is hashed as the text of its line, which any program from 0.2.0 on can check.
 
 use super::event::{AuditEvent, AuditRecord};
+use super::line;
 use crate::domain::digest::Canonical;
 use crate::domain::enrolment::EnrolmentScope;
 use crate::domain::journal::JournalPlace;
@@ -9,8 +13,14 @@ use crate::domain::journal::JournalPlace;
 /// with the old one must still verify.
 const RECORD_LABEL: &str = "strongroom audit record v1";
 
-/// The hash of a record: SHA-256 over its canonical bytes, which include the hash of the record before it.
+/// The SHA-256 hash of a record. It covers the hash of the record before it.
 pub fn record_hash(record: &AuditRecord) -> [u8; 32] {
+    hash_of_fields(record).unwrap_or_else(|| line::hash_of_text(record))
+}
+
+/// The hash of a record that version 0.1.0 could have written. This must be `None` for any other record: one with
+/// a new event, and one with a role or a name that 0.1.0 refuses. So far there are no such roles or names.
+pub(super) fn hash_of_fields(record: &AuditRecord) -> Option<[u8; 32]> {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let canonical = Canonical::new(RECORD_LABEL)
         .number(*sequence)
@@ -21,11 +31,12 @@ pub fn record_hash(record: &AuditRecord) -> [u8; 32] {
         .text(&source.address)
         .number(position.term)
         .number(position.index);
-    hash_event(event, canonical).sha256()
+    hash_event(event, canonical).map(Canonical::sha256)
 }
 
-fn hash_event(event: &AuditEvent, canonical: Canonical) -> Canonical {
-    match event {
+/// This list is closed. An older program would call a record "altered" if it had another layout or further fields.
+fn hash_event(event: &AuditEvent, canonical: Canonical) -> Option<Canonical> {
+    Some(match event {
         AuditEvent::ClusterInitialized => canonical.number(1),
         AuditEvent::EscrowConflict { key_id, machine } => {
             canonical.number(2).uuid(key_id.0).text(machine.as_str())
@@ -177,7 +188,9 @@ fn hash_event(event: &AuditEvent, canonical: Canonical) -> Canonical {
         AuditEvent::ClusterRestored { previous, backup_index, backup_at } => {
             canonical.number(42).uuid(previous.0).number(*backup_index).number(backup_at.0)
         }
-    }
+        #[allow(unreachable_patterns, reason = "new events are hashed as text")]
+        _ => return None,
+    })
 }
 
 fn hash_place(place: &JournalPlace, canonical: Canonical) -> Canonical {

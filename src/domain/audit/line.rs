@@ -3,9 +3,13 @@
 //! The names are a contract with programs that read exports. A line is genuine only if it is, byte for byte,
 //! what its record is written as. So nothing in it can be changed, doubled or added, not even fields that
 //! only repeat others (`outcome`).
+//!
+//! The hash is the last field. For events after version 0.1.0 it is the SHA-256 of the text before that field. A
+//! program can then check a record whose event, fields or values it does not know: see [`link`].
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,6 +24,8 @@ use crate::domain::records::{AuditEvent, AuditRecord, LogPosition, Source};
 pub const LINE_MAX_BYTES: usize = 256 * 1024;
 /// The `type` of a record among the lines of an export.
 pub const RECORD_TYPE: &str = "record";
+/// The text between the other fields of a line and the digits of its hash.
+const HASH_FIELD: &str = ",\"hash\":\"";
 
 /// The fields of a line, in the order in which they are written.
 #[derive(Serialize, Deserialize)]
@@ -46,6 +52,17 @@ struct RecordLine {
     /// The fields of the event, by name.
     details: BTreeMap<String, Value>,
     previous_hash: String,
+    /// Added by [`with_hash`], because it may depend on the text of all other fields.
+    #[serde(skip_serializing)]
+    hash: String,
+}
+
+/// The fields that the lines of all releases have, and that tie a record to the chain.
+#[derive(Deserialize)]
+struct LinkFields {
+    r#type: String,
+    seq: u64,
+    previous_hash: String,
     hash: String,
 }
 
@@ -68,8 +85,34 @@ pub struct StatedRecord {
     pub genuine: bool,
 }
 
+/// The place of a record in the chain, as read from a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Link {
+    /// The number of the record.
+    pub sequence: u64,
+    /// The hash of the record before it.
+    pub previous: [u8; 32],
+    /// The hash in the line.
+    pub hash: [u8; 32],
+    /// Whether that hash covers everything in the line.
+    pub genuine: bool,
+}
+
 /// The line for a record, without the line end.
 pub fn render(record: &AuditRecord) -> String {
+    with_hash(&text_before_hash(record), &record_hash(record))
+}
+
+/// The hash of a record whose event came after version 0.1.0.
+pub(super) fn hash_of_text(record: &AuditRecord) -> [u8; 32] {
+    sha256(&text_before_hash(record))
+}
+
+fn with_hash(text: &str, hash: &[u8; 32]) -> String {
+    format!("{text}{HASH_FIELD}{}\"}}", HEXLOWER.encode(hash))
+}
+
+fn text_before_hash(record: &AuditRecord) -> String {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let facts = Facts::of(event);
     let (event, details) = event_parts(event);
@@ -93,17 +136,40 @@ pub fn render(record: &AuditRecord) -> String {
         index: position.index,
         details,
         previous_hash: HEXLOWER.encode(previous),
-        hash: HEXLOWER.encode(&record_hash(record)),
+        hash: String::new(),
     };
-    serde_json::to_string(&fields).expect("text, numbers and maps with text as keys, and no I/O")
+    let mut text =
+        serde_json::to_string(&fields).expect("text, numbers and maps with text as keys, and no I/O");
+    // The closing brace.
+    text.pop();
+    text
+}
+
+/// Reads the place of a record from a line, also if a later release wrote it.
+///
+/// An unknown event is never taken on trust. Otherwise a forger could hide a reveal by renaming its event.
+///
+/// # Errors
+/// [`Invalid`] if the line holds no record.
+pub fn link(line: &str) -> Result<Link, Invalid> {
+    if let Ok(StatedRecord { record, hash, genuine: true }) = parse(line) {
+        return Ok(Link { sequence: record.sequence, previous: record.previous, hash, genuine: true });
+    }
+    let fields: LinkFields = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
+    if fields.r#type != RECORD_TYPE {
+        return Err(not_one(format!("a line of type {RECORD_TYPE}")));
+    }
+    let (previous, hash) = (hash_of("previous_hash", &fields.previous_hash)?, hash_of("hash", &fields.hash)?);
+    let genuine =
+        line.rsplit_once(HASH_FIELD).is_some_and(|(text, _)| with_hash(text, &sha256(text)) == line);
+    Ok(Link { sequence: fields.seq, previous, hash, genuine })
 }
 
 /// Reads a record from a line.
 ///
 /// # Errors
-/// [`Invalid`] if the line holds none.
+/// [`Invalid`] if the line holds none that this release knows.
 pub fn parse(line: &str) -> Result<StatedRecord, Invalid> {
-    let not_one = |what: String| Invalid::new("record", what);
     let fields: RecordLine = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
     if fields.r#type != RECORD_TYPE {
         return Err(not_one(format!("a line of type {RECORD_TYPE}")));
@@ -126,6 +192,14 @@ pub fn parse(line: &str) -> Result<StatedRecord, Invalid> {
     let hash = hash_of("hash", &fields.hash)?;
     let genuine = render(&record) == line;
     Ok(StatedRecord { record, hash, genuine })
+}
+
+fn not_one(expected: String) -> Invalid {
+    Invalid::new("record", expected)
+}
+
+fn sha256(text: &str) -> [u8; 32] {
+    digest(&SHA256, text.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 fn hash_of(field: &str, text: &str) -> Result<[u8; 32], Invalid> {
@@ -240,6 +314,50 @@ mod tests {
         let added = plain.replace("\"term\"", "\"recorded\":{\"address\":\"192.0.2.7:4000\",\"by\":\"spiffe://acme/helpdesk/desk1\",\"node\":1},\"term\"");
         assert_ne!(added, plain);
         assert!(!parse(&added).unwrap().genuine);
+    }
+
+    /// A line as a later release might write it. The hash was computed with `sha256sum`.
+    const LATER: &str = concat!(
+        r#"{"type":"record","seq":7,"event":"machine-sold","actor":"spiffe://acme/king/zoë","subject":"s1","#,
+        r#""details":{"price":1.50,"hash":"none"},"#,
+        r#""previous_hash":"0101010101010101010101010101010101010101010101010101010101010101","#,
+        r#""hash":"de534fa5e15ba54e41461b9a2b06055116e8b7c7c77de97bb48a28f52467ba72"}"#
+    );
+
+    #[test]
+    fn a_record_with_an_unknown_event_role_and_field_has_its_place_in_the_chain() {
+        parse(LATER).expect_err("this release does not know it");
+        let Link { sequence, previous, hash, genuine } = link(LATER).unwrap();
+        assert_eq!((sequence, previous, genuine), (7, [1; 32], true));
+        assert!(LATER.contains(&HEXLOWER.encode(&hash)));
+    }
+
+    #[test]
+    fn no_byte_of_an_unknown_record_can_be_changed_or_added() {
+        let is_genuine = |bytes: &[u8]| link(&String::from_utf8_lossy(bytes)).is_ok_and(|link| link.genuine);
+        for at in 0..LATER.len() {
+            let (mut changed, mut longer) = (LATER.as_bytes().to_vec(), LATER.as_bytes().to_vec());
+            changed[at] ^= 1;
+            longer.insert(at + 1, b' ');
+            assert!(!is_genuine(&changed) && !is_genuine(&longer), "byte {at}");
+        }
+        assert!(!is_genuine(format!("{},\"note\":1}}", &LATER[..LATER.len() - 1]).as_bytes()));
+    }
+
+    #[test]
+    fn a_reveal_cannot_be_hidden_as_an_unknown_event() {
+        let line = render(&chain(&[reveal(None)])[0]);
+        assert!(link(&line).unwrap().genuine);
+        assert!(!link(&line.replace("\"reveal\"", "\"machine-sold\"")).unwrap().genuine);
+    }
+
+    #[test]
+    fn a_record_that_is_hashed_as_text_is_checked_without_knowing_its_event() {
+        for record in chain(&every_event()) {
+            let hash = hash_of_text(&record);
+            let expected = Link { sequence: record.sequence, previous: record.previous, hash, genuine: true };
+            assert_eq!(link(&with_hash(&text_before_hash(&record), &hash)), Ok(expected));
+        }
     }
 
     #[test]
