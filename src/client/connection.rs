@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
+use crate::metadata::USER_AGENT;
 use crate::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 
 /// Longest time for TCP, TLS and HTTP/2 together.
@@ -61,6 +62,7 @@ pub(super) async fn dial(address: &str, tls: &Tls) -> Result<(Channel, PeerCerti
         });
         // Plain `http`, because tonic gets a stream that is already decrypted.
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}"))
+            .and_then(|endpoint| endpoint.user_agent(USER_AGENT))
             .map_err(DialError::Http)?
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)

@@ -5,6 +5,8 @@
 //! audited: an auditor must be able to read without a quorum, and verifying the trail must not change it. The
 //! node's log says who read.
 
+mod released;
+
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +15,7 @@ use tonic::{Request, Response, Status};
 
 use crate::domain::audit::line::render;
 use crate::domain::audit::query::{Filter, Window};
+use crate::domain::audit::readers::Reader;
 use crate::domain::ids::{Invalid, NodeId, Timestamp};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
@@ -56,6 +59,7 @@ impl AuditService for Context {
         };
         let (serving, answers) =
             Serving::begin(self, &request, self.streams.audit_readers.take()?, PAGES_AHEAD);
+        let program = released::reader_of(&request);
         let request = request.into_inner();
         self.node.wait_applied(request.min_index).await?;
         // Before the rows are read, so that they are at least as fresh.
@@ -76,6 +80,7 @@ impl AuditService for Context {
             filter,
             newest_first: request.newest_first,
             remaining: (request.limit > 0).then_some(request.limit),
+            program,
         };
         spawn(reader.serve(serving, begin));
         Ok(Response::new(answers))
@@ -103,6 +108,7 @@ struct AuditReader {
     newest_first: bool,
     /// How many more records the client wants; `None` for all.
     remaining: Option<u64>,
+    program: Reader,
 }
 
 impl AuditReader {
@@ -133,7 +139,16 @@ impl AuditReader {
                 if window.is_empty() { Vec::new() } else { window.next_page(view, &filter, newest_first)? };
             Ok((records, window))
         };
-        let (mut records, window) = self.context.read_state(read).await?;
+        let (mut records, mut window) = self.context.read_state(read).await?;
+        // An old program gets all records before the first one that it cannot check, and the error on the next page.
+        if let Some(place) = records.iter().position(|record| !self.program.can_check(record)) {
+            let unknown = records[place].sequence;
+            if place == 0 {
+                return Err(released::too_old_for(unknown));
+            }
+            records.truncate(place);
+            window.after = unknown - 1;
+        }
         self.window = window;
         let mut cut = false;
         if let Some(remaining) = &mut self.remaining {

@@ -16,6 +16,7 @@ mod error;
 mod expiry;
 mod files;
 mod foreign;
+mod hello;
 mod peer;
 mod preflight;
 mod released;
@@ -45,6 +46,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 use crate::domain::ids::{Identity, NodeId};
 use crate::mutex::lock;
 use credentials::{Acceptor, Credentials, Files};
+use hello::HelloObserver;
 use verifier::{Expected, PeerVerifier, client_config};
 
 pub use bundle::{BundleChange, change_bundle};
@@ -299,10 +301,13 @@ impl Tls {
     ) -> Result<(server::TlsStream<TcpStream>, PeerCertificate), TlsError> {
         let credentials = self.shared.current.load_full();
         let Acceptor { config, verifier, tickets } = acceptor(&credentials).clone();
+        let (hello, config) = HelloObserver::of(&config);
         let stream = self.handshake(tcp, config.into()).await?;
         let peer = PeerCertificate::judged(stream.get_ref().1, verifier, credentials.generation);
         // The refused client has a new ticket by now. Only in a full handshake can it be told why it is refused.
-        Ok((stream, peer.inspect_err(|_| tickets.forget())?))
+        let mut peer = peer.inspect_err(|_| tickets.forget())?;
+        peer.offered_only_tls13 = hello.saw_only_tls13_suites();
+        Ok((stream, peer))
     }
 
     async fn handshake(

@@ -26,6 +26,8 @@ pub struct PeerCertificate {
     /// Its public key, if the cluster issued it. The certificate then counts only if the state has this key and
     /// `not_after` has not passed.
     pub device_key: Option<PublicKeyHash>,
+    /// Whether the other end is a client that offered no cipher suite of TLS 1.2.
+    pub offered_only_tls13: bool,
     /// The generation of our credentials that the connection was made with.
     pub(super) connected_under: u64,
     judged: Arc<JudgedChain>,
@@ -58,6 +60,7 @@ impl PeerCertificate {
             serial: verified.serial,
             not_after: verified.not_after,
             device_key: verified.device_key,
+            offered_only_tls13: false,
             connected_under: generation,
             judged: Arc::new(judged),
         })

@@ -55,7 +55,7 @@ async fn exchange(
     let request = request
         .uri(url.path_and_query().map_or("/", |path| path.as_str()))
         .header(HOST, url.authority().map_or("", |authority| authority.as_str()))
-        .header(USER_AGENT, concat!("strongroom/", env!("CARGO_PKG_VERSION")));
+        .header(USER_AGENT, crate::metadata::USER_AGENT);
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(Box::new(stream))).await.map_err(io::Error::other)?;
     // An error of the connection also fails the request.
