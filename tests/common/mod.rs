@@ -21,9 +21,11 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use strongroom::client::{Client, Deposit};
+use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{KeyId, NodeId};
 use strongroom::domain::secrets::{SecretKind, bitlocker};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
+use strongroom::proto::StatusResponse;
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
 use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
@@ -90,6 +92,14 @@ pub async fn three_nodes() -> TestCluster {
 /// Three voters with more lines in their configuration.
 pub async fn three_nodes_with(extra_config: &str) -> TestCluster {
     formed(&plan(extra_config)).await
+}
+
+/// Node 1 alone, at the highest feature level: enough for a test that causes no fault and does not compare replicas.
+pub async fn one_node() -> TestCluster {
+    let test = formed(&ClusterPlan { nodes: 1, members: 1, ..plan("") }).await;
+    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
+    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
+    test
 }
 
 /// Three voters, and nodes up to `nodes` that are prepared to be added later.

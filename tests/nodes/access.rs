@@ -19,9 +19,9 @@ struct Access {
 
 impl Access {
     async fn new() -> Self {
-        let test = three_nodes().await;
+        let test = one_node().await;
         let authority = Authority::open(&test.cluster.layout().authority()).expect("the cluster's CA");
-        let receipt = test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
+        let receipt = test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
         Self { test, authority, known_key: receipt.key_id.to_string() }
     }
 
@@ -36,13 +36,13 @@ impl Access {
     fn escrow_as(&self, profile: &std::path::Path, machine: &str) -> Output {
         let secret = String::from_utf8(deposit(2).secret.expose().to_vec()).expect("digits");
         let arguments = ["escrow", "--machine", machine, "--volume", "C:", "--kind", "bitlocker-password"];
-        self.test.run_as(profile, &ALL, &arguments, &secret)
+        self.test.run_as(profile, &[1], &arguments, &secret)
     }
 
     fn recover_as(&self, profile: &std::path::Path, more: &[&str]) -> Output {
         let mut arguments = vec!["recover", &self.known_key, "--reason", "locked out"];
         arguments.extend(more);
-        self.test.run_as(profile, &ALL, &arguments, "")
+        self.test.run_as(profile, &[1], &arguments, "")
     }
 
     fn named(&self, profile: &str) -> PathBuf {
@@ -78,7 +78,7 @@ fn roles(access: &Access) {
     for profile in ["operator", "auditor", "officer", "importer", "agent-PC-0001"] {
         assert_denied(&access.recover_as(&access.named(profile), &[]), "role ");
     }
-    let add = access.test.strongroom("helpdesk", &ALL, &["member", "add", "127.0.0.1:1"]);
+    let add = access.test.strongroom("helpdesk", &[1], &["member", "add", "127.0.0.1:1"]);
     assert_denied(&add, "role helpdesk");
 }
 

@@ -85,7 +85,7 @@ fn has_secret(text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_as_people_have_them_do_what_people_expect() {
-    let test = three_nodes().await;
+    let test = one_node().await;
     let mut wrong = Vec::new();
     for case in CASES.split("\n== ").skip(1) {
         let (title, body) = case.split_once('\n').expect("a title");
@@ -118,7 +118,7 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             write(file.take());
             let asked = arguments(&filled(asked));
             let asked: Vec<&str> = asked.iter().map(String::as_str).collect();
-            let mut started = test.command(&test.cluster.layout().profile(profile), &ALL, &asked);
+            let mut started = test.command(&test.cluster.layout().profile(profile), &[1], &asked);
             started.current_dir::<&Path>(test.dir.path());
             let said = run(started, "");
             if asked[0] != "recover" && has_secret(&text_of(&said)) {

@@ -12,7 +12,6 @@ use strongroom::domain::command::{Action, Command as Entry};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, RequestId, Timestamp};
 use strongroom::domain::records::{LogPosition, Source};
-use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::StatusResponse;
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::seal::receipt::Receipt;
@@ -92,13 +91,7 @@ struct Stopped {
 
 impl Stopped {
     async fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory for the test");
-        let plan = ClusterPlan { nodes: 1, members: 1, ..plan("") };
-        let mut cluster = LocalCluster::open_or_create(dir.path(), &plan, program()).expect("a layout");
-        cluster.form().await.expect("a cluster forms");
-        let mut test = TestCluster { cluster, dir };
-        let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
-        test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
+        let mut test = one_node().await;
         let mut acknowledged = Vec::new();
         for n in 1..=5 {
             let receipt = test.client("importer", &[1]).escrow(&deposit(n)).await.expect("kept");

@@ -1,6 +1,7 @@
 //! The agent is killed before and after it stores each step, and `cryptsetup` in the middle of its work.
 
 use super::device::*;
+use crate::common::one_node;
 
 fn moments(steps: &'static str) -> impl Iterator<Item = String> {
     steps.split(' ').flat_map(|step| ["before", "after"].map(|moment| format!("{moment}-{step}")))

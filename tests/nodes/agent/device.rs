@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use strongroom::local_cluster::{ClusterPlan, NodePlan};
+use strongroom::local_cluster::NodePlan;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 
@@ -22,12 +22,6 @@ pub struct Device {
     dir: TempDir,
     memory: TempDir,
     pub clock: Shim,
-}
-
-pub async fn one_node() -> TestCluster {
-    let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("") });
-    test.cluster.form().await.expect("it starts");
-    test
 }
 
 impl Device {
