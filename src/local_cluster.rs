@@ -10,6 +10,7 @@ mod process;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -288,15 +289,33 @@ impl LocalCluster {
 
     /// Waits until `nodes` are reachable voters under a leader, with the same applied index and digest.
     pub async fn wait_settled(&self, nodes: &[NodeId]) -> Result<StatusResponse, LocalClusterError> {
-        self.wait_for("agreement of all nodes", SETTLE_TIMEOUT, nodes, |status| {
-            agree(status, nodes) && status.nodes.iter().all(|node| node.voter || !nodes.contains(&node.id))
-        })
-        .await
+        let vote =
+            |status: &StatusResponse| status.nodes.iter().all(|node| node.voter || !nodes.contains(&node.id));
+        self.wait_for_agreement(nodes, vote).await
     }
 
     /// As [`LocalCluster::wait_settled`], but `nodes` may include learners.
     pub async fn wait_agreed(&self, nodes: &[NodeId]) -> Result<StatusResponse, LocalClusterError> {
-        self.wait_for("agreement of all nodes", SETTLE_TIMEOUT, nodes, |status| agree(status, nodes)).await
+        self.wait_for_agreement(nodes, |_| true).await
+    }
+
+    async fn wait_for_agreement(
+        &self,
+        nodes: &[NodeId],
+        condition: impl Fn(&StatusResponse) -> bool,
+    ) -> Result<StatusResponse, LocalClusterError> {
+        let diverged = AtomicBool::new(false);
+        let agreed = self.wait_for("agreement of all nodes", SETTLE_TIMEOUT, nodes, |status| {
+            diverged.store(have_diverged(status, nodes), Ordering::Relaxed);
+            agree(status, nodes) && condition(status)
+        });
+        match agreed.await {
+            // The gate searches for these words: unlike a slow machine, this earns no second attempt.
+            Err(LocalClusterError::Late { what, within }) if diverged.load(Ordering::Relaxed) => {
+                Err(LocalClusterError::Late { what: format!("{what} (the replicas have diverged)"), within })
+            }
+            agreed => agreed,
+        }
     }
 
     /// Writes `cluster.json` atomically, because scripts wait for it to appear.
@@ -350,4 +369,35 @@ fn agree(status: &StatusResponse, nodes: &[NodeId]) -> bool {
                 && !node.digest.is_empty()
                 && (node.applied, &node.digest) == (first.applied, &first.digest)
         })
+}
+
+/// Whether one of `nodes` is quarantined, or two have different digests at the same index.
+fn have_diverged(status: &StatusResponse, nodes: &[NodeId]) -> bool {
+    let asked = || status.nodes.iter().filter(|node| nodes.contains(&node.id) && !node.digest.is_empty());
+    asked().any(|one| {
+        !one.quarantine.is_empty()
+            || asked().any(|other| one.applied == other.applied && one.digest != other.digest)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::NodeStatus;
+
+    #[test]
+    fn a_node_that_lags_or_is_away_has_not_diverged() {
+        let beside_node_1 = |applied, digest: &str| {
+            let node = |id, applied, digest: &str| NodeStatus {
+                id,
+                applied,
+                digest: digest.into(),
+                ..Default::default()
+            };
+            let nodes = vec![node(1, 7, "aa"), node(2, applied, digest)];
+            have_diverged(&StatusResponse { nodes, ..Default::default() }, &[1, 2])
+        };
+        assert!(!beside_node_1(7, "aa") && !beside_node_1(6, "bb") && !beside_node_1(7, ""));
+        assert!(beside_node_1(7, "bb"));
+    }
 }

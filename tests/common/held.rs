@@ -12,6 +12,9 @@ use super::TestCluster;
 /// A key that was acknowledged, and its receipt.
 pub type Kept = (Deposit, Receipt);
 
+/// `tests/run` fails if a test printed this, even if the test passed at its second attempt.
+pub const BROKEN: &str = "A PROMISE WAS BROKEN";
+
 /// While it lives, a test that fails says that a promise was broken, and `tests/run` gives it no second chance: a key that is lost
 /// once is lost.
 pub struct Judging;
@@ -19,7 +22,7 @@ pub struct Judging;
 impl Drop for Judging {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("A PROMISE WAS BROKEN");
+            eprintln!("{BROKEN}");
         }
     }
 }
@@ -62,7 +65,11 @@ pub async fn assert_all_held(cluster: &TestCluster, node: NodeId, acknowledged: 
     futures_util::stream::iter(lookups).buffer_unordered(AT_ONCE).collect::<()>().await;
 }
 
-/// Compares secrets without showing them.
+/// Compares secrets that must be equal, without showing them. A difference is never a matter of luck.
 pub fn same(one: &Secret, other: &Secret) -> bool {
-    one.expose() == other.expose()
+    let is_same = one.expose() == other.expose();
+    if !is_same {
+        eprintln!("{BROKEN}");
+    }
+    is_same
 }

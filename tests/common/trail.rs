@@ -14,7 +14,7 @@ use strongroom::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::directory::DataDir;
 
-use super::TestCluster;
+use super::{Judging, TestCluster};
 
 /// Longest a reveal that was told to another node may wait for it to lose its patience, and to be committed.
 pub const ON_RECORD: Duration = Duration::from_secs(60);
@@ -59,6 +59,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
         records.extend(page);
     }
     drop(view);
+    let _judging = Judging;
     assert_eq!(audit::follow(&records, ChainHead::default()), Ok(heads.audit), "the chain is whole");
     storage.close().await.expect("closed");
     records
@@ -71,11 +72,13 @@ pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> V
     let mut records = Vec::new();
     while let Some(page) = trail.next().await.expect("it goes on") {
         for read in page.records {
+            let _judging = Judging;
             let stated = line::parse(&read.line).expect("a record");
             assert!(stated.genuine, "record {} at node {node}", read.seq);
             records.push(stated.record);
         }
     }
+    let _judging = Judging;
     let reached = audit::follow(&records, head).expect("the chain is whole");
     assert_eq!(reached.sequence, trail.begin().head, "node {node} gives all it has");
     records

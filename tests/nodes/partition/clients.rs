@@ -125,7 +125,7 @@ impl Shared {
             let reason = format!("seed {} in vain at node {node} {turn}", self.seed);
             self.begin(&reason, HELPDESK, Some(node), key);
             let answer = client.recover(key, &reason, Some(&another)).await;
-            assert!(answer.is_err(), "{reason}: shown");
+            assert!(answer.is_err(), "{BROKEN}: {reason}: shown");
             self.end(&reason, answer);
             if !self.rest(&mut chance).await {
                 return;
@@ -183,6 +183,7 @@ impl Shared {
             };
             match client.find(&request).await {
                 Ok(found) => {
+                    let _judging = Judging;
                     let freshness = found.freshness.expect("said");
                     let label = if wants_quorum { "quorum" } else { "local" };
                     assert_eq!(freshness.consistency, label);
@@ -212,6 +213,8 @@ fn shown(reason: &str, recovered: &RecoveredKey) -> Outcome {
     match (consistency(recovered), sequence > 0, entry > 0) {
         ("quorum", true, false) => Outcome::Shown { sequence },
         ("degraded", false, true) => Outcome::ShownAlone { entry: entry_of(recovered) },
-        (label, ..) => panic!("{reason}: {label}, with record {sequence} and entry {entry} of a journal"),
+        (label, ..) => {
+            panic!("{BROKEN}: {reason}: {label}, with record {sequence} and entry {entry} of a journal")
+        }
     }
 }

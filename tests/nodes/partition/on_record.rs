@@ -30,7 +30,7 @@ pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainH
         audit_after(test, 2, head).await,
         audit_after(test, 3, head).await,
     ];
-    assert!(trails.iter().all(|trail| *trail == trails[0]), "every node has the same trail");
+    assert!(trails.iter().all(|trail| *trail == trails[0]), "{BROKEN}: the nodes have different trails");
     let [records, ..] = trails;
     compare(&records, asked);
     let shown: BTreeSet<KeyId> = of_reveals(&records)
@@ -48,6 +48,7 @@ pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainH
 
 /// Checks reveals against their records.
 pub fn compare(records: &[AuditRecord], asked: &Asked) {
+    let _judging = Judging;
     let named = named(records);
     assert!(named.values().all(|times| *times == 1), "an entry of a journal has two records: {named:?}");
     let records = of_reveals(records);
@@ -118,6 +119,7 @@ async fn owed(test: &TestCluster, node: NodeId, asked: &Asked, shown: &BTreeSet<
     for (_, receipt) in &asked.kept {
         let request = FindRequest { key_id_prefix: receipt.key_id.to_string(), ..FindRequest::default() };
         let key = client.find(&request).await.expect("a local read").keys.remove(0);
+        let _judging = Judging;
         let was_shown = shown.contains(&receipt.key_id);
         let owes = (key.owes_since_ms.is_some(), key.rotation_owed_since_ms.is_some());
         let expected = if was_shown { "disclosed" } else { "active" };
