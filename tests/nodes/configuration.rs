@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
+use strongroom::config::AgentSettings;
 use tempfile::TempDir;
 
 use crate::common::{program, without_settings};
+use crate::released::released;
 
 /// A node that has what it needs to start, but never has.
 struct World {
@@ -148,71 +150,46 @@ fn a_check_prints_every_value_with_its_source_and_leaves_no_trace() {
     assert_eq!(values(&text(&again.stdout)), values(&printed));
 }
 
-/// Every setting of version 0.1.0 (commit 708426f), with a value that it took.
-const RELEASED_SETTINGS: &str = r#"
-cluster = "acme"
-node_id = 1
-data_dir = "data"
-zone = "east"
-
-[listen]
-api = "127.0.0.1:17420"
-peer = "127.0.0.1:17421"
-admin = "127.0.0.1:17422"
-
-[advertise]
-api = "127.0.0.1:17430"
-peer = "127.0.0.1:17431"
-
-[tls]
-ca = "node-1/ca.crt"
-cert = "node-1/node.crt"
-key = "node-1/node.key"
-crl = "ca/crl.pem"
-
-[identity]
-node_key = "identity.key"
-
-[recovery]
-quorum_timeout_ms = 1500
-
-[limits]
-max_connections = 100
-max_in_flight = 200
-drain_timeout_ms = 5000
-
-[upgrade]
-hold_feature_level = 1
-
-[raft]
-heartbeat_ms = 150
-election_min_ms = 600
-election_max_ms = 1200
-snapshot_log_bytes = 33554432
-keep_entries = 1000
-"#;
+/// The values of a table and of all tables in it, by their dotted names.
+fn flattened(prefix: &str, table: &toml::Table) -> Vec<(String, toml::Value)> {
+    let fields = table.iter().flat_map(|(name, value)| match value.as_table() {
+        Some(section) => flattened(&format!("{prefix}{name}."), section),
+        None => vec![(format!("{prefix}{name}"), value.clone())],
+    });
+    fields.collect()
+}
 
 #[test]
-fn every_setting_of_the_first_release_is_taken() {
+fn every_setting_of_a_released_node_is_taken() {
     let world = World::new();
-    fs::write(world.path("node.toml"), RELEASED_SETTINGS).unwrap();
-    let output = world.succeed(&["server", "--config", "node.toml", "--check", "--output", "json"]);
-    let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
-    let settings: toml::Table = RELEASED_SETTINGS.parse().unwrap();
-    let mut count = 0;
-    for (name, value) in &settings {
-        let section =
-            value.as_table().into_iter().flatten().map(|(key, value)| (format!("{name}.{key}"), value));
-        let own = (!value.is_table()).then(|| (name.clone(), value));
-        for (field, value) in section.chain(own) {
+    world.succeed(&["cert", "ca", "--dir", "devices", "--cluster", "devices"]);
+    fs::write(world.path("oidc.secret"), "made up").unwrap();
+    world.allow("oidc.secret", 0o600);
+    let mut unpack = Command::new("tar");
+    unpack.arg("-xf").arg(released("5651a1f.tar.xz")).args(["--strip-components=1", "cluster/envelope.key"]);
+    assert!(unpack.current_dir(world.dir.path()).status().unwrap().success());
+
+    for (release, count) in [("708426f", 24), ("5651a1f", 68)] {
+        let settings = fs::read_to_string(released(&format!("{release}.node.toml"))).unwrap();
+        fs::write(world.path("node.toml"), &settings).unwrap();
+        let output = world.succeed(&["server", "--config", "node.toml", "--check", "--output", "json"]);
+        let printed: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let settings = flattened("", &settings.parse().unwrap());
+        assert_eq!(settings.len(), count);
+        for (field, value) in settings {
             let taken = &printed["fields"][&field];
-            assert_eq!(taken["source"], "file", "{field}: {taken}");
+            assert_eq!(taken["source"], "file", "{release}: {field}: {taken}");
             // Paths are shown from where the command runs, which is where the file is.
-            assert_eq!(taken["value"], serde_json::to_value(value).unwrap(), "{field}");
-            count += 1;
+            assert_eq!(taken["value"], serde_json::to_value(value).unwrap(), "{release}: {field}");
         }
     }
-    assert_eq!(count, 24);
+}
+
+#[test]
+fn every_setting_of_a_released_agent_is_taken() {
+    // An unknown setting is an error.
+    let settings = AgentSettings::load(&released("5651a1f.agent.toml")).unwrap();
+    assert_eq!((settings.rotate_days, settings.interval.as_secs()), (Some(180), 1_800));
 }
 
 #[test]

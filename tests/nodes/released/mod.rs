@@ -1,0 +1,78 @@
+//! What released versions stored is opened, and what they were told is understood: see `tests/released`.
+
+mod audit;
+mod rolling;
+
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::common::{program, without_settings};
+
+/// The ports that the stored nodes know each other by.
+const PORTS: std::ops::RangeInclusive<u16> = 31_900..=31_923;
+/// A network of its own, where these ports are free; what is started in there ends with it.
+const UNSHARE: [&str; 5] = ["--net", "--pid", "--fork", "--mount-proc", "--kill-child"];
+
+/// A command that runs `python3` where the ports are free, if there is such a place. Without a network of its
+/// own it comes with a lock, by which the checks take turns.
+fn python() -> Option<(Command, Option<File>)> {
+    let alone = || {
+        let mut command = without_settings("unshare");
+        command.args(UNSHARE).args(["sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]);
+        command
+    };
+    if alone().arg("true").output().is_ok_and(|output| output.status.success()) {
+        let mut command = alone();
+        command.arg("python3");
+        return Some((command, None));
+    }
+    let turn = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("released.lock")).expect("a file");
+    turn.lock().expect("locked");
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    PORTS.into_iter().all(is_free).then(|| (without_settings("python3"), Some(turn)))
+}
+
+/// A file of `tests/released`.
+pub fn released(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(name)
+}
+
+fn assert_opens_whole(archive: &str, script: &str) {
+    let Some((mut python, _turn)) = python() else {
+        let why = "a port from 31900 to 31923 is taken, and this process may not make a network of its own";
+        return eprintln!("SKIPPED: {archive}: {why}");
+    };
+    let output = python.arg("-B").arg(released(script)).arg(program()).arg(released(archive)).output();
+    let output = output.expect("Python 3 is installed");
+    let said = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&said));
+}
+
+#[test]
+fn the_data_of_708426f_opens_whole() {
+    assert_opens_whole("708426f.tar.xz", "check.py");
+}
+
+#[test]
+fn the_data_of_5651a1f_opens_whole() {
+    assert_opens_whole("5651a1f.tar.xz", "check_5651a1f.py");
+}
+
+#[test]
+fn every_command_and_option_of_a_release_is_still_there() {
+    let mut lists = 0;
+    for entry in fs::read_dir(released("")).expect("listed") {
+        let list = entry.expect("listed").path();
+        if list.extension().is_some_and(|end| end == "commands") {
+            let mut check = without_settings("python3");
+            let output = check.arg(released("commands.py")).arg(program()).arg(&list).output();
+            let output = output.expect("Python 3 is installed");
+            let gone = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "gone since {}:\n{gone}", list.display());
+            lists += 1;
+        }
+    }
+    assert!(lists >= 2, "a release has no list of its commands");
+}

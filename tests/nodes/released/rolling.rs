@@ -1,0 +1,202 @@
+//! The programs of released commits beside this one. `tests/long upgrade` builds them from the history.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use serde_json::Value;
+use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::ids::NodeId;
+use strongroom::proto::StatusResponse;
+
+use crate::common::*;
+
+const OLD: &str = "0.1.0";
+const NEW: &str = env!("CARGO_PKG_VERSION");
+const HOLD: &str = "[upgrade]\nhold_feature_level = 11\n";
+
+fn program_of(commit: &str) -> PathBuf {
+    Path::new(&std::env::var_os("STRONGROOM_RELEASES").expect("set by tests/long")).join(commit)
+}
+
+/// The command line of any release, against all nodes.
+#[derive(Clone)]
+struct Cli {
+    program: PathBuf,
+    profiles: PathBuf,
+    endpoints: String,
+}
+
+impl Cli {
+    fn of(program: PathBuf, test: &TestCluster) -> Self {
+        let layout = test.cluster.layout();
+        let endpoints = Vec::from_iter(layout.members().iter().map(|node| node.api_address())).join(",");
+        Self { program, profiles: layout.profiles(), endpoints }
+    }
+
+    fn run(&self, profile: &str, arguments: &[&str], input: &str) -> Output {
+        let mut command = Command::new(&self.program);
+        command.args(arguments).args(["--output", "json", "--timeout", "60", "--endpoints", &self.endpoints]);
+        command.arg("--profile").arg(self.profiles.join(profile));
+        run(command, input)
+    }
+
+    #[track_caller]
+    fn succeed(&self, profile: &str, arguments: &[&str], input: &str) -> Value {
+        let output = self.run(profile, arguments, input);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{} {arguments:?}: {error}", self.program.display());
+        serde_json::from_slice(&output.stdout).expect("JSON")
+    }
+
+    /// Escrows and reveals keys from number `first` on, until `stop`. Returns their numbers.
+    fn keep_busy(self, first: u64, stop: Arc<AtomicBool>) -> JoinHandle<Vec<u64>> {
+        let one = move |number: &u64| {
+            let (deposit, id) = (deposit(*number), key(*number).to_string());
+            let secret = deposit.secret.expose_text().expect("text");
+            let about = ["--machine", deposit.machine.as_str(), "--volume", "C:", "--key-id", &id];
+            self.succeed(
+                "importer",
+                &[&["escrow", "--kind", "bitlocker-password"], &about[..]].concat(),
+                secret,
+            );
+            let shown = self.succeed("helpdesk-advanced", &["recover", &id, "--reason", "locked out"], "");
+            assert!(shown["secret"] == secret, "{BROKEN}: key {id}");
+        };
+        thread::spawn(move || (first..).take_while(|_| !stop.load(Ordering::Relaxed)).inspect(one).collect())
+    }
+}
+
+/// A cluster whose nodes start whichever program a link points to.
+struct Mixed {
+    test: TestCluster,
+    links: tempfile::TempDir,
+}
+
+impl Mixed {
+    async fn of_old_nodes() -> Self {
+        let links = tempfile::tempdir().expect("a directory");
+        let test = laid_out_for(&plan(HOLD), links.path().join("strongroom"));
+        let mut mixed = Self { test, links };
+        mixed.install(OLD);
+        mixed.test.cluster.form().await.expect("a cluster forms");
+        mixed.wait_for([OLD; 3], 11).await;
+        mixed
+    }
+
+    fn install(&self, version: &str) {
+        let (link, next) = (self.links.path().join("strongroom"), self.links.path().join("next"));
+        symlink(if version == OLD { program_of("5651a1f") } else { program() }, &next).expect("linked");
+        fs::rename(next, link).expect("replaced");
+    }
+
+    async fn restart(&mut self, node: NodeId, version: &str) {
+        assert!(self.test.cluster.stop(node).await.expect("stopped"), "node {node} ends by itself");
+        self.install(version);
+        self.test.cluster.start(node).await.expect("it comes back");
+    }
+
+    async fn wait_for(&self, versions: [&str; 3], level: u32) {
+        let shows = |status: &StatusResponse| {
+            let runs = status.nodes.iter().map(|node| &node.version).eq(versions);
+            runs && status.leader.is_some() && status.feature_level == level
+        };
+        let what = format!("versions {versions:?} at level {level}");
+        for node in ALL {
+            self.test.cluster.wait_for(&what, SOON, &[node], shows).await.expect("in the status");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "tests/long upgrade"]
+async fn a_rolling_upgrade_from_5651a1f_fails_no_request_of_either_program() {
+    let mut mixed = Mixed::of_old_nodes().await;
+    let (old, new) = (Cli::of(program_of("5651a1f"), &mixed.test), Cli::of(program(), &mixed.test));
+    let stop = Arc::new(AtomicBool::new(false));
+    let busy =
+        [(&old, 1_000_000), (&new, 2_000_000)].map(|(cli, first)| cli.clone().keep_busy(first, stop.clone()));
+    let load = Load::start(&mixed.test, 3).with_readers(&mixed.test, &ALL);
+
+    // Node 1 goes back once. In every mixture, each node leads for a while.
+    let mut versions = [OLD; 3];
+    for (node, version) in [(1, NEW), (1, OLD), (1, NEW), (2, NEW), (3, NEW)] {
+        mixed.restart(node, version).await;
+        versions[node as usize - 1] = version;
+        mixed.wait_for(versions, 11).await;
+        for leader in ALL {
+            load.progress(20).await;
+            old.succeed("operator", &["member", "transfer", &leader.to_string()], "");
+        }
+        load.progress(20).await;
+    }
+    for node in ALL {
+        let config = mixed.test.cluster.layout().node(node).expect("a node").config_path();
+        fs::write(&config, fs::read_to_string(&config).expect("read").replace(HOLD, "")).expect("written");
+        mixed.restart(node, NEW).await;
+        load.progress(20).await;
+    }
+    mixed.wait_for([NEW; 3], FeatureLevel::SUPPORTED.0).await;
+    load.progress(20).await;
+
+    stop.store(true, Ordering::Relaxed);
+    let typed = busy.map(|thread| thread.join().expect("no command failed"));
+    let (acknowledged, failed) = load.finish().await;
+    assert_eq!(failed, Failed::NONE, "of {} escrows", acknowledged.len());
+    eprintln!("keys of the old and the new command line: {:?}", typed.each_ref().map(Vec::len));
+    assert!(typed.iter().all(|numbers| !numbers.is_empty()));
+    mixed.test.cluster.wait_settled(&ALL).await.expect("equal digests");
+    for node in ALL {
+        assert_all_held(&mixed.test, node, &acknowledged).await;
+    }
+    let desk = mixed.test.client("helpdesk-advanced", &ALL);
+    for number in typed.concat() {
+        let shown = desk.recover(key(number), "after the upgrade", None).await.expect("still there");
+        assert!(same(&shown.secret, &deposit(number).secret));
+    }
+    for cli in [&old, &new] {
+        assert_eq!(cli.succeed("auditor", &["audit", "verify"], "")["verified"], true);
+    }
+
+    mixed.test.cluster.stop(1).await.expect("stopped");
+    mixed.install(OLD);
+    let error = mixed.test.cluster.start(1).await.expect_err("the way back is closed").to_string();
+    assert!(error.contains("supports feature levels up to 11"), "{error}");
+    mixed.restart(1, NEW).await;
+    mixed.test.cluster.wait_settled(&ALL).await.expect("the attempt did no harm");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "tests/long upgrade"]
+async fn after_a_backup_only_the_program_of_708426f_is_told_to_upgrade() {
+    let test = one_node().await;
+    let [first, second, new] =
+        [program_of("708426f"), program_of("5651a1f"), program()].map(|program| Cli::of(program, &test));
+    let path = test.dir.path().join("audit.jsonl");
+    let file = path.to_str().expect("text");
+    let export = ["audit", "export", "--append", file];
+    let known = first.succeed("auditor", &export, "")["head"].as_u64().expect("a number");
+
+    let desk = test.client("helpdesk-advanced", &[1]);
+    desk.recover(key(1), "before the backup", None).await.expect_err("no such key");
+    test.client("operator", &[1]).backup().await.expect("a backup");
+    desk.recover(key(1), "after the backup", None).await.expect_err("no such key");
+    for arguments in [&export[..], &export, &["audit", "verify"]] {
+        let (code, error) = failure(&first.run("auditor", arguments, ""));
+        let message = error["message"].as_str().expect("a message");
+        assert!(code == 5 && message.contains(&format!("record {}: upgrade", known + 2)), "{error}");
+    }
+    assert!(fs::read_to_string(&path).expect("an export").contains("before the backup"));
+    assert_eq!(first.succeed("auditor", &["audit", "list"], "")["records"][1]["event"], "backup-exported");
+
+    assert_eq!(new.succeed("auditor", &export, "")["records"], 2);
+    for cli in [&second, &new] {
+        for arguments in [&["audit", "verify"][..], &["audit", "verify", file, "--against"]] {
+            assert_eq!(cli.succeed("auditor", arguments, "")["head"], known + 3);
+        }
+    }
+}
