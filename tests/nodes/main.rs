@@ -24,6 +24,7 @@ mod dev;
 mod documented;
 mod doubt;
 mod drain;
+mod gate;
 mod healing;
 mod import;
 mod input;

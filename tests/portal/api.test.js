@@ -198,10 +198,18 @@ test("a page of another site cannot use a browser's certificate or session", asy
   assert.deepEqual(await cluster.reveals(key(2)), before, BROKEN);
 });
 
-test("the OpenAPI document is valid, and a schema-driven tester finds nothing", async () => {
+async function saveOpenApi() {
   const file = `${cluster.dir}/openapi.json`;
   fs.writeFileSync(file, (await cluster.call(null, "/api/v1/openapi.json")).text);
-  await run("openapi-spec-validator", [file]);
+  return file;
+}
+
+test("the OpenAPI document is valid", async () => {
+  await run("openapi-spec-validator", [await saveOpenApi()]);
+});
+
+test("a schema-driven tester finds nothing", { skip: !process.env.STRONGROOM_LONG && "tests/long api" }, async () => {
+  const file = await saveOpenApi();
   // Left out: a schema cannot say which secrets and names are valid, and the tester cannot drop its certificate.
   const words =
     "--exclude-checks positive_data_acceptance,ignored_auth --max-examples 15 --seed 1 --no-color --suppress-health-check all";
