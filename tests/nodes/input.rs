@@ -105,12 +105,12 @@ const CASES: &[Case<'_>] = &[
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_input_gets_a_clear_error_and_changes_nothing() {
-    let test = one_node().await;
-    test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
-    let before = test.cluster.wait_settled(&[1]).await.expect("settled").nodes[0].digest.clone();
+    let test = three_nodes().await;
+    test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
+    let before = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
 
     for (arguments, profile, input, expected, says) in CASES {
-        let output = test.strongroom_with_input(profile, &[1], arguments, input);
+        let output = test.strongroom_with_input(profile, &ALL, arguments, input);
         let (code, error) = failure(&output);
         assert_eq!(code, *expected, "{arguments:?}: {error}");
         let message = error["message"].as_str().expect("a message");
@@ -119,15 +119,15 @@ async fn bad_input_gets_a_clear_error_and_changes_nothing() {
     }
     bad_requests(&test).await;
 
-    let after = test.cluster.wait_settled(&[1]).await.expect("settled").nodes[0].digest.clone();
+    let after = test.cluster.wait_settled(&ALL).await.expect("settled").nodes[0].digest.clone();
     assert_eq!(before, after, "nothing was changed");
 
     // The table's own good secret is good: the refusals above are not for another reason.
-    let output = test.strongroom_with_input("importer", &[1], &ESCROW, &format!("{GOOD}\n"));
+    let output = test.strongroom_with_input("importer", &ALL, &ESCROW, &format!("{GOOD}\n"));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     // What is not found is on record, so it does change the state: last.
     let arguments = ["recover", UNKNOWN_KEY, "--reason", "locked out"];
-    assert_eq!(failure(&test.strongroom("helpdesk-advanced", &[1], &arguments)).0, 3);
+    assert_eq!(failure(&test.strongroom("helpdesk-advanced", &ALL, &arguments)).0, 3);
 }
 
 /// The same through the services themselves, past the checks of the command line.
