@@ -149,12 +149,13 @@ def main(program, archive):
         released.check_without_nodes()
         released.check_files()
         if released.check_start():
-            released.check_contents()
+            # First, because the reveals below make rotations due.
             released.check_devices()
+            released.check_contents()
         if released.check_restore(released.path("cluster.backup.gz")):
+            released.check_devices()
             # A restore draws a new data key.
             released.check_contents(changed=["keyring status"])
-            released.check_devices()
     with unpacked(program, archive, "from the logs") as released:
         released.check_replay()
     with unpacked(program, archive, "restored then") as released:
