@@ -166,7 +166,8 @@ async fn a_rolling_upgrade_from_5651a1f_fails_no_request_of_either_program() {
     mixed.install(OLD);
     let error = mixed.test.cluster.start(1).await.expect_err("the way back is closed").to_string();
     assert!(error.contains("supports feature levels up to 11"), "{error}");
-    mixed.restart(1, NEW).await;
+    mixed.install(NEW);
+    mixed.test.cluster.start(1).await.expect("it comes back");
     mixed.test.cluster.wait_settled(&ALL).await.expect("the attempt did no harm");
 }
 
