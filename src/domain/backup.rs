@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::NODES_MAX;
 use super::ids::{ClusterId, NodeId, Timestamp};
+use super::journal::JournalEntry;
 use super::lookup;
 use super::records::{KeyringRecord, NodeRecord};
 use super::state::{Rows, StateError};
@@ -22,6 +23,10 @@ pub enum BackupAction {
     Drilled(DrillOutcome),
     /// Begin a new cluster on this state. It is applied to a restored copy, and is never proposed.
     Restore(Box<RestoreCluster>),
+    /// As [`BackupAction::Restore`], for a cluster that replaces no other.
+    RestoreCopy(Box<RestoreCluster>),
+    /// Record what a node of a replaced cluster has decided.
+    Inherit(Box<JournalEntry>),
 }
 
 /// The state in a backup.

@@ -9,6 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup::BackupAction;
 use super::command::{Action, Command};
 use super::ids::Role;
 use super::policy::document::Policy;
@@ -70,6 +71,7 @@ impl FeatureLevel {
             }
             Action::SignOut(_) => Self::SESSIONS,
             Action::Enrolment(_) => Self::ENROLMENT,
+            Action::Backup(BackupAction::Inherit(_)) => Self::VERSION_0_2,
             Action::Backup(_) => Self::BACKUPS,
             // Releases without end users cannot even decode a command from one.
             _ if command.by.role == Role::SelfService => Self::DESK,

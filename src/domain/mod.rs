@@ -34,6 +34,7 @@
 //! | [`reports`] | reports for people: machine by machine, and about the audit trail |
 //! | [`audit`] | the hash chain of audit records, its exports and their check |
 //! | [`backup`] | the last verified backup and the last drill of each node |
+//! | [`lineage`] | the clusters that this one has replaced |
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`memory`] | a state in memory, for tests |
 
@@ -57,6 +58,7 @@ pub mod inventory;
 pub mod journal;
 pub mod json;
 pub mod key_requests;
+pub mod lineage;
 pub mod lookup;
 pub mod memory;
 mod named;

@@ -17,6 +17,7 @@ use super::enrolment::{DeviceRecord, EnrolmentKeyRecord};
 use super::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 use super::inventory::InventoryRecord;
 use super::journal::JournalPlace;
+use super::lineage::Lineage;
 use super::names::MachineName;
 use super::people::{Person, PersonIndex};
 use super::records::{
@@ -137,6 +138,7 @@ row!(KeyRecord, Key, |key| key.id.row_key());
 row!(KeySources, KeySources, |sources| sources.key_id.row_key());
 row!(KeyringRecord, Keyring, |_| ONLY_ROW.to_vec());
 row!(LastContact, LastContact, |contact| contact.machine.row_key());
+row!(Lineage, Lineage, |_| ONLY_ROW.to_vec());
 row!(MachineAccess, Access, |access| access.machine.row_key());
 row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id));
 row!(MachineName, MachineName, |row| {

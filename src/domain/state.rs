@@ -92,6 +92,8 @@ pub enum Table {
     EnrolmentKey = 35,
     /// Folded host name, zero byte, folded domain: enrolled devices.
     Device = 36,
+    /// One row: the clusters that this one has replaced.
+    Lineage = 50,
     /// Node id (8 bytes, big endian): its last verified backup and its last drill.
     Backup = 37,
     /// Machine id: its assignments, devices and names.

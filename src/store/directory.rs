@@ -5,6 +5,7 @@
 //! <data>/owner.json     the node and the cluster that it belongs to
 //! <data>/lock           held by the process that has the directory open
 //! <data>/removed        exists once the node knows that it was removed from its cluster; says so
+//! <data>/successor.json  exists once the node knows that its cluster was replaced; says by which
 //! <data>/log/           the Raft log (see `log`)
 //! <data>/base/          the base of the state, which can be rebuilt (see `base`)
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
@@ -208,6 +209,11 @@ impl DataDir {
     /// The note that the node is quarantined.
     pub fn quarantine(&self) -> PathBuf {
         self.path.join("quarantine.json")
+    }
+
+    /// The note that the node's cluster was replaced.
+    pub fn successor(&self) -> PathBuf {
+        self.path.join("successor.json")
     }
 
     /// The note that the node was removed from its cluster.

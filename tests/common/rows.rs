@@ -6,6 +6,7 @@ use strongroom::domain::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
 };
 use strongroom::domain::inventory::InventoryRecord;
+use strongroom::domain::lineage::Lineage;
 use strongroom::domain::memory::Memory;
 use strongroom::domain::names::MachineName;
 use strongroom::domain::people::{Person, PersonIndex};
@@ -43,7 +44,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     );
     compare!(AuditExpiry, AuditRecord, RequestRow, RequestSlot, RevealTally, DenialTally, ExemptionTally);
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
-    compare!(MachineAccess, Person, PersonIndex);
+    compare!(MachineAccess, Person, PersonIndex, Lineage);
     compare!(SecretRecord, IndexProgress, KeySources, ImportLog);
     (rows != known).then(|| format!("{rows} rows are counted, and there are {known}"))
 }

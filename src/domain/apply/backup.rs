@@ -1,8 +1,10 @@
 //! Records backups and drills, and turns the state of a backup into that of a new cluster.
 
-use super::{APPROVALS_MAX, Halt, Turn, audit_expiry, nodes, requests};
+use super::{APPROVALS_MAX, Halt, Turn, audit_expiry, nodes, reconcile, requests};
 use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
 use crate::domain::command::Reply;
+use crate::domain::features::FeatureLevel;
+use crate::domain::lineage::{Fork, Lineage};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
@@ -13,7 +15,8 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, action: &BackupAction) -> 
     let is_ordered = match action {
         BackupAction::Export => true,
         BackupAction::Drilled(_) => turn.by().node_id().is_none(),
-        BackupAction::Restore(_) | BackupAction::Verified(_) => false,
+        BackupAction::Restore(_) | BackupAction::RestoreCopy(_) | BackupAction::Verified(_) => false,
+        BackupAction::Inherit(entry) => return reconcile::inherit(turn, entry),
     };
     let operation = if is_ordered { Operation::BackUp } else { Operation::KeepBackups };
     turn.check_role(operation, &format!("may not {operation}"))?;
@@ -36,19 +39,32 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, action: &BackupAction) -> 
             let drill = Some((turn.at, DrillOutcome { backup_index, keys_opened, fault }));
             turn.state.put(&BackupRecord { drill, ..record });
         }
-        BackupAction::Restore(restore) => begin_cluster(turn, restore)?,
+        BackupAction::Restore(restore) => begin_cluster(turn, restore, false)?,
+        BackupAction::RestoreCopy(restore) => begin_cluster(turn, restore, true)?,
+        BackupAction::Inherit(_) => unreachable!("answered above"),
     }
     requests::remember(turn, Reply::BackupRecorded)
 }
 
 /// The ids of the old members become free, so that their configurations serve again. That is safe because no
 /// data directory of the old cluster is part of the new one, and nodes address each other by their directories.
-fn begin_cluster<S: State>(turn: &mut Turn<'_, S>, restore: &RestoreCluster) -> Result<(), Halt> {
+fn begin_cluster<S: State>(
+    turn: &mut Turn<'_, S>,
+    restore: &RestoreCluster,
+    is_copy: bool,
+) -> Result<(), Halt> {
     let RestoreCluster { cluster, backup, node, keyring } = restore;
     nodes::check_node(node)?;
     nodes::check_keyring(keyring)?;
     nodes::check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
     nodes::check_has_not_departed(turn, node.id)?;
+    let stored: ClusterRecord = turn.state.required(ONLY_ROW)?;
+    if is_copy {
+        // With the ancestors of the original it would be its rival.
+        turn.state.delete::<Lineage>(ONLY_ROW);
+    } else if turn.has_level(FeatureLevel::VERSION_0_2)? {
+        Lineage::extend(turn.state, Fork { cluster: stored.id, index: backup.index, at: turn.at })?;
+    }
     for old in lookup::nodes(turn.state)? {
         turn.state.delete::<BackupRecord>(&old.key());
         if !lookup::has_departed(turn.state, old.id)? {
@@ -63,7 +79,6 @@ fn begin_cluster<S: State>(turn: &mut Turn<'_, S>, restore: &RestoreCluster) -> 
     if lookup::policy(turn.state)?.retention.audit_days().is_some() {
         audit_expiry::pause(turn)?;
     }
-    let stored: ClusterRecord = turn.state.required(ONLY_ROW)?;
     turn.audit(AuditEvent::ClusterRestored {
         previous: stored.id,
         backup_index: backup.index,

@@ -9,7 +9,9 @@
 
 use super::{Halt, Turn, requests};
 use crate::domain::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
+use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, NodeId};
+use crate::domain::lineage::{Fork, Lineage};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::records::{AuditEvent, ClusterRecord, DepartedNode, KeyringRecord, NodeRecord};
@@ -111,6 +113,9 @@ pub(super) fn recover<S: State>(turn: &mut Turn<'_, S>, recover: &RecoverCluster
     }
     check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
     let lost = members_without(turn, *survivor)?;
+    if turn.has_level(FeatureLevel::VERSION_0_2)? {
+        Lineage::extend(turn.state, Fork { cluster: stored.id, index: turn.position.index, at: turn.at })?;
+    }
     for id in &lost {
         turn.state.put(&DepartedNode { id: *id, at: turn.at });
     }

@@ -27,6 +27,19 @@ use crate::domain::sources::KeySources;
 use crate::domain::state::{State, StateError};
 
 pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, entry: &JournalEntry) -> Result<Reply, Halt> {
+    put_on_record(turn, entry, true)
+}
+
+/// As [`apply`], for an entry from a cluster that this one has replaced. The ids of its nodes may be those of members.
+pub(super) fn inherit<S: State>(turn: &mut Turn<'_, S>, entry: &JournalEntry) -> Result<Reply, Halt> {
+    put_on_record(turn, entry, false)
+}
+
+fn put_on_record<S: State>(
+    turn: &mut Turn<'_, S>,
+    entry: &JournalEntry,
+    is_own: bool,
+) -> Result<Reply, Halt> {
     turn.check_role(Operation::Reconcile, "does not reconcile journals")?;
     check(entry, &turn.by().cluster)?;
     if let Some(known) = lookup::reconciled(turn.state, entry)? {
@@ -34,7 +47,10 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, entry: &JournalEntry) -> R
     }
     let place = entry.place;
     let audit_sequence = match &entry.what {
-        JournalEvent::Reveal(reveal) => apply_reveal(turn, place, reveal)?,
+        JournalEvent::Reveal(reveal) => {
+            let is_of_member = is_own && !lookup::has_departed(turn.state, reveal.source.node)?;
+            apply_reveal(turn, place, reveal, is_of_member)?
+        }
         JournalEvent::ApprovalAsked(ask) => {
             Some(turn.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
         }
@@ -53,6 +69,7 @@ fn apply_reveal<S: State>(
     turn: &mut Turn<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
+    is_of_member: bool,
 ) -> Result<Option<u64>, StateError> {
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
@@ -77,7 +94,7 @@ fn apply_reveal<S: State>(
             at,
             audit_sequence: shown.audit_sequence,
         }),
-        _ => record(turn, place, reveal, &same)?,
+        _ => record(turn, place, reveal, &same, is_of_member)?,
     };
     if reveal.was_shown() {
         approval::note_degraded_use(turn, reveal, audit_sequence)?;
@@ -90,6 +107,7 @@ fn record<S: State>(
     place: JournalPlace,
     reveal: &DegradedReveal,
     same: &Command,
+    is_of_member: bool,
 ) -> Result<u64, StateError> {
     let limit = reveal.repeat_limit(turn.state, None)?;
     if let Some(id) = reveal.approval {
@@ -115,7 +133,7 @@ fn record<S: State>(
         reveal::count(turn, &reveal.by, shown_at)?;
         // A node that left may still have a certificate, but no current data key. Its reveals go on record
         // and get nobody a key: if the same request comes again, it is decided anew.
-        if !lookup::has_departed(turn.state, reveal.source.node)? && !is_refiled {
+        if is_of_member && !is_refiled {
             let (key_id, at, position) = (reveal.key_id, turn.at, turn.position);
             let limit = RepeatLimit { shown_at, ..limit };
             reply = reveal::to_remember(turn, Revealed { key_id, audit_sequence, at, position }, limit)?;

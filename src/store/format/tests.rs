@@ -8,6 +8,7 @@
 mod access;
 mod compliance;
 mod corrections;
+mod lineage;
 mod retention;
 
 use std::collections::BTreeSet;
@@ -45,11 +46,12 @@ use crate::store::applied::Applied;
 use crate::store::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
-const GOLDEN: [&str; 5] = [
+const GOLDEN: [&str; 6] = [
     include_str!("../testdata/golden.txt"),
     include_str!("../testdata/golden-access.txt"),
     include_str!("../testdata/golden-compliance.txt"),
     include_str!("../testdata/golden-corrections.txt"),
+    include_str!("../testdata/golden-lineage.txt"),
     include_str!("../testdata/golden-retention.txt"),
 ];
 /// `expected failure: hex`, one a line; each is refused as a command.
@@ -165,6 +167,7 @@ fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
     let all = asked.0.expect("an enum").iter();
     all.filter(|name| !access::PINNED.contains(name) && !compliance::PINNED.contains(name))
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
+        .filter(|name| !lineage::PINNED.contains(name))
         .map(ToString::to_string)
         .collect()
 }

@@ -1,0 +1,204 @@
+//! The clusters that this one has replaced, and which of two related clusters goes on.
+//!
+//! A restore and `recover-cluster` each begin a new cluster from the state of an old one. The old nodes may come back,
+//! and the same state may be used twice. So nodes and clients compare [`Origin`]s:
+//!
+//! | the two clusters | which goes on |
+//! |---|---|
+//! | one descends from the other | the descendant |
+//! | both descend from a third | the one with several voters; then the one from the newer state; then the earlier one |
+//! | no ancestor in common | both |
+//!
+//! Of two descendants, only one with a single voter ends by itself. One with several was built up by an operator, and its
+//! nodes might not agree on how many they are.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+use super::ids::{ClusterId, NodeId, Timestamp};
+use super::lookup;
+use super::rows::ONLY_ROW;
+use super::state::{Rows, State, StateError};
+
+/// Most predecessors that a cluster remembers. The oldest is forgotten first.
+pub const PREDECESSORS_MAX: usize = 16;
+
+/// The point at which a new cluster was begun from an old one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    /// The old cluster.
+    pub cluster: ClusterId,
+    /// The last entry that was taken over from it.
+    pub index: u64,
+    /// When the new one began.
+    pub at: Timestamp,
+}
+
+/// A cluster that was replaced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Where its successor began.
+    pub fork: Fork,
+    /// Its members at that point, with their peer addresses.
+    pub members: Vec<(NodeId, String)>,
+}
+
+/// The predecessors of this cluster, the oldest first: one row.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage(pub Vec<Predecessor>);
+
+impl Lineage {
+    /// The lineage in `rows`. It is empty if the cluster was created by `init`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
+    }
+
+    /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
+    pub(super) fn extend<S: State>(state: &mut S, fork: Fork) -> Result<(), StateError> {
+        let (Self(mut predecessors), departed) = (Self::read(state)?, lookup::departed(state)?);
+        let members = lookup::nodes(state)?.into_iter();
+        let members = members.filter(|node| departed.iter().all(|gone| gone.id != node.id));
+        predecessors
+            .push(Predecessor { fork, members: members.map(|node| (node.id, node.peer_address)).collect() });
+        predecessors.drain(..predecessors.len().saturating_sub(PREDECESSORS_MAX));
+        state.put(&Self(predecessors));
+        Ok(())
+    }
+
+    /// The forks of the predecessors.
+    pub fn forks(&self) -> Vec<Fork> {
+        self.0.iter().map(|predecessor| predecessor.fork).collect()
+    }
+}
+
+/// Whether `node` may speak for a related cluster. A removed node may not: it still has its certificate, and an old
+/// keyring. The nodes that `recover-cluster` left behind were not removed by anybody.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn may_speak_for_kin<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateError> {
+    let Some(departed) = lookup::departed(rows)?.into_iter().find(|gone| gone.id == node) else {
+        return Ok(true);
+    };
+    let was_left_behind = |Predecessor { fork, members }: &Predecessor| {
+        fork.at == departed.at && members.iter().any(|(member, _)| *member == node)
+    };
+    Ok(Lineage::read(rows)?.0.iter().any(was_left_behind))
+}
+
+/// What a node says of its cluster, so that others can tell which of two clusters goes on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Its predecessors, the oldest first.
+    pub forks: Vec<Fork>,
+    /// Whether it has more than one voter.
+    pub has_several_voters: bool,
+    /// Whether the node knows that its cluster was replaced.
+    pub has_ended: bool,
+}
+
+impl Origin {
+    /// The point at which this cluster parted from `ancestor`; `None` if that is none of its ancestors.
+    pub fn fork_from(&self, ancestor: ClusterId) -> Option<Fork> {
+        self.forks.iter().copied().find(|fork| fork.cluster == ancestor)
+    }
+
+    /// The last entry that two different clusters have in common; `None` if they are not related.
+    pub fn parted_at(&self, other: &Self) -> Option<u64> {
+        if self.cluster == other.cluster {
+            return None;
+        }
+        let direct = self.fork_from(other.cluster).or(other.fork_from(self.cluster));
+        let shared = || {
+            self.forks.iter().rev().find_map(|own| Some(own.index.min(other.fork_from(own.cluster)?.index)))
+        };
+        direct.map(|fork| fork.index).or_else(shared)
+    }
+
+    /// Whether clients must use `other` and not this cluster.
+    pub fn ranks_below(&self, other: &Self) -> bool {
+        let rank = |origin: &Self| {
+            let newest = origin.forks.last().map(|fork| (fork.index, Reverse(fork.at)));
+            (!origin.has_ended, origin.has_several_voters, newest, origin.cluster.0)
+        };
+        let is_ancestor = other.fork_from(self.cluster).is_some();
+        let is_sibling = self.parted_at(other).is_some() && self.fork_from(other.cluster).is_none();
+        !other.has_ended && (is_ancestor || (is_sibling && rank(self) < rank(other)))
+    }
+
+    /// Whether the nodes of this cluster must stop serving for good, and hand over to `other`.
+    pub fn yields_to(&self, other: &Self) -> bool {
+        let may_end = self.has_ended || !self.has_several_voters || other.fork_from(self.cluster).is_some();
+        may_end && self.ranks_below(other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn first(id: u128) -> Origin {
+        Origin {
+            cluster: ClusterId(Uuid::from_u128(id)),
+            forks: Vec::new(),
+            has_several_voters: true,
+            has_ended: false,
+        }
+    }
+
+    fn restored(id: u128, from: &Origin, index: u64, at: u64) -> Origin {
+        let fork = Fork { cluster: from.cluster, index, at: Timestamp(at) };
+        Origin { forks: [&from.forks[..], &[fork]].concat(), has_several_voters: false, ..first(id) }
+    }
+
+    fn grown(origin: &Origin) -> Origin {
+        Origin { has_several_voters: true, ..origin.clone() }
+    }
+
+    #[test]
+    fn a_cluster_yields_to_its_descendants_and_to_no_stranger() {
+        let old = first(1);
+        let new = restored(2, &old, 50, 7);
+        let newer = restored(3, &new, 80, 9);
+        assert!(old.yields_to(&new) && old.yields_to(&newer) && grown(&new).yields_to(&newer));
+        assert_eq!((old.parted_at(&newer), newer.parted_at(&new)), (Some(50), Some(80)));
+        assert!(!old.yields_to(&Origin { has_ended: true, ..new.clone() }), "it could take nothing over");
+        let stranger = restored(5, &first(4), 90, 1);
+        assert!(!new.ranks_below(&stranger) && !stranger.ranks_below(&new) && !new.ranks_below(&grown(&new)));
+    }
+
+    #[test]
+    fn of_two_restores_the_grown_one_goes_on_then_that_of_the_newer_backup_then_the_earlier() {
+        let old = first(1);
+        let [early, late, newer] =
+            [(2, 50, 7), (3, 50, 8), (4, 60, 9)].map(|(id, index, at)| restored(id, &old, index, at));
+        assert!(late.yields_to(&early) && early.yields_to(&newer) && newer.yields_to(&grown(&late)));
+        assert_eq!(newer.parted_at(&late), Some(50));
+        assert!(grown(&late).ranks_below(&grown(&early)) && !grown(&late).yields_to(&grown(&early)));
+    }
+
+    #[test]
+    fn two_clusters_never_yield_to_each_other_and_two_lone_ones_never_both_go_on() {
+        let mut all = vec![first(1)];
+        for (id, (from, index, at)) in
+            (2..).zip([(0, 50, 7), (0, 50, 7), (0, 40, 9), (1, 70, 2), (3, 45, 11)])
+        {
+            all.push(restored(id, &all[from], index, at));
+        }
+        all.extend(all.clone().iter().map(grown));
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            assert!(!(one.ranks_below(other) && other.ranks_below(one)), "{one:?} {other:?}");
+            if one.cluster != other.cluster && !one.has_several_voters && !other.has_several_voters {
+                assert!(one.yields_to(other) != other.yields_to(one), "{one:?} {other:?}");
+            }
+        }
+    }
+}
