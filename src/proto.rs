@@ -3,6 +3,7 @@
 
 pub mod csv;
 pub mod json;
+mod origin;
 mod refusal;
 
 use std::fmt;

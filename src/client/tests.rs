@@ -164,6 +164,10 @@ impl ClusterService for NodeScript {
         Ok(Response::new(proto::RotateKeyringResponse { key_version: 2 }))
     }
 
+    unused_methods! {
+        origin(OriginRequest) -> ClusterOrigin;
+    }
+
     type ChangeMembershipStream = futures_util::stream::Pending<Result<proto::MemberProgress, Status>>;
 
     async fn change_membership(

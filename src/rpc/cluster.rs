@@ -7,17 +7,18 @@ use tonic::{Request, Response, Status};
 
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::NodeId;
+use crate::domain::lineage::Lineage;
 use crate::domain::policy::Operation;
 use crate::proto::cluster_service_server::ClusterService;
 use crate::proto::peer::DescribeResponse;
 use crate::proto::{
-    MemberProgress, MembershipChange, NodeStatus, RotateKeyringRequest, RotateKeyringResponse, StatusRequest,
-    StatusResponse,
+    ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
+    RotateKeyringResponse, StatusRequest, StatusResponse,
 };
-use crate::raft::RotationOrder;
 use crate::raft::admission::feature_level::{held_back, supported_by};
-use crate::raft::network::peers::describe;
+use crate::raft::network::peers::{describe, process};
 use crate::raft::types::Member;
+use crate::raft::{NodeError, RotationOrder};
 
 use super::guard::Caller;
 use super::remedy::{Concern, Remedy};
@@ -31,6 +32,11 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 impl ClusterService for Context {
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         Ok(Response::new(self.status_with_concerns(request).await?.0))
+    }
+
+    async fn origin(&self, request: Request<OriginRequest>) -> Result<Response<ClusterOrigin>, Status> {
+        self.admit(&request, Operation::Status)?;
+        Ok(Response::new(self.node.origin()?.map(Into::into).unwrap_or_default()))
     }
 
     async fn rotate_keyring(
@@ -82,6 +88,7 @@ impl Context {
             feature_level_warnings(feature_level, &nodes).into_iter().map(|held| Remedy::Upgrade.of(held));
         let mut concerns: Vec<_> =
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
+        concerns.extend(self.lone_successor()?);
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
@@ -98,6 +105,14 @@ impl Context {
         };
         concerns.extend(health::judge(&mut status, now().0 / 1_000));
         Ok((status, concerns))
+    }
+
+    /// The warning that a restore or a recovery has left one voter in the place of several.
+    fn lone_successor(&self) -> Result<Option<Concern>, NodeError> {
+        let had_several = Lineage::read(&self.node.view()?)?.0.iter().any(|old| old.members.len() > 1);
+        let warning =
+            "the cluster was restored or recovered and has one voter: every new key is on one disk only";
+        Ok((had_several && self.node.voters().len() == 1).then(|| Remedy::AddVoter.of(warning.to_owned())))
     }
 
     /// This node's own status.
@@ -148,6 +163,7 @@ impl Context {
             opening_fault: opening.fault,
             opened_all_at_ms: opening.complete.map(|pass| pass.at.0),
             keys_opened: opening.complete.map_or(0, |pass| pass.opened),
+            strays: self.node.strays().current(),
             clock_ahead_ms: self.node.clock_skew().0,
             clock_fault: self.node.clock_fault().map(|skew| skew.to_string()).unwrap_or_default(),
             ..NodeStatus::default()
@@ -160,6 +176,8 @@ impl Context {
             term: vitals.term,
             leader: vitals.leader,
             quorum_age_ms: self.node.freshness().quorum_age.map(wire::millis),
+            origin: self.node.origin()?.map(Into::into),
+            process: process().to_owned(),
             membership: self.node.known_membership().map(Into::into),
         })
     }

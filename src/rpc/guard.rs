@@ -16,8 +16,9 @@ use crate::domain::records::Source;
 use crate::error::chain;
 use crate::metadata::{REMOVED_KEY, TraceId};
 use crate::raft::NodeError;
-use crate::raft::admission::removed;
-use crate::raft::network::peers::{CLUSTER_HEADER, STORAGE_HEADER};
+use crate::raft::admission::call_back::MemberCall;
+use crate::raft::admission::{removed, succession};
+use crate::raft::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
 use crate::store::quarantine::Cause;
 use crate::tls::{PeerCertificate, Tls};
 
@@ -230,12 +231,15 @@ impl Context {
         Ok(self.node.cluster()?.map(drop).ok_or(NodeError::NoCluster)?)
     }
 
-    /// Refuses requests if this node was removed from the cluster.
+    /// Refuses requests if this node was removed from the cluster, its cluster was replaced, or it is a clone.
     ///
     /// # Errors
     /// `UNAVAILABLE`, so that the caller tries another node.
     pub(super) fn refuse_if_removed(&self) -> Result<(), Status> {
-        self.node.removal().reason().map_or(Ok(()), |why| Err(NodeError::Excluded(why.to_string()).into()))
+        match self.node.removal().reason() {
+            Some(why) => Err(NodeError::Excluded(why.to_string()).into()),
+            None => Ok(self.node.check_is_original()?),
+        }
     }
 
     /// Refuses requests that need this node's state if that state is known to be wrong. One exception: after
@@ -263,9 +267,8 @@ impl Context {
         self.admit_node(request, true)
     }
 
-    /// As [`Context::admit_peer`], for the one call that is made before the data directory is known:
-    /// `Describe`. It is made to a node that is to be added, and to survivors whose register is out of reach.
-    /// It changes nothing here.
+    /// As [`Context::admit_peer`], for calls that are made before the data directory is known: to a node
+    /// that is to be added, to survivors whose register is out of reach, and between related clusters.
     ///
     /// # Errors
     /// As [`Context::admit_peer`], except for a call that names no data directory.
@@ -283,19 +286,25 @@ impl Context {
             Status::failed_precondition(why)
         };
         let storage = header(request, STORAGE_HEADER);
-        self.node.check_addressee(None, storage).map_err(refused)?;
+        if let Err(why) = self.node.check_addressee(None, storage) {
+            self.check_is_not_replaced(header(request, CLUSTER_HEADER))?;
+            return Err(refused(why));
+        }
         // Before the cluster is checked: a node that a recovery left behind still names the old one. Without
         // the name of this directory, the caller may be a node of another cluster with the id of one that
         // left this one.
         if storage.is_some() {
             self.check_has_not_left(id)?;
+            self.node.check_takes_part()?;
         } else if must_name_storage {
             return Err(Status::failed_precondition(format!(
                 "the call does not say which data directory it is for (metadata {STORAGE_HEADER})"
             )));
         }
         self.node.check_addressee(header(request, CLUSTER_HEADER), None).map_err(refused)?;
-        self.node.heard_from(id);
+        if storage.is_some() {
+            self.node.heard_from(id);
+        }
         Ok(caller)
     }
 
@@ -307,9 +316,23 @@ impl Context {
         if self.node.removal().tells_first(id) {
             tracing::warn!(node = id, "a removed node calls; it is told that it was removed");
         }
-        let mut status = Status::permission_denied(removed::sentence(id));
-        status.metadata_mut().insert(REMOVED_KEY, MetadataValue::from_static("true"));
-        Err(status)
+        Err(shut_out(removed::sentence(id)))
+    }
+
+    /// Tells a node that calls for a predecessor of this cluster that it was replaced. This stops released versions too.
+    fn check_is_not_replaced(&self, wanted: Option<&str>) -> Result<(), Status> {
+        let Some(own) = self.node.origin()? else { return Ok(()) };
+        let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
+        if is_predecessor { Err(shut_out(succession::sentence(own.cluster))) } else { Ok(()) }
+    }
+
+    /// The call of the member `id`, as [`Consensus::call_back`](crate::raft::Consensus::call_back) needs it.
+    pub(super) fn member_call<'a, T>(request: &'a Request<T>, id: NodeId) -> Result<MemberCall<'a>, Status> {
+        Ok(MemberCall {
+            id,
+            process: header(request, PROCESS_HEADER),
+            host: connection(request)?.address.ip(),
+        })
     }
 
     /// The caller of `request`, if it is a node that knows this data directory, even if it was removed or
@@ -366,6 +389,13 @@ impl Context {
         self.check_enrolled(certificate)?;
         Ok(certificate)
     }
+}
+
+/// The answer after which a node serves nobody, for good.
+fn shut_out(why: String) -> Status {
+    let mut status = Status::permission_denied(why);
+    status.metadata_mut().insert(REMOVED_KEY, MetadataValue::from_static("true"));
+    status
 }
 
 /// The answer of a stopping node to new requests.

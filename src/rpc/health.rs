@@ -3,8 +3,12 @@
 //! The node that answers derives them from what all nodes report. A warning is a sentence that names the node
 //! and its fault; docs/monitoring.md says what to do about each.
 
+use std::collections::BTreeMap;
+
 use super::remedy::{Concern, Remedy};
+use crate::proto::stray::Kind;
 use crate::proto::{NodeStatus, StatusResponse};
+use crate::raft::admission::strays;
 use crate::tls::{CertificateKind, Urgency};
 
 /// Free disk space below this share, in percent, is warned about, and so is…
@@ -76,6 +80,7 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<Concern> {
             "{left} keys could not be sealed under the current data key: the leader's log names them"
         )));
     }
+    warnings.extend(stray_warnings(status));
     let version =
         status.nodes.iter().find(|node| node.id == status.answered_by).map(|node| node.version.as_str());
     let committed = status.nodes.iter().map(|node| node.committed).max().unwrap_or(0);
@@ -92,6 +97,20 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<Concern> {
         }
     }
     warnings
+}
+
+/// One warning for each stray, however many nodes have met it.
+fn stray_warnings(status: &StatusResponse) -> impl Iterator<Item = Concern> {
+    let met = status.nodes.iter().flat_map(|node| &node.strays);
+    let strays: BTreeMap<_, _> = met.map(|stray| ((&stray.cluster, stray.node), stray)).collect();
+    strays.into_values().map(|stray| {
+        let remedy = match stray.kind() {
+            Kind::HandingOver => Remedy::Wait,
+            Kind::Clone => Remedy::StopClone,
+            Kind::Rival | Kind::HandedOver | Kind::KeysLeft | Kind::Unspecified => Remedy::StopOldNode,
+        };
+        remedy.of(strays::sentence(stray))
+    })
 }
 
 /// Warnings about a node that answers.

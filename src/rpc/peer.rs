@@ -13,8 +13,9 @@ use crate::metadata::TraceId;
 use crate::proto::MemberProgress;
 use crate::proto::peer::peer_service_server::PeerService;
 use crate::proto::peer::{
-    AuditCheckpointRequest, AuditCheckpointResponse, DescribeRequest, DescribeResponse, DigestsRequest,
-    DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange, ForwardedCommand, KeepJournalRequest,
+    AuditCheckpointRequest, AuditCheckpointResponse, CallBackRequest, CallBackResponse, DescribeRequest,
+    DescribeResponse, DigestsRequest, DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange,
+    ForwardedCommand, HandOverRequest, HandOverResponse, Introduction, KeepJournalRequest,
     KeepJournalResponse, ProposeManyRequest, ProposeManyResponse, ProveCustodyRequest, ProveCustodyResponse,
     ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, SnapshotChunk,
 };
@@ -38,6 +39,28 @@ impl PeerService for Context {
         self.describe_self().map(Response::new)
     }
 
+    async fn call_back(
+        &self,
+        request: Request<CallBackRequest>,
+    ) -> Result<Response<CallBackResponse>, Status> {
+        let call = Self::member_call(&request, self.admit_member(&request)?.id)?;
+        Ok(Response::new(self.node.call_back(&call).await))
+    }
+
+    async fn meet(&self, request: Request<Introduction>) -> Result<Response<Introduction>, Status> {
+        let caller = self.admit_stranger(&request)?.id;
+        Ok(Response::new(self.node.meet(caller, request.into_inner())?))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<HandOverRequest>,
+    ) -> Result<Response<HandOverResponse>, Status> {
+        let caller = self.admit_stranger(&request)?.id;
+        self.check_serves()?;
+        Ok(Response::new(self.node.take_over(caller, request.into_inner()).await?))
+    }
+
     type AppendStream = ResponseStream<Envelope>;
 
     async fn append(
@@ -58,6 +81,7 @@ impl PeerService for Context {
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
         let caller = self.admit_peer(&request)?.id;
+        self.node.check_candidate(&Self::member_call(&request, caller)?).await?;
         Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await?))
     }
 

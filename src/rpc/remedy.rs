@@ -40,11 +40,14 @@ pub(super) enum Remedy {
     Restart(NodeId),
     Room(NodeId),
     Start(NodeId),
+    StopClone,
+    StopOldNode,
     Upgrade,
     Wait,
 }
 
 const LOG: &str = "journalctl -u strongroom -n 200";
+const STOP_FOR_GOOD: &str = "systemctl disable --now strongroom";
 const RESTART: &str = "systemctl restart strongroom";
 
 impl Remedy {
@@ -108,6 +111,14 @@ impl Remedy {
                 "df -h /var/lib/strongroom",
             )],
             Self::Start(node) => vec![at(node, "start it", "systemctl start strongroom"), replace(node)],
+            Self::StopClone => vec![step("On the clone, and not on the original", STOP_FOR_GOOD)],
+            Self::StopOldNode => vec![
+                step("On the host of the node that is to end", STOP_FOR_GOOD),
+                step(
+                    "Before its disk is wiped",
+                    "strongroom salvage --data /var/lib/strongroom --identity FILE --apply",
+                ),
+            ],
             Self::Upgrade => vec![step(
                 "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",
                 RESTART,

@@ -41,7 +41,7 @@ impl From<NodeError> for Status {
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)
             | NodeError::Quarantined(_)
-            | NodeError::Peer(PeerError::InDoubt | PeerError::Transfer(_))
+            | NodeError::Peer(PeerError::Handover(_) | PeerError::InDoubt | PeerError::Transfer(_))
             | NodeError::Stopped(_)
             | NodeError::Unconfirmed(_)
             | NodeError::Fatal(_) => Code::Unavailable,

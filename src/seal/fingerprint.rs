@@ -1,4 +1,5 @@
-//! Fingerprints of secrets, proofs of custody, the mark of a keyring, and the seed of the CA of devices.
+//! Fingerprints of secrets, proofs of custody, the mark of a keyring, the seed of the CA of devices, and
+//! the proof of kinship.
 //!
 //! All are HMAC-SHA-256 under the keyring's fingerprint key. Each input begins with its own label, which a
 //! zero byte ends, so no value of one kind is ever valid as another. Without the keyring nobody can compute
@@ -9,6 +10,7 @@
 //! proof       = HMAC("strongroom/custody/v1\0" nonce length (8) nonce node (8) key id (16) secret)
 //! mark        = HMAC("strongroom/keyring/v1\0" realm (16))
 //! seed        = HMAC("strongroom/devices/v1\0" realm (16))
+//! kinship     = HMAC("strongroom/kinship/v1\0" node (8) cluster (16))
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
@@ -16,12 +18,13 @@ use zeroize::Zeroizing;
 
 use super::json::parse_hash;
 use super::keyring::Keyring;
-use crate::domain::ids::{KeyId, NodeId};
+use crate::domain::ids::{ClusterId, KeyId, NodeId};
 use crate::domain::records::Fingerprint;
 use crate::secret::Secret;
 
 const FINGERPRINT_LABEL: &[u8] = b"strongroom/fingerprint/v1\0";
 const CUSTODY_LABEL: &[u8] = b"strongroom/custody/v1\0";
+const KINSHIP_LABEL: &[u8] = b"strongroom/kinship/v1\0";
 const MARK_LABEL: &[u8] = b"strongroom/keyring/v1\0";
 const DEVICES_LABEL: &[u8] = b"strongroom/devices/v1\0";
 
@@ -73,6 +76,17 @@ impl Keyring {
     ) -> bool {
         let expected = self.prove_custody(nonce, node, key_id, secret);
         aws_lc_rs::constant_time::verify_slices_are_equal(&expected, proof).is_ok()
+    }
+
+    /// Proves that `node` of `cluster` has opened a keyring with this [mark](Keyring::mark). The receiver takes `node`
+    /// from the certificate, so that no other node can use the proof.
+    pub fn prove_kinship(&self, node: NodeId, cluster: ClusterId) -> [u8; 32] {
+        self.keyed_hash(&[KINSHIP_LABEL, &node.to_be_bytes(), cluster.0.as_bytes()])
+    }
+
+    /// Whether [`Keyring::prove_kinship`] made `proof` from the same input.
+    pub fn verify_kinship(&self, proof: &[u8], node: NodeId, cluster: ClusterId) -> bool {
+        aws_lc_rs::constant_time::verify_slices_are_equal(&self.prove_kinship(node, cluster), proof).is_ok()
     }
 
     fn keyed_hash(&self, parts: &[&[u8]]) -> [u8; 32] {

@@ -47,6 +47,7 @@ impl Admin for AdminView {
         if let Some(why) = node.removal().reason() {
             reasons.push(why.to_string());
         }
+        reasons.extend(node.check_is_original().err().map(|error| error.to_string()));
         match node.cluster() {
             Ok(Some(_)) => {}
             Ok(None) => reasons.push("belongs to no cluster yet".to_owned()),
@@ -221,6 +222,8 @@ impl AdminView {
             strongroom_quarantined = node.quarantine().is_some();
             /// 1 while this node does not vote because its log lacks entries that it had acknowledged.
             strongroom_in_doubt = node.doubt().is_some();
+            /// 1 while this node knows of a clone of a member, or of a second cluster with the same origin.
+            strongroom_cluster_split = node.strays().is_split();
             /// Earlier states on this node's disk with keys that the cluster lost and that are being
             /// restored.
             strongroom_states_set_aside = salvage.states as u64;

@@ -35,7 +35,7 @@ use crate::domain::records::{KeyringRecord, NodeRecord, Source};
 use crate::http;
 use crate::metrics::Metrics;
 use crate::mutation;
-use crate::raft::admission::removed;
+use crate::raft::admission::{removed, succession};
 use crate::raft::network::PeerError;
 use crate::raft::storage::StorageOptions;
 use crate::raft::types::Member;
@@ -308,8 +308,8 @@ impl Server {
         let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&context));
         let pages = http::admin(AdminView::new(context.clone()));
         let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
-        // A node that was removed while it was down must not reveal the keys it still has.
-        removed::ask_whether_removed(&context.node).await;
+        // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
+        tokio::join!(removed::ask_whether_removed(&context.node), succession::look_around(&context.node));
         spawn(context.draining.clone().run_until_cancelled_owned(context.clone().accept_devices()));
         spawn(context.draining.clone().run_until_cancelled_owned(Box::pin(context.backups.clone().run())));
         let (services, health) = api::api(&context, bound(limits.max_in_flight)).await;

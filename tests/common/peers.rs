@@ -7,8 +7,8 @@ use strongroom::config::{Config, TlsFiles};
 use strongroom::domain::ids::{ClusterId, NodeId};
 use strongroom::proto::peer::forwarded_outcome::Outcome;
 use strongroom::proto::peer::{
-    DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest, ForwardedChange, ForwardedCommand,
-    ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest, ReadIndexRequest,
+    CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest, ForwardedChange,
+    ForwardedCommand, ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest, ReadIndexRequest,
 };
 use strongroom::raft::Committed;
 use strongroom::raft::network::peers::{PeerClient, Peers};
@@ -59,10 +59,11 @@ pub async fn propose(client: &mut PeerClient, body: Vec<u8>) -> Result<Committed
     }
 }
 
-/// What `client` is answered to each call of the peer service but `describe`, each with as little in it as it takes.
+/// What `client` is answered to each call of the peer service that is for members only, each with as little in it as it takes.
 pub async fn every_peer_call(client: &mut PeerClient) -> Vec<(&'static str, Result<(), Status>)> {
     vec![
         ("append", client.append(stream::pending()).await.map(drop)),
+        ("call_back", client.call_back(CallBackRequest {}).await.map(drop)),
         ("vote", client.vote(Envelope::default()).await.map(drop)),
         ("pre_vote", client.pre_vote(Envelope::default()).await.map(drop)),
         ("transfer_leader", client.transfer_leader(Envelope::default()).await.map(drop)),

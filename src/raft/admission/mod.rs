@@ -3,12 +3,19 @@
 //!
 //! | condition | effect |
 //! |---|---|
+//! | [`call_back`] | a clone serves nobody, and a leader that cannot be called steps down |
 //! | [`clock_skew`] | a node with a wrong clock stamps no commands |
 //! | [`disk_space`] | routine writes are refused before the disks are full |
 //! | [`feature_level`] | a new command is allowed once every member supports it |
 //! | [`removed`] | a node that was removed from the cluster serves nobody |
+//! | [`succession`] | nor does a node whose cluster was replaced |
+//!
+//! [`strays`] lists the clones and old nodes that were found.
 
+pub mod call_back;
 pub mod clock_skew;
 pub mod disk_space;
 pub mod feature_level;
 pub mod removed;
+pub mod strays;
+pub mod succession;

@@ -76,7 +76,7 @@ impl Removal {
         }
     }
 
-    fn set(&self, reason: &str) {
+    pub(in crate::raft) fn set(&self, reason: &str) {
         let is_new = self.reason.send_if_modified(|known| {
             let is_new = known.is_none();
             known.get_or_insert_with(|| reason.into());

@@ -113,15 +113,22 @@ impl Consensus {
         if self.cluster()?.is_none() {
             return Ok(Vec::new());
         }
-        let (view, this) = (self.view()?, self.options().id);
+        let others = self.registered_members()?.into_iter().filter(|(id, _)| *id != self.options().id);
+        Ok(others.map(|(id, member)| (id, self.core.peers.control(id, &member))).collect())
+    }
+
+    /// The registered nodes that were not removed.
+    pub(in crate::raft) fn registered_members(&self) -> Result<Vec<(NodeId, Member)>, NodeError> {
+        let view = self.view()?;
         let departed: BTreeSet<NodeId> = lookup::departed(&view)?.iter().map(|node| node.id).collect();
-        let others =
-            lookup::nodes(&view)?.into_iter().filter(|node| node.id != this && !departed.contains(&node.id));
-        let client = |node: NodeRecord| {
-            let NodeRecord { id, peer_address, api_address, zone, storage, .. } = node;
-            (id, self.core.peers.control(id, &Member { peer_address, api_address, zone, storage }))
+        let member = |NodeRecord { id, peer_address, api_address, zone, storage, .. }| {
+            (id, Member { peer_address, api_address, zone, storage })
         };
-        Ok(others.map(client).collect())
+        Ok(lookup::nodes(&view)?
+            .into_iter()
+            .filter(|node| !departed.contains(&node.id))
+            .map(member)
+            .collect())
     }
 
     /// Records that member `id` called or answered this node.

@@ -52,10 +52,13 @@ use self::keyring::KeyringCache;
 use self::leader::{LogWriter, PROPOSALS_MAX_KIB, log_writer};
 use self::quorum::QuorumClock;
 use self::read_index::ReadIndex;
+use super::admission::call_back::CallBacks;
 use super::admission::clock_skew::{Clock, Skew};
 use super::admission::disk_space::DiskSpace;
 use super::admission::feature_level;
 use super::admission::removed::Removal;
+use super::admission::strays::Strays;
+use super::admission::succession::{self, Succession};
 use super::disk_loss::DiskLoss;
 use super::error::NodeError;
 use super::membership::MembershipLock;
@@ -107,6 +110,11 @@ struct Core {
     disk_loss: DiskLoss,
     /// Keeps a removed node from serving.
     removal: Removal,
+    /// Keeps a node from serving once its cluster was replaced.
+    succession: Succession,
+    /// Keeps a clone from serving.
+    call_backs: CallBacks,
+    strays: Strays,
     /// Keeps the node from stamping commands while its clock is wrong.
     clock: Clock,
     /// Keeps the node from taking deferrable commands while disks are full.
@@ -128,7 +136,9 @@ impl Consensus {
         key: NodeKey,
     ) -> Result<Self, NodeError> {
         let disk_loss = DiskLoss::at_start(storage.doubt.current());
+        let succession = Succession::load(&directory)?;
         let config = openraft::Config {
+            enable_tick: !succession.has_ended(),
             // A node in doubt or in quarantine must not stand for election as soon as it starts.
             enable_elect: disk_loss.trust().votes() && storage.quarantine.current().is_none(),
             // The log is purged in small steps instead: see `upkeep::log_trimming`.
@@ -136,6 +146,9 @@ impl Consensus {
             ..options.consensus(&tls.identity().cluster)?
         };
         let removal = Removal::load(directory.removal_mark())?;
+        if let Some(successor) = succession.successor() {
+            removal.set(&succession::sentence(successor.cluster));
+        }
         let quorum = QuorumClock::default();
         let cluster = Arc::new(OnceLock::new());
         let peers = Peers::new(tls, cluster.clone());
@@ -179,6 +192,9 @@ impl Consensus {
                 membership_lock: MembershipLock::default(),
                 disk_loss,
                 removal,
+                succession,
+                call_backs: CallBacks::default(),
+                strays: Strays::default(),
                 clock: Clock::default(),
                 disk_space: DiskSpace::default(),
                 alive: Arc::default(),
@@ -235,6 +251,20 @@ impl Consensus {
     /// Whether this node was removed from the cluster.
     pub fn removal(&self) -> &Removal {
         &self.core.removal
+    }
+
+    /// Whether this node's cluster was replaced.
+    pub fn succession(&self) -> &Succession {
+        &self.core.succession
+    }
+
+    /// The clones and old nodes that this node has met.
+    pub fn strays(&self) -> &Strays {
+        &self.core.strays
+    }
+
+    pub(super) fn call_backs(&self) -> &CallBacks {
+        &self.core.call_backs
     }
 
     /// What this node may do while its disk may have lost data.

@@ -18,6 +18,7 @@ use crate::store::format;
 use crate::store::promises::Mark;
 
 use super::{Consensus, fatal};
+use crate::raft::admission::succession;
 use crate::raft::error::NodeError;
 use crate::raft::network::{PeerError, SnapshotHeader, envelope};
 use crate::raft::storage::state_machine::snapshot_of;
@@ -45,6 +46,16 @@ impl Consensus {
         }
     }
 
+    /// Checks that this node still takes part in Raft.
+    ///
+    /// # Errors
+    /// [`NodeError::Excluded`] if its cluster was replaced.
+    pub fn check_takes_part(&self) -> Result<(), NodeError> {
+        let successor = self.succession().successor();
+        successor
+            .map_or(Ok(()), |successor| Err(NodeError::Excluded(succession::sentence(successor.cluster))))
+    }
+
     /// Processes a stream of appends from `caller` and answers each, in order.
     pub fn append<S>(
         &self,
@@ -65,9 +76,11 @@ impl Consensus {
                 let request: AppendEntriesRequest<TypeConfig> = format::decode(&frame.body)?;
                 check_sender(caller, &request.vote)?;
                 if let Some(core) = weak.upgrade() {
+                    let consensus = Self { core };
+                    consensus.check_takes_part()?;
                     let acknowledged =
                         frame.acknowledged.map(|mark| Mark { term: mark.term, index: mark.index });
-                    Self { core }.check_append(&request, acknowledged)?;
+                    consensus.check_append(&request, acknowledged)?;
                 }
                 sent_ages.lock().unwrap_or_else(PoisonError::into_inner).push_back(frame.quorum_age_ms);
                 Ok::<_, NodeError>(request)

@@ -11,7 +11,7 @@
 //! Approvals, exemptions, policies and members of the lost history do not take effect again. Its reveals are
 //! recorded in the audit trail: see `reveals`.
 
-mod reveals;
+pub(in crate::raft) mod reveals;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -10,6 +10,9 @@ use crate::store::format::FormatError;
 pub enum PeerError {
     #[error("decoding a peer's message: {0}")]
     Decode(#[from] FormatError),
+    /// What a node of a replaced cluster has did not reach the successor. The node tries again.
+    #[error("handing over to the successor: {0}")]
+    Handover(String),
     #[error("node {caller} sent a message in the name of node {named}")]
     Imposter { caller: NodeId, named: NodeId },
     /// This node may have forgotten entries that it acknowledged, so it takes no part in elections or writes.

@@ -23,6 +23,7 @@ use tonic::codegen::http;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
 
+use crate::domain::ids::NodeId;
 use crate::error::root;
 use crate::mutex::lock;
 use crate::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
@@ -85,6 +86,11 @@ impl Link {
                 answer.message().to_owned(),
             );
         }
+    }
+
+    /// The node at the other end, once the link is connected.
+    pub(in crate::raft) fn node(&self) -> Option<NodeId> {
+        lock(&lock(&self.shared.current).server).as_ref()?.identity.node_id()
     }
 
     /// Resolves when the current connection is outdated, so that a long-lived stream can be reopened.
@@ -172,14 +178,22 @@ impl VerifiedChannel {
 /// Recently logged failures, by address and reason. A link that cannot connect
 /// retries several times a second.
 #[derive(Clone, Default)]
-pub(in crate::raft) struct FailureLog(Arc<Mutex<BTreeMap<(String, String), Instant>>>);
+pub(in crate::raft) struct FailureLog {
+    logged: Arc<Mutex<BTreeMap<(String, String), Instant>>>,
+    is_silent: bool,
+}
 
 impl FailureLog {
+    /// One that logs nothing.
+    pub(super) fn silent() -> Self {
+        Self { is_silent: true, ..Self::default() }
+    }
+
     /// Logs a failure at `address`, unless the same one was logged recently.
     fn log(&self, address: &str, what: &str, why: String) {
-        let mut logged = lock(&self.0);
+        let mut logged = lock(&self.logged);
         let key = (address.to_owned(), why);
-        if logged.get(&key).is_some_and(|at| at.elapsed() < FAILURE_LOG_INTERVAL) {
+        if self.is_silent || logged.get(&key).is_some_and(|at| at.elapsed() < FAILURE_LOG_INTERVAL) {
             return;
         }
         tracing::warn!(address, why = key.1, "{what}");

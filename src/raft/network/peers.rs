@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::time::timeout;
@@ -33,6 +33,14 @@ pub const CLUSTER_HEADER: &str = "strongroom-cluster";
 /// Header with the data directory that a call is meant for. A node with another one refuses the call. Without
 /// this header, a node only describes itself.
 pub const STORAGE_HEADER: &str = "strongroom-storage";
+/// Header with the [`process`] that calls.
+pub const PROCESS_HEADER: &str = "strongroom-process";
+
+/// Drawn at every start, so that two processes on copies of one data directory can be told apart.
+pub fn process() -> &'static str {
+    static PROCESS: LazyLock<String> = LazyLock::new(|| Uuid::new_v4().to_string());
+    &PROCESS
+}
 
 /// Largest message from a peer, which is also the largest value that can be decoded. An append contains up to
 /// [`READ_MAX_BYTES`](crate::raft::storage::log_store::READ_MAX_BYTES), plus the entry that exceeds them.
@@ -137,6 +145,13 @@ impl Peers {
         client(self.link(address, expected), addressee)
     }
 
+    /// As [`Peers::stranger`], for an address where a node is not expected: failures are not logged. The function
+    /// returns the id in the certificate of the node that has answered.
+    pub(crate) fn whoever_is_at(&self, address: &str) -> (PeerClient, impl Fn() -> Option<NodeId> + use<>) {
+        let link = Link::new(self.tls.clone(), address, ExpectedPeer::AnyNode, FailureLog::silent());
+        (client(link.clone(), Addressee { cluster: Arc::default(), storage: None }), move || link.node())
+    }
+
     fn link(&self, address: &str, expected: ExpectedPeer) -> Link {
         Link::new(self.tls.clone(), address, expected, self.failures.clone())
     }
@@ -159,7 +174,7 @@ fn client(link: Link, addressee: Addressee) -> PeerClient {
         .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES)
 }
 
-/// Adds headers to each call: the intended cluster and data directory, and the request id.
+/// Adds headers to each call: the intended cluster and data directory, this process, and the request id.
 #[derive(Clone)]
 pub struct Addressee {
     cluster: Arc<OnceLock<ClusterId>>,
@@ -174,6 +189,7 @@ impl Interceptor for Addressee {
         if let Some(storage) = self.storage {
             request.metadata_mut().insert(STORAGE_HEADER, ascii(storage));
         }
+        request.metadata_mut().insert(PROCESS_HEADER, MetadataValue::from_static(process()));
         if let Some(id) = TraceId::current().and_then(|id| id.as_str().parse().ok()) {
             request.metadata_mut().insert(REQUEST_ID_KEY, id);
         }

@@ -7,6 +7,7 @@
 //! | [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
 //! | [`disk_usage`] | measures the disk and memory that this node uses |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
+//! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_trimming` | takes snapshots and purges the log by its size |
@@ -21,6 +22,7 @@ pub mod digest_vote;
 pub mod disk_usage;
 pub mod divergence;
 pub mod fetch_snapshot;
+mod handover;
 mod index_secrets;
 mod join_machines;
 pub mod key_check;
@@ -40,7 +42,7 @@ use self::fetch_snapshot::SnapshotOffers;
 use self::key_check::KeyCheck;
 use self::reports::Reports;
 use self::reseal::Resealing;
-use super::admission::{feature_level, removed};
+use super::admission::{call_back, feature_level, removed, succession};
 use super::consensus::Consensus;
 use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
@@ -88,6 +90,9 @@ impl Upkeep {
         consensus.spawn(log_trimming::trim_log(consensus.clone()));
         consensus.spawn(consensus.clone().regain_trust());
         consensus.spawn(removed::watch(consensus.clone()));
+        consensus.spawn(succession::watch(consensus.clone()));
+        consensus.spawn(handover::watch(consensus.clone(), files.journal.clone()));
+        consensus.spawn(call_back::watch(consensus.clone(), membership.clone()));
         consensus.spawn(feature_level::watch(consensus.clone()));
         consensus.spawn(audit_expiry::watch(consensus.clone()));
         let disk_usage = UsageMeter::start(consensus);

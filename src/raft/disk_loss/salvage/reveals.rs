@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::domain::audit::record_hash;
+use crate::domain::audit::{ChainHead, record_hash};
 use crate::domain::command::{Action, Refusal, Reply};
 use crate::domain::ids::RequestId;
 use crate::domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
@@ -72,15 +72,29 @@ fn unknown_reveals<O: Rows, N: Rows>(
     let page = lookup::audit(old, after, PAGE_RECORDS)?;
     let Some(last) = page.last().map(|record| record.sequence) else { return Ok(None) };
     let mut entries = Vec::new();
-    let expiry = lookup::audit_expiry(new)?;
-    let has_expired =
-        |record: &AuditRecord| record.sequence <= expiry.last.sequence && record.at <= expiry.last_at;
-    for entry in page.into_iter().filter(|record| !has_expired(record)).filter_map(journal_entry) {
-        if lookup::reconciled(new, &entry)?.is_none() {
-            entries.push(entry);
-        }
+    for record in page {
+        entries.extend(unknown_reveal(new, record)?);
     }
     Ok(Some((last, entries)))
+}
+
+/// Whether `record` is that of a reveal, allowed or denied.
+pub(in crate::raft) fn is_reveal(record: &AuditRecord) -> bool {
+    matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. })
+}
+
+/// The entry to propose for a `record` of another history; `None` unless it is a reveal that `new` does not know.
+pub(in crate::raft) fn unknown_reveal<N: Rows>(
+    new: &N,
+    record: AuditRecord,
+) -> Result<Option<JournalEntry>, StateError> {
+    let expiry = lookup::audit_expiry(new)?;
+    let has_expired = record.sequence <= expiry.last.sequence && record.at <= expiry.last_at;
+    if has_expired || lookup::audit_head_at(new, record.sequence)? == Some(ChainHead::of(&record)) {
+        return Ok(None);
+    }
+    let Some(entry) = journal_entry(record) else { return Ok(None) };
+    Ok(lookup::reconciled(new, &entry)?.is_none().then_some(entry))
 }
 
 /// The number of the last audit record that `old` and `new` have in common. If they have none that can be

@@ -1,0 +1,32 @@
+//! The origin of a cluster on the wire.
+
+use super::{ClusterFork, ClusterOrigin};
+use crate::domain::ids::{ClusterId, Invalid, Timestamp};
+use crate::domain::lineage::{Fork, Origin, PREDECESSORS_MAX};
+
+impl From<Origin> for ClusterOrigin {
+    fn from(Origin { cluster, forks, has_several_voters, has_ended }: Origin) -> Self {
+        let fork =
+            |Fork { cluster, index, at }| ClusterFork { cluster: cluster.to_string(), index, at_ms: at.0 };
+        let forks = forks.into_iter().map(fork).collect();
+        Self { cluster: cluster.to_string(), forks, has_several_voters, has_ended }
+    }
+}
+
+impl TryFrom<ClusterOrigin> for Origin {
+    type Error = Invalid;
+
+    fn try_from(
+        ClusterOrigin { cluster, forks, has_several_voters, has_ended }: ClusterOrigin,
+    ) -> Result<Self, Invalid> {
+        if forks.len() > PREDECESSORS_MAX {
+            return Err(Invalid::new("forks", format!("at most {PREDECESSORS_MAX}")));
+        }
+        let id = |text: &str| text.parse().map(ClusterId).map_err(|_| Invalid::new("cluster", "a UUID"));
+        let fork = |fork: ClusterFork| {
+            Ok(Fork { cluster: id(&fork.cluster)?, index: fork.index, at: Timestamp(fork.at_ms) })
+        };
+        let forks = forks.into_iter().map(fork).collect::<Result<_, Invalid>>()?;
+        Ok(Self { cluster: id(&cluster)?, forks, has_several_voters, has_ended })
+    }
+}

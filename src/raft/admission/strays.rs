@@ -1,0 +1,69 @@
+//! The clones and the nodes of related clusters that this node has met lately, for `status`.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::domain::ids::NodeId;
+use crate::mutex::lock;
+use crate::proto::Stray;
+use crate::proto::stray::Kind;
+
+/// How long a stray is reported after it was last met. One that runs is met several times in that period.
+const REPORTED_FOR: Duration = Duration::from_secs(8);
+/// Most strays at a time. Further ones are not reported.
+const STRAYS_MAX: usize = 32;
+
+/// The strays by cluster and node, and when each was last met.
+#[derive(Default)]
+pub struct Strays(Mutex<BTreeMap<(String, NodeId), (Stray, Instant)>>);
+
+impl Strays {
+    /// Those that were met lately.
+    pub fn current(&self) -> Vec<Stray> {
+        let strays = lock(&self.0);
+        strays
+            .values()
+            .filter(|(_, at)| at.elapsed() < REPORTED_FOR)
+            .map(|(stray, _)| stray.clone())
+            .collect()
+    }
+
+    /// Whether one of them may be taking keys that this cluster never sees.
+    pub fn is_split(&self) -> bool {
+        self.current().iter().any(|stray| matches!(stray.kind(), Kind::Clone | Kind::Rival))
+    }
+
+    /// Notes a stray, and logs it if that is news.
+    pub(super) fn met(&self, kind: Kind, node: NodeId, address: String, cluster: String) {
+        let mut strays = lock(&self.0);
+        strays.retain(|_, (_, at)| at.elapsed() < REPORTED_FOR);
+        let key = (cluster.clone(), node);
+        let known = strays.get(&key).map(|(known, _)| known.kind());
+        if known.is_none() && strays.len() >= STRAYS_MAX {
+            return;
+        }
+        let stray = Stray { kind: kind.into(), node, address, cluster };
+        if known != Some(kind) {
+            tracing::warn!("{}", sentence(&stray));
+        }
+        strays.insert(key, (stray, Instant::now()));
+    }
+}
+
+/// The warning about a stray.
+pub fn sentence(stray: &Stray) -> String {
+    let Stray { node, address, cluster, .. } = stray;
+    let old = format!("node {node} of the replaced cluster {cluster} runs at {address}");
+    match stray.kind() {
+        Kind::Clone => format!("two processes claim node {node}: the one on {address} is a clone; stop it"),
+        Kind::Rival | Kind::Unspecified => format!(
+            "node {node} at {address} serves cluster {cluster}, which has the same origin as this one: only one of the two may run"
+        ),
+        Kind::HandingOver => format!("{old}, and is handing over its keys and reveals: leave it running"),
+        Kind::HandedOver => format!("{old}, and has handed over its keys and reveals: stop it"),
+        Kind::KeysLeft => format!("{old}, and could not hand over everything: keep its disk"),
+    }
+}
