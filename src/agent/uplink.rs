@@ -87,7 +87,14 @@ impl<'a> Uplink<'a> {
 
     /// Tells the cluster that the device uses this key, and none of its older ones.
     pub async fn confirm(&self, key_id: KeyId) -> Result<KeyStanding, AgentError> {
-        match self.caller().await?.0.confirm_key(&self.machine().await?, key_id).await {
+        let (client, machine) = (&self.caller().await?.0, self.machine().await?);
+        let mut answer = client.confirm_key(&machine, key_id).await;
+        if matches!(answer, Err(ClientError::NotFound(_) | ClientError::Conflict(_))) {
+            // A node of a replaced cluster does not know the keys of its successor.
+            client.compare_clusters().await;
+            answer = client.confirm_key(&machine, key_id).await;
+        }
+        match answer {
             Ok(confirmed) if confirmed.state == KeyState::Disclosed.as_str() => Ok(KeyStanding::Seen),
             Ok(_) => Ok(KeyStanding::Good),
             Err(ClientError::NotFound(_) | ClientError::Conflict(_)) => Ok(KeyStanding::Stale),
@@ -97,7 +104,9 @@ impl<'a> Uplink<'a> {
 
     /// The keys of this machine that the cluster has, and that wait to be confirmed or replaced.
     pub async fn pending_keys(&self) -> Result<Vec<KeyId>, AgentError> {
-        let answer = self.caller().await?.0.rotation(&self.machine().await?, 0).await;
+        let client = &self.caller().await?.0;
+        client.compare_clusters().await;
+        let answer = client.rotation(&self.machine().await?, 0).await;
         answer.map_err(|error| self.failed(error))?.keys.iter().map(|key| Ok(key.key_id.parse()?)).collect()
     }
 
@@ -123,6 +132,7 @@ impl<'a> Uplink<'a> {
 
     async fn connect(&self) -> Result<(Client, Tls), AgentError> {
         let profile = &self.agent.settings.profile;
+        let is_first_round = lock(&self.agent.last_credentials).is_none();
         let load = || {
             let (paths, mut last) = (TlsPaths::profile(profile), lock(&self.agent.last_credentials));
             let loaded = if let Some(last) = last.take() { last.load_again(paths) } else { Tls::load(paths) };
@@ -144,7 +154,13 @@ impl<'a> Uplink<'a> {
                 tls.identity()
             )));
         }
-        Ok((self.client(tls.clone())?, tls))
+        let client = self.client(tls.clone())?;
+        // Not in every round, which would cost a connection to each node. Later rounds begin at a random endpoint, and so
+        // come to the successor too.
+        if is_first_round {
+            client.compare_clusters().await;
+        }
+        Ok((client, tls))
     }
 
     /// Enrols or renews if one of them is due. Returns whether the profile has a new certificate.

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
+use super::clusters::Clusters;
 use super::connection::{DialError, dial, refusal, round_trip};
 use super::endpoint::{Endpoint, EndpointAddress, Established};
 use super::error::{ClientError, EndpointTrouble, is_temporary};
@@ -35,6 +36,10 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Bound of the status call that finds the zone of each node.
 const ZONE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for an endpoint to say which cluster it belongs to.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a comparison of the endpoints' clusters holds.
+const COMPARISON_HOLDS: Duration = Duration::from_secs(300);
 
 /// The endpoints of one client and its connections to them.
 pub(super) struct Pool {
@@ -43,6 +48,9 @@ pub(super) struct Pool {
     options: ClientOptions,
     /// Set once the endpoints were measured, before the first call.
     surveyed: OnceCell<()>,
+    pub(super) clusters: Clusters,
+    /// When the last comparison of the clusters began. Calls wait for the first one only.
+    compared: OnceCell<Mutex<Instant>>,
     /// Numbers connections.
     connections: AtomicU64,
 }
@@ -70,7 +78,15 @@ enum AttemptFailure {
 impl Pool {
     pub(super) fn new(endpoints: Vec<EndpointAddress>, tls: Tls, options: ClientOptions) -> Self {
         let endpoints = endpoints.into_iter().map(Endpoint::new).collect();
-        Self { tls, endpoints, options, surveyed: OnceCell::new(), connections: AtomicU64::new(0) }
+        Self {
+            tls,
+            endpoints,
+            options,
+            surveyed: OnceCell::new(),
+            clusters: Clusters::default(),
+            compared: OnceCell::new(),
+            connections: AtomicU64::new(0),
+        }
     }
 
     /// How many endpoints there are.
@@ -219,7 +235,11 @@ impl Pool {
             Ok(Err(error)) => return Err(AttemptFailure::of_dialling(error)),
             Err(_) => return Err(AttemptFailure::Silent { waited, reached: false }),
         };
-        match tokio::time::timeout_at(give_up, operation(established.channel, budget)).await {
+        let call = async {
+            self.clusters.check(endpoint.address(), &established, &budget).await?;
+            operation(established.channel.clone(), budget).await
+        };
+        match tokio::time::timeout_at(give_up, call).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(status)) => {
                 // Several nodes may share one address (a Kubernetes Service, a load balancer): a new
@@ -251,7 +271,7 @@ impl Pool {
         // Boxed: the state of a handshake is large, and every call would have to make room for it.
         let (channel, server) = Box::pin(dial(endpoint.address(), &self.tls)).await?;
         let number = self.connections.fetch_add(1, Ordering::Relaxed);
-        Ok(slot.insert(Established { channel, number, server }).clone())
+        Ok(slot.insert(Established { channel, number, server, allegiance: Default::default() }).clone())
     }
 
     /// The endpoints by their current rank.
@@ -263,18 +283,42 @@ impl Pool {
         endpoints
     }
 
-    /// Measures the endpoints before the first call, and learns their zones if the caller has one.
+    /// Asks every endpoint which cluster it belongs to, unless that was done lately.
+    pub(super) fn compare_clusters(&self) -> BoxFuture<'_, ()> {
+        let time = COMPARE_TIMEOUT.min(self.options.timeout / 4);
+        let ask_all = move || async move {
+            let budget = &Budget { time, trace: TraceId::draw() };
+            let ask = async |endpoint: &Endpoint| {
+                let connection = self.connection(endpoint).await.ok()?;
+                self.clusters.ask(endpoint.address(), &connection, budget).await.ok()
+            };
+            join_all(self.endpoints.iter().map(|endpoint| timeout(time, ask(endpoint)))).await;
+        };
+        Box::pin(async move {
+            if self.endpoints.len() < 2 {
+                return;
+            }
+            let compared = self.compared.get_or_init(|| ask_all().map(|()| Mutex::new(Instant::now()))).await;
+            if lock(compared).elapsed() >= COMPARISON_HOLDS {
+                *lock(compared) = Instant::now();
+                ask_all().await;
+            }
+        })
+    }
+
+    /// Measures the endpoints and compares their clusters before the first call, and learns their zones if the caller has
+    /// one.
     async fn survey_once(&self, deadline: Instant) {
         if self.options.preference == Preference::AsGiven || self.endpoints.len() < 2 {
             return;
         }
         let survey = async {
-            join_all(self.endpoints.iter().map(|endpoint| async {
+            let measure = join_all(self.endpoints.iter().map(|endpoint| async {
                 if let Some(round_trip) = round_trip(endpoint.address()).await {
                     endpoint.measured(round_trip);
                 }
-            }))
-            .await;
+            }));
+            tokio::join!(measure, self.compare_clusters());
             if self.options.zone.is_some() {
                 let budget = deadline.saturating_duration_since(Instant::now()).min(ZONE_TIMEOUT);
                 // If nobody answers, zones stay unknown and the round-trip decides.

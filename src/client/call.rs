@@ -97,6 +97,7 @@ unary! {
     }
     ClusterServiceClient {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse;
+        origin(OriginRequest) -> ClusterOrigin;
         status(StatusRequest) -> StatusResponse;
     }
     ComplianceServiceClient {

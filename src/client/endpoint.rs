@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use super::clusters::Allegiance;
 use crate::domain::ids::Invalid;
 use crate::mutex::lock;
 use crate::tls::PeerCertificate;
@@ -65,6 +67,8 @@ pub(super) struct Established {
     pub(super) number: u64,
     /// The certificate of the node.
     pub(super) server: PeerCertificate,
+    /// Its cluster, once it was asked.
+    pub(super) allegiance: Arc<OnceCell<Allegiance>>,
 }
 
 #[derive(Debug, Clone, Default)]

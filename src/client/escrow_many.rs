@@ -98,6 +98,7 @@ impl Client {
         deposits: impl Stream<Item = (T, (ImportedDeposit, Label))> + Unpin + Send,
         answered: impl FnMut(T, BulkAnswer) + Send,
     ) -> Result<(), ClientError> {
+        self.compare_clusters().await;
         let trace = self.import_trace();
         let bulk = Bulk {
             client: self,

@@ -18,6 +18,7 @@ mod attempts;
 mod audit;
 mod backup;
 mod call;
+mod clusters;
 mod compliance;
 mod connection;
 mod corrections;
@@ -150,6 +151,13 @@ impl Client {
         Self { accepts_proofs: true, ..self }
     }
 
+    /// Asks every endpoint which cluster it belongs to, so that later calls pass over the nodes of a cluster that was
+    /// replaced. It takes a second at most. Escrows do this by themselves, and so does every call with
+    /// [`Preference::Nearest`].
+    pub async fn compare_clusters(&self) {
+        self.pool.compare_clusters().await;
+    }
+
     /// Escrows a recovery key. Returns the receipt once a quorum has the key on disk.
     ///
     /// # Errors
@@ -158,6 +166,7 @@ impl Client {
     pub async fn escrow(&self, deposit: &Deposit) -> Result<Receipt, ClientError> {
         let request =
             |id| proto::EscrowRequest { accepts_proof: self.accepts_proofs, ..escrow_request(id, deposit) };
+        self.compare_clusters().await;
         let response = self.call(request).await?;
         let missing = ClientError::Malformed { what: "an escrow was answered without a receipt" };
         let malformed = |_| ClientError::Malformed { what: "the node's receipt is not well formed" };
@@ -277,7 +286,11 @@ impl Client {
         let outsider = lock(&outsider).take();
         match (answer, outsider) {
             (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider),
-            (answer, _) => answer,
+            (Ok(mut status), _) => {
+                self.pool.clusters.warn(&mut status);
+                Ok(status)
+            }
+            (Err(error), _) => Err(error),
         }
     }
 
