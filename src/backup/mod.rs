@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 pub use self::contents::BackupContents;
 pub use self::file::Backup;
 pub use self::keeper::{BackupKeeper, FREEZE_MAX};
+pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
 use crate::domain::state::StateError;
 use crate::raft::NodeError;

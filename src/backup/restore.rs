@@ -29,7 +29,7 @@ pub struct FirstMember {
 }
 
 /// Fills the new `directory` with the state of a backup, whose `keyring` is open. Returns the id of the new
-/// cluster. After an error the directory must not be used.
+/// cluster, which is a copy and replaces no other. After an error the directory must not be used.
 ///
 /// # Errors
 /// [`BackupError::Node`] if the disk has no room or fails, or the id of the member was removed.
@@ -39,9 +39,21 @@ pub async fn restore(
     directory: &DataDir,
     first: FirstMember,
 ) -> Result<ClusterId, BackupError> {
+    restore_as(contents, keyring, directory, first, None).await
+}
+
+/// As [`restore`]. With a feature level in `successor`, the new cluster begins at that level and replaces the one that
+/// made the backup.
+pub(crate) async fn restore_as(
+    contents: &BackupContents,
+    keyring: &Keyring,
+    directory: &DataDir,
+    first: FirstMember,
+    successor: Option<FeatureLevel>,
+) -> Result<ClusterId, BackupError> {
     contents.check_room(directory.path())?;
     let cluster = ClusterId(Uuid::new_v4());
-    let commands = first_commands(contents, keyring, &first, cluster)?;
+    let commands = first_commands(contents, keyring, &first, cluster, successor)?;
     directory.claim(&Owner { cluster: contents.cluster.name.clone(), node: first.id })?;
     let storage = Storage::open(directory, StorageOptions::default()).await?;
     install(&contents.backup.snapshot, &storage).await?;
@@ -78,6 +90,7 @@ fn first_commands(
     keyring: &Keyring,
     first: &FirstMember,
     cluster: ClusterId,
+    successor: Option<FeatureLevel>,
 ) -> Result<[Command; 2], BackupError> {
     let (id, at, recipient) = (first.id, now(), first.recipient.clone());
     let Member { peer_address, api_address, zone, storage } = first.member.clone();
@@ -88,10 +101,11 @@ fn first_commands(
         node: NodeRecord { id, peer_address, api_address, zone, storage, recipient, admitted_at: at },
         keyring: next_keyring(keyring, &contents.keyring, recipients)?,
     };
+    let begin = if successor.is_some() { BackupAction::Restore } else { BackupAction::RestoreCopy };
     // A backup from the middle of an upgrade is of a lower level.
     let actions = [
-        Action::RaiseFeatureLevel(FeatureLevel::BACKUPS),
-        Action::Backup(BackupAction::Restore(restore.into())),
+        Action::RaiseFeatureLevel(successor.unwrap_or(FeatureLevel::BACKUPS)),
+        Action::Backup(begin(restore.into())),
     ];
     Ok(actions.map(|action| Command {
         request: RequestId(Uuid::new_v4()),

@@ -14,12 +14,14 @@ use crate::backup::{self, BackupContents, BackupError, FirstMember};
 use crate::config::Config;
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{ClusterId, MachineId, NodeId};
+use crate::domain::lineage::{Lineage, Origin};
 use crate::domain::lookup;
 use crate::domain::records::{MachineRecord, NodeRecord};
 use crate::domain::state::{Rows as _, StateError};
 use crate::error::chain;
-use crate::raft::network::peers::Peers;
-use crate::raft::recovery::ask;
+use crate::proto::peer::DescribeResponse;
+use crate::raft::network::peers::{Peers, describe};
+use crate::raft::recovery::ASK_TIMEOUT;
 use crate::seal::{Keyring, NodeKey};
 use crate::store::staging::Staging;
 
@@ -39,6 +41,9 @@ pub struct RestorePlan {
     pub machines_owing: Vec<MachineId>,
     /// The reasons why this node cannot restore the backup.
     pub objections: Vec<String>,
+    /// The reasons why the restored cluster must not replace the old one. They do not hold for a copy.
+    #[serde(skip)]
+    pub rivals: Vec<String>,
 }
 
 /// A member of the old cluster that still answers.
@@ -57,18 +62,44 @@ pub struct OldMember {
 pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestorePlan, ServerError> {
     let peers = Peers::new(load_tls(config)?, Arc::default());
     let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
-    let answers = join_all(members.iter().map(|member| ask(&peers, member.id, &member.peer_address))).await;
-    for (member, answer) in members.iter().zip(answers) {
-        if let Some(found) = answer.ok().filter(|found| found.cluster == Some(contents.cluster.id)) {
-            let entries_ahead = found.committed.saturating_sub(contents.backup.manifest.index);
-            plan.survivors.push(OldMember { node: member.id, entries_ahead });
+    let ask = async |member: &NodeRecord| {
+        describe(&mut peers.whoever_is_at(&member.peer_address).0, ASK_TIMEOUT).await.ok()
+    };
+    let forks = Lineage::read(&contents.rows).map_err(BackupError::from)?.forks();
+    let backed_up =
+        Origin { cluster: contents.cluster.id, forks, has_several_voters: false, has_ended: false };
+    for (member, found) in members.iter().zip(join_all(members.iter().map(ask)).await) {
+        let Some(DescribeResponse { status: Some(status), cluster, leader, origin, .. }) = found else {
+            continue;
+        };
+        let (node, address) = (status.id, &member.peer_address);
+        let origin = origin.and_then(|origin| Origin::try_from(origin).ok());
+        if origin.as_ref().is_some_and(|origin| origin.has_ended) {
+            continue;
+        }
+        if cluster == backed_up.cluster.to_string() {
+            let entries_ahead = status.committed.saturating_sub(contents.backup.manifest.index);
+            plan.survivors.push(OldMember { node, entries_ahead });
+            plan.rivals.extend(leader.map(|_| format!(
+                "the cluster of the backup still has a quorum (node {node} at {address}), and a restore would end it: \
+                 stop its nodes first, or give --copy for a test"
+            )));
+        } else if origin.is_some_and(|origin| {
+            backed_up.parted_at(&origin).is_some() && backed_up.fork_from(origin.cluster).is_none()
+        }) {
+            plan.rivals.push(format!(
+                "node {node} at {address} already serves cluster {cluster}, which was restored or recovered from the same \
+                 cluster: join that one; start this node empty, and run `strongroom member add {}` there",
+                config.advertise.peer
+            ));
         }
     }
+    plan.rivals.truncate(1);
     Ok(plan)
 }
 
 /// Restores a backup, whose `keyring` is open and whose [`plan`] has no objections. Returns the id of the new
-/// cluster.
+/// cluster, which replaces the old one: see [`lineage`](crate::domain::lineage).
 ///
 /// # Errors
 /// [`ServerError::Store`], [`ServerError::Backup`] if the disk fails; [`ServerError::Seal`] if the node's identity
@@ -78,12 +109,23 @@ pub async fn restore(
     contents: &BackupContents,
     keyring: &Keyring,
 ) -> Result<ClusterId, ServerError> {
+    restore_as(config, contents, keyring, false).await
+}
+
+/// As [`restore`]. If it `is_copy`, the new cluster and the old one leave each other alone.
+pub(crate) async fn restore_as(
+    config: &Config,
+    contents: &BackupContents,
+    keyring: &Keyring,
+    is_copy: bool,
+) -> Result<ClusterId, ServerError> {
     let key_file = config.identity.node_key.as_path();
     let staging = Staging::begin(&config.data_dir, &[key_file, &config.backup_settings().folder])?;
     let is_ours = key_file.starts_with(&config.data_dir) || !key_file.exists();
     let recipient = NodeKey::load_or_create(key_file)?.recipient();
     let first = FirstMember { id: config.node_id, member: member(config, staging.stage()), recipient };
-    let cluster = backup::restore(contents, keyring, staging.stage(), first).await?;
+    let successor = (!is_copy).then(|| config.upgrade.feature_level());
+    let cluster = backup::restore_as(contents, keyring, staging.stage(), first, successor).await?;
     staging.finish(is_ours.then_some(key_file).as_slice())?;
     Ok(cluster)
 }

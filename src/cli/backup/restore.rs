@@ -19,8 +19,8 @@ const NAMED_MAX: usize = 10;
 
 /// Begin a new cluster from a backup, in an empty data directory.
 ///
-/// Run it on one machine only, with the configuration of its node. The other nodes join with `member add`. It never
-/// changes a running cluster. If it is interrupted, run it again.
+/// Run it on one machine only, with the configuration of its node. The other nodes join with `member add`. Nodes of
+/// the old cluster stop serving when they meet the new one. If it is interrupted, run it again.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RestoreCommand {
     /// The backup.
@@ -31,6 +31,9 @@ pub(in crate::cli) struct RestoreCommand {
     /// Show what comes back and what is lost, and change nothing.
     #[arg(long)]
     plan: bool,
+    /// Make a copy, for a test or for old audit records: the cluster of the backup goes on.
+    #[arg(long)]
+    copy: bool,
     /// The file of the offline identity; not needed if the node's own identity has survived.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
@@ -61,6 +64,9 @@ impl RestoreCommand {
         let trust = global.trust(Some(self.ca.clone().unwrap_or_else(|| config.tls.ca.clone())))?;
         let contents = BackupContents::verify(Backup::open(&self.file, Some(&trust))?)?;
         let mut report = RestoreReport::new(&config, &contents, restore::plan(&config, &contents).await?);
+        if !self.copy {
+            report.plan.objections.append(&mut report.plan.rivals);
+        }
         if printer.format() == OutputFormat::Table {
             line(&report.plan_text())?;
         }
@@ -86,22 +92,22 @@ impl RestoreCommand {
             let identity = if keyring.is_ok() { "" } else { ", and with --identity FILE" };
             report.next = vec![format!("the same command without --plan{identity}")];
         } else {
-            report.cluster = Some(restore::restore(&config, &contents, &keyring?).await?);
-            report.next = self.next_steps(&report.plan.survivors);
+            report.cluster = Some(restore::restore_as(&config, &contents, &keyring?, self.copy).await?);
+            report.next = self.next_steps();
         }
         printer.result(&report, || report.result_text())
     }
 
-    fn next_steps(&self, survivors: &[OldMember]) -> Vec<String> {
+    fn next_steps(&self) -> Vec<String> {
         let start = format!("strongroom server --config {}", shell_word(&self.node.config));
         let rest = [
+            "start old nodes whose disks are whole; stop each when `status` says that it has handed over",
             "strongroom member add HOST:PORT, for each other node, started empty",
             "strongroom salvage --data DIR --identity FILE, for each old disk",
             "repeat the revocations and changes of policy since the backup",
             "wipe the old nodes; revoke the certificates of machines that are gone",
         ];
-        let stop = survivors.iter().map(|old| format!("stop node {} of the old cluster", old.node));
-        stop.chain([start]).chain(rest.map(str::to_owned)).collect()
+        [start].into_iter().chain(rest.map(str::to_owned).into_iter().filter(|_| !self.copy)).collect()
     }
 }
 

@@ -68,7 +68,7 @@ async fn a_backup_under_load_and_the_loss_of_the_leader_restores_every_key_up_to
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_makes_a_marked_backup_and_the_old_cluster_never_mixes_with_the_new() {
+async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_alone() {
     let mut test = cluster_of(3, "").await;
     let kept = escrow(&test, &ALL, 1, 3).await;
     assert_all_readable(&test, 1, &kept[..1]).await;
@@ -84,7 +84,9 @@ async fn the_last_node_makes_a_marked_backup_and_the_old_cluster_never_mixes_wit
 
     refused(&test, RESTORE, 5, "is not empty");
     fs::remove_dir_all(trail::data(&test, 1)).expect("removed");
-    let sealed = "backup restore saved --config node-1/node.toml";
+    refused(&test, RESTORE, 5, "still has a quorum");
+    let (sealed, copy) =
+        ("backup restore saved --config node-1/node.toml --copy", format!("{RESTORE} --copy"));
     let plan = done(&test, &format!("{sealed} --plan"));
     assert!(
         plan["survivors"][0]["entries_ahead"].as_u64() > Some(0)
@@ -99,12 +101,15 @@ async fn the_last_node_makes_a_marked_backup_and_the_old_cluster_never_mixes_wit
     assert!(!trail::data(&test, 1).exists(), "nothing was changed");
 
     // The old cluster goes on calling node 1 at its address.
-    let new = done(&test, RESTORE)["cluster"].clone();
+    let new = done(&test, &copy)["cluster"].clone();
     test.cluster.start(1).await.expect("started");
     test.logs(1, "calls from the cluster are refused").await;
     let later = escrow(&test, &[1], 20, 1).await;
     assert_all_readable(&test, 1, &kept).await;
     assert_all_readable(&test, 1, &later).await;
+    let status = done(&test, "status");
+    assert!(status["warnings"].to_string().contains("belongs to another cluster"), "{status}");
+    escrow(&test, &[2, 3], 30, 1).await;
     for (node, cluster) in [(1, new), (2, old.into())] {
         assert_eq!(cluster, test.client("operator", &[node]).status().await.expect("answered").cluster);
     }
