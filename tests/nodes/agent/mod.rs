@@ -1,7 +1,7 @@
 //! The agent, on real LUKS2 volumes in files.
 
 mod crashes;
-mod device;
+pub mod device;
 mod enrolment;
 mod keys;
 mod outages;

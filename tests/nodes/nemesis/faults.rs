@@ -29,6 +29,7 @@ impl Trial {
         match event {
             Event::Change(change) => self.change(change).await,
             Event::Clock(node, ahead) => self.shims[&node].set_clock(ahead),
+            Event::Clone(node) => self.start_clone(node).await,
             Event::Cut(links, how) => {
                 links.iter().for_each(|(from, to)| self.wires.cut(*from, *to, how));
                 if let Some(node) = self.cut_off_by(&links) {

@@ -16,6 +16,8 @@
 //! | power cut of a node, or of all at once | the file under the running node's file system is copied while the node is under load, the node is killed, and the copy takes the place of the disk: what was not synced is not in it |
 //! | failed sync | an fsync of the log fails once ([`shim`]): the node ends by itself, and is started again. Everything else that may fail in a disk: [`failing_disk`] |
 //! | clock jump | the node's wall clock is hours or days ahead, or behind, until it is set right ([`shim`]) |
+//! | clone | in a test of its own ([`worst_day`]): a member is shut down and copied, both start, and the others are killed or paused |
+//! | restore | there too: all nodes are killed under load, an older backup is restored, and the old nodes return in any order |
 //! | change of the membership | a leader that hands over; a voter demoted and promoted; a new node in the place of a member, or added before one is removed |
 //!
 //! The proxy needs no rights, and can be slow; it cannot lose what it has taken. Where this process may not mount, full disks and
@@ -60,6 +62,7 @@ mod record;
 pub mod shim;
 mod trial;
 mod wires;
+mod worst_day;
 
 use std::cell::RefCell;
 

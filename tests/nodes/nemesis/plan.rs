@@ -30,6 +30,8 @@ pub enum Event {
     Change(Change),
     /// Its clock shows a time that is ahead by as many seconds from now on; behind if negative, and right if zero.
     Clock(NodeId, i64),
+    /// It is shut down and copied, and both start.
+    Clone(NodeId),
     Cut(Vec<Link>, Cut),
     Delay(Vec<Link>, Duration),
     /// The next fsync of its log fails.
@@ -122,14 +124,30 @@ impl Plan {
                 drawing.add(fault);
             }
         }
-        let mut events = drawing.events;
-        events.sort_by_key(|(at, _)| *at);
-        let events = events.into_iter().map(|(at, event)| (Duration::from_millis(at), event)).collect();
-        Self { seed, leader, events }
+        drawing.finish(seed)
+    }
+
+    /// A clone of a member, and faults of the others that cause elections. The original stays up: while it is away, a
+    /// clone can be elected, and then counts as a disk that comes back older.
+    pub fn with_clone(seed: u64, members: &[NodeId]) -> Self {
+        let mut seeded = Seeded::of(seed);
+        let cloned = seeded.one_of(members);
+        let others: Vec<NodeId> = members.iter().copied().filter(|node| *node != cloned).collect();
+        let (leader, events) = (seeded.one_of(&others), vec![(0, Event::Clone(cloned))]);
+        let mut drawing = Drawing { seeded, members: &others, leader, events };
+        drawing.add(Fault::Kill);
+        drawing.add(Fault::Pause);
+        Self { leader: drawing.seeded.one_of(members), ..drawing.finish(seed) }
     }
 }
 
 impl Drawing<'_> {
+    fn finish(mut self, seed: u64) -> Plan {
+        self.events.sort_by_key(|(at, _)| *at);
+        let events = self.events.into_iter().map(|(at, event)| (Duration::from_millis(at), event)).collect();
+        Plan { seed, leader: self.leader, events }
+    }
+
     fn add(&mut self, fault: Fault) {
         let begin = self.seeded.draw(BEGIN_MS);
         let end = begin + LEAST_MS + self.seeded.draw(MORE_MS);
@@ -245,6 +263,7 @@ impl Event {
             Self::Change(Change::Transfer(_)) => "leaderships handed over",
             Self::Clock(_, 0) => "clocks set right",
             Self::Clock(..) => "clock jumps",
+            Self::Clone(_) => "clones",
             Self::Cut(..) => "cuts",
             Self::Delay(..) => "slow links",
             Self::FailSync(_) => "failed syncs",

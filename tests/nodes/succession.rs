@@ -1,0 +1,196 @@
+//! After a restore, exactly one cluster takes keys, and it gets those of the others.
+
+use std::fs;
+
+use strongroom::client::ClientError;
+use strongroom::domain::audit::ChainHead;
+use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::ids::{ClusterId, NodeId};
+use strongroom::domain::records::KeyState;
+use strongroom::local_cluster::ClusterPlan;
+use strongroom::proto::peer::{HandOverRequest, Introduction};
+use strongroom::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
+
+use crate::agent::device::{Device, KEY_FILE};
+use crate::backup::{done, lose_all, refused};
+use crate::common::network::{Cut, Network};
+use crate::common::*;
+use crate::membership::steps::{escrow, make, remove};
+
+pub const HANDED_OVER: &str = "has handed over its keys and reveals";
+
+fn restore_on(node: NodeId) -> String {
+    format!("backup restore saved --config node-{node}/node.toml --identity offline-identity.txt")
+}
+
+/// Restores the backup `saved` on `node`, and returns the id of the new cluster.
+pub fn restore(test: &TestCluster, node: NodeId) -> ClusterId {
+    drop(fs::remove_dir_all(trail::data(test, node)));
+    ClusterId(done(test, &restore_on(node))["cluster"].as_str().expect("an id").parse().expect("a UUID"))
+}
+
+/// Waits until the status at `node` has so many warnings that say `what`.
+pub async fn warned(test: &TestCluster, node: NodeId, what: &str, times: usize) -> StatusResponse {
+    let says = |status: &StatusResponse| {
+        status.warnings.iter().filter(|warning| warning.contains(what)).count() == times
+    };
+    test.cluster.wait_for(what, SOON, &[node], says).await.expect(what)
+}
+
+/// Waits for the highest feature level, escrows a key, and makes the backup `saved`.
+pub async fn back_up(test: &TestCluster) -> Vec<Kept> {
+    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
+    test.cluster.wait_for("the feature level", SOON, &ALL, raised).await.expect("raised");
+    let kept = escrow(test, &ALL, 1, 1).await;
+    done(test, "backup create saved");
+    kept
+}
+
+async fn assert_serves_nobody(test: &TestCluster, node: NodeId) {
+    let client = test.cluster.client_within("helpdesk-advanced", &[node], SOON / 60).expect("a client");
+    let error = client.recover(key(1), "at an old node", None).await.expect_err("nothing is shown");
+    assert!(matches!(error, ClientError::Unavailable { .. }), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_nodes_that_return_after_a_restore_serve_nobody_and_hand_over_keys_and_reveals() {
+    let mut test = three_nodes_with("[recovery]\nquorum_timeout_ms = 500\n").await;
+    let mut kept = back_up(&test).await;
+    let desk = test.client("helpdesk-advanced", &[2]);
+    kept.extend(escrow(&test, &ALL, 10, 70).await);
+    desk.recover(key(10), "with a quorum", None).await.expect("shown");
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    for node in [1, 3] {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    desk.recover(key(11), "alone", None).await.expect("shown");
+    test.cluster.kill(2).await.expect("killed");
+
+    let new = restore(&test, 1);
+    test.cluster.start(1).await.expect("started");
+    let led = test.cluster.wait_for("a leader", SOON, &[1], |status| status.leader.is_some()).await;
+    assert_eq!(led.expect("led").health, "degraded");
+    warned(&test, 1, "has one voter", 1).await;
+    refused(&test, &format!("{} --set data_dir=elsewhere", restore_on(2)), 5, "join that one");
+
+    for node in [2, 3] {
+        test.cluster.start(node).await.expect("started");
+        test.logs(node, &format!("its cluster was replaced by cluster {new}")).await;
+    }
+    let later = escrow(&test, &[2, 3, 1], 100, 12).await;
+    assert!(later.iter().all(|(_, receipt)| receipt.cluster == new));
+    warned(&test, 1, HANDED_OVER, 2).await;
+    assert_all_held(&test, 1, &kept).await;
+    let shown = trail::shown(&trail::audit_after(&test, 1, ChainHead::default()).await);
+    assert_eq!(shown, [("alone".to_owned(), 1), ("with a quorum".to_owned(), 1)].into());
+    for n in [10, 11] {
+        let request = FindRequest { key_id_prefix: key(n).to_string(), ..FindRequest::default() };
+        let found = test.client("auditor", &[1]).find(&request).await.expect("found");
+        assert_eq!(found.keys[0].state, KeyState::Disclosed.as_str());
+    }
+    assert!(!test.log(1).contains("its disk was replaced or wiped"));
+
+    // For good: also where they are a quorum, and reach nobody else.
+    for node in ALL {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    for node in [2, 3] {
+        test.cluster.start(node).await.expect("started");
+    }
+    tokio::join!(assert_serves_nobody(&test, 2), assert_serves_nobody(&test, 3));
+    for node in [2, 3] {
+        test.cluster.kill(node).await.expect("killed");
+        fs::remove_dir_all(trail::data(&test, node)).expect("wiped");
+    }
+    test.cluster.form().await.expect("they join under their old ids");
+    warned(&test, 2, "has one voter", 0).await;
+    assert_all_readable(&test, 3, &kept[69..]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_three_restores_that_could_not_see_each_other_one_goes_on_with_every_key() {
+    let mut test = three_nodes().await;
+    let mut kept = back_up(&test).await;
+    lose_all(&mut test).await;
+    let mut clusters = Vec::new();
+    for node in [2, 1, 3] {
+        clusters.push(restore(&test, node));
+        test.cluster.start(node).await.expect("started");
+        kept.extend(escrow(&test, &[node], 10 * node, 2).await);
+        test.cluster.kill(node).await.expect("killed");
+    }
+    // Node 3 hands over to node 1, before that meets the first restore.
+    for (node, old) in [(3, 0), (1, 1), (2, 2)] {
+        test.cluster.start(node).await.expect("started");
+        warned(&test, node, HANDED_OVER, old).await;
+    }
+    assert_all_readable(&test, 2, &kept).await;
+    assert_eq!(escrow(&test, &[3, 1, 2], 100, 1).await[0].1.cluster, clusters[0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_that_reach_both_clusters_write_to_the_successor_and_an_agent_escrows_again() {
+    let mut test = laid_out(&plan(""));
+    let network = Network::between(test.cluster.layout());
+    test.cluster.form().await.expect("formed");
+    back_up(&test).await;
+    test.cluster.kill(1).await.expect("killed");
+    network.isolate(1, Cut::Reset);
+    let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
+    device.agent("run --once --timeout 60", 0);
+    let first = device.id("key");
+
+    let new = restore(&test, 1);
+    test.cluster.start(1).await.expect("started");
+    warned(&test, 1, "has one voter", 1).await;
+    let at_old = escrow(&test, &[2, 3], 10, 1).await;
+    assert_ne!(at_old[0].1.cluster, new, "the old cluster has a quorum");
+    assert!(escrow(&test, &[2, 3, 1], 20, 12).await.iter().all(|(_, receipt)| receipt.cluster == new));
+    let status: serde_json::Value =
+        serde_json::from_slice(&test.strongroom("operator", &[2, 3, 1], &["status"]).stdout).expect("JSON");
+    assert_eq!(status["cluster"], new.to_string());
+    assert_eq!(
+        status["warnings"].to_string().matches("is not used: its cluster was replaced").count(),
+        2,
+        "{status}"
+    );
+    device.agent("run --once --timeout 60", 0);
+    let second = device.id("key");
+    assert_ne!(second, first);
+    let second = second.expect("a key").parse().expect("an id");
+    test.client("helpdesk-advanced", &[1])
+        .recover(second, "locked out", None)
+        .await
+        .expect("the successor has it");
+
+    network.heal();
+    warned(&test, 1, HANDED_OVER, 2).await;
+    assert_all_readable(&test, 1, &at_old).await;
+    assert_serves_nobody(&test, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_removed_node_nor_a_certificate_alone_can_end_a_cluster() {
+    let mut test = laid_out(&ClusterPlan { nodes: 5, members: 4, ..plan("") });
+    test.cluster.form().await.expect("formed");
+    back_up(&test).await;
+    let old = test.cluster.wait_settled(&ALL).await.expect("settled").cluster;
+    let forks = vec![ClusterFork { cluster: old.clone(), index: 1, at_ms: 1 }];
+    let origin = Some(ClusterOrigin { cluster: uuid::Uuid::max().to_string(), forks, ..Default::default() });
+    let claim =
+        Introduction { origin, proof: vec![0; 32].into(), addresses: vec![String::new()], left: None };
+    let mut stranger = peers::caller_as(&test, 5, 1, false).await;
+    assert!(stranger.meet(claim.clone()).await.expect_err("refused").message().contains("proof"));
+    let request = HandOverRequest { sender: Some(claim), ..Default::default() };
+    assert!(stranger.hand_over(request).await.expect_err("refused").message().contains("proof"));
+
+    make(&test, &ALL, remove(4)).await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    test.cluster.stop_all().await.expect("stopped");
+    restore(&test, 4);
+    for node in [4, 1, 2, 3] {
+        test.cluster.start(node).await.expect("started");
+    }
+    warned(&test, 4, "only one of the two may run", 3).await;
+    assert_eq!(escrow(&test, &ALL, 10, 1).await[0].1.cluster.to_string(), old);
+}
