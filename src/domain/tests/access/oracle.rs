@@ -287,6 +287,17 @@ impl Company {
     }
 }
 
+#[test]
+fn an_export_from_before_a_rotation_opens_no_earlier_disk() {
+    for (place, which) in [0, 1].into_iter().flat_map(|place| [(place, 0), (place, 1)]) {
+        let mut company = Company::new([true; 2]);
+        for step in [Step::Reinstall(2), Step::Export, Step::Rotate, Step::Import(which)] {
+            company.take(place, step);
+            company.check();
+        }
+    }
+}
+
 proptest! {
     #[test]
     fn a_key_goes_to_its_owner_and_to_nobody_else(self_named in any::<[bool; 2]>(), steps in steps()) {
