@@ -16,7 +16,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::ids::{ClusterId, NodeId, Timestamp};
+use super::ids::{ClusterId, NodeId, RequestId, Timestamp};
 use super::lookup;
 use super::rows::ONLY_ROW;
 use super::state::{Rows, State, StateError};
@@ -42,6 +42,9 @@ pub struct Predecessor {
     pub fork: Fork,
     /// Its members at that point, with their peer addresses.
     pub members: Vec<(NodeId, String)>,
+    /// The id of the command that began the successor. It is random and never shown, so only the state of the successor
+    /// and of its descendants has it.
+    pub token: RequestId,
 }
 
 /// The predecessors of this cluster, the oldest first: one row.
@@ -58,15 +61,24 @@ impl Lineage {
     }
 
     /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
-    pub(super) fn extend<S: State>(state: &mut S, fork: Fork) -> Result<(), StateError> {
+    pub(super) fn extend<S: State>(state: &mut S, fork: Fork, token: RequestId) -> Result<(), StateError> {
         let (Self(mut predecessors), departed) = (Self::read(state)?, lookup::departed(state)?);
         let members = lookup::nodes(state)?.into_iter();
         let members = members.filter(|node| departed.iter().all(|gone| gone.id != node.id));
-        predecessors
-            .push(Predecessor { fork, members: members.map(|node| (node.id, node.peer_address)).collect() });
+        predecessors.push(Predecessor {
+            fork,
+            token,
+            members: members.map(|node| (node.id, node.peer_address)).collect(),
+        });
         predecessors.drain(..predecessors.len().saturating_sub(PREDECESSORS_MAX));
         state.put(&Self(predecessors));
         Ok(())
+    }
+
+    /// For each predecessor and then for this cluster: what only it and its descendants know. The first has nothing of the
+    /// kind.
+    pub fn tokens(&self) -> Vec<Option<RequestId>> {
+        [None].into_iter().chain(self.0.iter().map(|predecessor| Some(predecessor.token))).collect()
     }
 
     /// The forks of the predecessors.
@@ -84,7 +96,7 @@ pub fn may_speak_for_kin<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateE
     let Some(departed) = lookup::departed(rows)?.into_iter().find(|gone| gone.id == node) else {
         return Ok(true);
     };
-    let was_left_behind = |Predecessor { fork, members }: &Predecessor| {
+    let was_left_behind = |Predecessor { fork, members, .. }: &Predecessor| {
         fork.at == departed.at && members.iter().any(|(member, _)| *member == node)
     };
     Ok(Lineage::read(rows)?.0.iter().any(was_left_behind))

@@ -10,7 +10,7 @@
 //! proof       = HMAC("strongroom/custody/v1\0" nonce length (8) nonce node (8) key id (16) secret)
 //! mark        = HMAC("strongroom/keyring/v1\0" realm (16))
 //! seed        = HMAC("strongroom/devices/v1\0" realm (16))
-//! kinship     = HMAC("strongroom/kinship/v1\0" node (8) cluster (16))
+//! kinship     = HMAC("strongroom/kinship/v1\0" node (8) cluster (16) token (16))
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 
 use super::json::parse_hash;
 use super::keyring::Keyring;
-use crate::domain::ids::{ClusterId, KeyId, NodeId};
+use crate::domain::ids::{ClusterId, KeyId, NodeId, RequestId};
 use crate::domain::records::Fingerprint;
 use crate::secret::Secret;
 
@@ -78,15 +78,24 @@ impl Keyring {
         aws_lc_rs::constant_time::verify_slices_are_equal(&expected, proof).is_ok()
     }
 
-    /// Proves that `node` of `cluster` has opened a keyring with this [mark](Keyring::mark). The receiver takes `node`
-    /// from the certificate, so that no other node can use the proof.
-    pub fn prove_kinship(&self, node: NodeId, cluster: ClusterId) -> [u8; 32] {
-        self.keyed_hash(&[KINSHIP_LABEL, &node.to_be_bytes(), cluster.0.as_bytes()])
+    /// Proves that `node` of `cluster` has opened a keyring with this [mark](Keyring::mark), and knows the
+    /// [token](crate::domain::lineage::Lineage::tokens). The receiver takes `node` from the certificate, so that no other
+    /// node can use the proof.
+    pub fn prove_kinship(&self, node: NodeId, cluster: ClusterId, token: Option<RequestId>) -> [u8; 32] {
+        let token = token.map(|token| token.0).unwrap_or_default();
+        self.keyed_hash(&[KINSHIP_LABEL, &node.to_be_bytes(), cluster.0.as_bytes(), token.as_bytes()])
     }
 
     /// Whether [`Keyring::prove_kinship`] made `proof` from the same input.
-    pub fn verify_kinship(&self, proof: &[u8], node: NodeId, cluster: ClusterId) -> bool {
-        aws_lc_rs::constant_time::verify_slices_are_equal(&self.prove_kinship(node, cluster), proof).is_ok()
+    pub fn verify_kinship(
+        &self,
+        proof: &[u8],
+        node: NodeId,
+        cluster: ClusterId,
+        token: Option<RequestId>,
+    ) -> bool {
+        aws_lc_rs::constant_time::verify_slices_are_equal(&self.prove_kinship(node, cluster, token), proof)
+            .is_ok()
     }
 
     fn keyed_hash(&self, parts: &[&[u8]]) -> [u8; 32] {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use strongroom::backup::{Backup, BackupContents};
 use strongroom::client::ClientError;
 use strongroom::domain::audit::ChainHead;
 use strongroom::domain::features::FeatureLevel;
@@ -10,6 +11,8 @@ use strongroom::domain::records::KeyState;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::peer::{HandOverRequest, Introduction};
 use strongroom::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
+use strongroom::seal::{Keyring, NodeKey};
+use uuid::Uuid;
 
 use crate::agent::device::{Device, KEY_FILE};
 use crate::backup::{done, lose_all, refused};
@@ -44,6 +47,19 @@ pub async fn back_up(test: &TestCluster) -> Vec<Kept> {
     let kept = escrow(test, &ALL, 1, 1).await;
     done(test, "backup create saved");
     kept
+}
+
+/// The claim of a cluster to descend from `cluster`, with a false proof.
+fn descendant_of(cluster: &str) -> Introduction {
+    let forks = vec![ClusterFork { cluster: cluster.to_owned(), index: 1, at_ms: 1 }];
+    let origin = Some(ClusterOrigin { cluster: Uuid::max().to_string(), forks, ..Default::default() });
+    Introduction { origin, proofs: vec![vec![0; 32].into()], addresses: vec![String::new()], left: None }
+}
+
+fn keyring_of_backup(test: &TestCluster) -> Keyring {
+    let backup = Backup::open(&test.dir.path().join("saved"), None).and_then(BackupContents::verify);
+    let identity = NodeKey::load(&test.cluster.layout().offline_identity()).expect("an identity");
+    Keyring::open(&backup.expect("a backup").keyring.age_file, &identity).expect("opened")
 }
 
 async fn assert_serves_nobody(test: &TestCluster, node: NodeId) {
@@ -90,6 +106,13 @@ async fn old_nodes_that_return_after_a_restore_serve_nobody_and_hand_over_keys_a
     }
     assert!(!test.log(1).contains("its disk was replaced or wiped"));
 
+    // An old node has the keyring, but cannot pass for a descendant of the new cluster.
+    let keyring = keyring_of_backup(&test);
+    let proof = keyring.prove_kinship(2, ClusterId(Uuid::max()), None).to_vec();
+    let claim = Introduction { proofs: vec![proof.into()], ..descendant_of(&new.to_string()) };
+    let refused = peers::caller_as(&test, 2, 1, false).await.meet(claim).await.expect_err("refused");
+    assert!(refused.message().contains("proofs"), "{refused}");
+
     // For good: also where they are a quorum, and reach nobody else.
     for node in ALL {
         test.cluster.kill(node).await.expect("killed");
@@ -126,6 +149,16 @@ async fn of_three_restores_that_could_not_see_each_other_one_goes_on_with_every_
     }
     assert_all_readable(&test, 2, &kept).await;
     assert_eq!(escrow(&test, &[3, 1, 2], 100, 1).await[0].1.cluster, clusters[0]);
+
+    // A restored cluster ends like any other when its own backup is restored.
+    done(&test, "backup create saved --replace");
+    test.cluster.stop_all().await.expect("stopped");
+    let newest = restore(&test, 1);
+    for node in [1, 2] {
+        test.cluster.start(node).await.expect("started");
+    }
+    test.logs(2, &format!("its cluster was replaced by cluster {newest}")).await;
+    warned(&test, 1, HANDED_OVER, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,10 +208,7 @@ async fn neither_a_removed_node_nor_a_certificate_alone_can_end_a_cluster() {
     test.cluster.form().await.expect("formed");
     back_up(&test).await;
     let old = test.cluster.wait_settled(&ALL).await.expect("settled").cluster;
-    let forks = vec![ClusterFork { cluster: old.clone(), index: 1, at_ms: 1 }];
-    let origin = Some(ClusterOrigin { cluster: uuid::Uuid::max().to_string(), forks, ..Default::default() });
-    let claim =
-        Introduction { origin, proof: vec![0; 32].into(), addresses: vec![String::new()], left: None };
+    let claim = descendant_of(&old);
     let mut stranger = peers::caller_as(&test, 5, 1, false).await;
     assert!(stranger.meet(claim.clone()).await.expect_err("refused").message().contains("proof"));
     let request = HandOverRequest { sender: Some(claim), ..Default::default() };

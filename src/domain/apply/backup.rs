@@ -63,7 +63,8 @@ fn begin_cluster<S: State>(
         // With the ancestors of the original it would be its rival.
         turn.state.delete::<Lineage>(ONLY_ROW);
     } else if turn.has_level(FeatureLevel::VERSION_0_2)? {
-        Lineage::extend(turn.state, Fork { cluster: stored.id, index: backup.index, at: turn.at })?;
+        let fork = Fork { cluster: stored.id, index: backup.index, at: turn.at };
+        Lineage::extend(turn.state, fork, turn.command.request)?;
     }
     for old in lookup::nodes(turn.state)? {
         turn.state.delete::<BackupRecord>(&old.key());

@@ -114,7 +114,8 @@ pub(super) fn recover<S: State>(turn: &mut Turn<'_, S>, recover: &RecoverCluster
     check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
     let lost = members_without(turn, *survivor)?;
     if turn.has_level(FeatureLevel::VERSION_0_2)? {
-        Lineage::extend(turn.state, Fork { cluster: stored.id, index: turn.position.index, at: turn.at })?;
+        let fork = Fork { cluster: stored.id, index: turn.position.index, at: turn.at };
+        Lineage::extend(turn.state, fork, turn.command.request)?;
     }
     for id in &lost {
         turn.state.put(&DepartedNode { id: *id, at: turn.at });

@@ -2,6 +2,7 @@
 
 mod access;
 mod golden;
+mod lineage;
 mod properties;
 pub mod replica;
 mod retention;

@@ -8,7 +8,7 @@
 //! successor: see `upkeep::handover`.
 //!
 //! This could switch a cluster off, so a node believes only what it hears first-hand, from a node that has opened the
-//! keyring and was not removed.
+//! keyring and was not removed. A descendant must also prove that it has this cluster's state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -131,8 +131,10 @@ impl Consensus {
         let (origin, own) = (self.origin()?.ok_or(NodeError::NoCluster)?, self.options());
         let others = self.members().into_iter().filter(|(id, _)| *id != own.id);
         let others = others.map(|(_, (member, _))| member.peer_address);
+        let (keyring, tokens) = (self.keyring()?, Lineage::read(&self.view()?)?.tokens());
+        let prove = |token| keyring.prove_kinship(own.id, origin.cluster, token).to_vec().into();
         Ok(Introduction {
-            proof: self.keyring()?.prove_kinship(own.id, origin.cluster).to_vec().into(),
+            proofs: tokens.into_iter().take(origin.forks.len().max(1)).map(prove).collect(),
             origin: Some(origin.into()),
             addresses: [own.member.peer_address.clone()].into_iter().chain(others).collect(),
             left: *lock(&self.succession().left),
@@ -151,6 +153,12 @@ impl Consensus {
     ) -> Result<(Origin, Origin), NodeError> {
         let own = self.origin()?.ok_or(NodeError::NoCluster)?;
         let other = Origin::try_from(introduction.origin.clone().unwrap_or_default())?;
+        // A node of a predecessor has the keyring too, and must not pass for a descendant.
+        let (place, token) = match other.forks.iter().position(|fork| fork.cluster == own.cluster) {
+            Some(place) => (place, Lineage::read(&self.view()?)?.tokens().pop().flatten()),
+            None => (0, None),
+        };
+        let proof = introduction.proofs.get(place).cloned().unwrap_or_default();
         let is_address =
             |text: &String| text.len() <= NODE_ADDRESS_MAX_BYTES && !text.contains(char::is_control);
         let addresses = &introduction.addresses;
@@ -159,8 +167,8 @@ impl Consensus {
                 ("addresses", format!("1 to {ADDRESSES_MAX} addresses"))
             } else if own.parted_at(&other).is_none() {
                 ("origin", "that of a related cluster".to_owned())
-            } else if !self.keyring()?.verify_kinship(&introduction.proof, node, other.cluster) {
-                ("proof", "made with the keyring of this cluster".to_owned())
+            } else if !self.keyring()?.verify_kinship(&proof, node, other.cluster, token) {
+                ("proofs", "made with the keyring and the state of this cluster".to_owned())
             } else if !may_speak_for_kin(&self.view()?, node)? {
                 ("origin", format!("from a node that was not removed; node {node} was"))
             } else {

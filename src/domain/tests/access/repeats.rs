@@ -1,6 +1,7 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
 use super::*;
+use crate::domain::backup::BackupAction;
 use crate::domain::command::DecideApproval;
 use crate::domain::disclosure::REPEAT_MAX_MS;
 use crate::domain::journal::degraded::{Circumstances, DegradedOutcome, PendingEntries, decide_reveal};
@@ -120,4 +121,28 @@ fn a_node_without_a_quorum_has_the_same_limits_and_both_reveals_are_recorded() {
             assert!(matches!(reply, Reply::Reconciled { audit_sequence: Some(_) }), "{place}");
         }
     }
+}
+
+#[test]
+fn a_reveal_of_a_replaced_cluster_is_recorded_once_and_gets_nobody_a_key() {
+    let (mut fleet, command) = adas_request();
+    let Command { request, by, source, .. } = command.clone();
+    let position = LogPosition::default();
+    let alone = Circumstances { request, drawn: request, source: &source, quorum_age_ms: None, position };
+    let asked = RevealRequest { by: &by, key_id: key_id(1), user: None, reason: "x", at: fleet.now };
+    let none = PendingEntries { own: &[], from_peers: &[] };
+    let what = decide_reveal(&fleet.replica.state, &none, &alone, &asked).unwrap().unwrap();
+    let entry =
+        JournalEntry { place: JournalPlace { journal: Uuid::nil(), sequence: 1 }, previous: [0; 32], what };
+    let inherit = Action::Backup(BackupAction::Inherit(entry.into()));
+    assert!(matches!(fleet.try_to(&caller(Role::Officer, "olga"), inherit.clone()), Reply::Refused(_)));
+    let recorded = fleet.run(&caller(Role::Node, "1"), inherit.clone());
+    assert_eq!(fleet.run(&caller(Role::Node, "2"), inherit), recorded);
+    assert_eq!(fleet.state_of(1), KeyState::Disclosed);
+    // The same request is decided anew, with a record of its own.
+    let (Reply::Reconciled { audit_sequence }, Reply::Revealed(shown)) = (recorded, fleet.repeat(&command))
+    else {
+        panic!()
+    };
+    assert!(Some(shown.audit_sequence) > audit_sequence);
 }

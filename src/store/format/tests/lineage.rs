@@ -12,7 +12,11 @@ fn the_lineage_keeps_decoding() {
     check("lineage copy", &BackupAction::RestoreCopy(restore.into()));
     check("lineage inherit", &BackupAction::Inherit(journal_entry().into()));
     let fork = Fork { cluster: cluster().id, index: 300, at: Timestamp(7) };
-    let row = Lineage(vec![Predecessor { fork, members: vec![(2, "two:7421".to_owned())] }]);
+    let row = Lineage(vec![Predecessor {
+        fork,
+        token: RequestId(Uuid::from_u128(0x11)),
+        members: vec![(2, "two:7421".to_owned())],
+    }]);
     check("row lineage", &row);
     assert_eq!((Lineage::TABLE as u8, row.key()), (50, Vec::new()));
 }
