@@ -9,6 +9,7 @@
 mod agent;
 mod backup;
 mod checkin;
+mod identity;
 mod layers;
 mod load;
 mod read;
@@ -24,6 +25,7 @@ use serde::Serialize;
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
 pub use self::checkin::{CheckinSettings, FleetKey};
+pub use self::identity::IdentityFile;
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;
@@ -129,13 +131,6 @@ pub struct TlsFiles {
     /// Revocation lists, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crl: Option<PathBuf>,
-}
-
-/// A node's private identity.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct IdentityFile {
-    /// The age identity that opens the keyring (default `node.key` in the data directory).
-    pub node_key: PathBuf,
 }
 
 /// The timing of reveals.
@@ -253,7 +248,6 @@ impl Config {
             key: reader.required_path("tls.key"),
             crl: reader.path("tls.crl"),
         };
-        let node_key = reader.path("identity.node_key").unwrap_or_else(|| data_dir.join("node.key"));
         let recovery = Recovery {
             quorum_timeout_ms: reader.number("recovery.quorum_timeout_ms", QUORUM_TIMEOUT_MS, 2_000),
         };
@@ -268,7 +262,7 @@ impl Config {
         };
         let web = reader.has_section("web").then(|| WebSettings::read(reader, &listen, &advertise));
         let backup = reader.has_section("backup").then(|| BackupSettings::read(reader, &data_dir));
-        let identity = IdentityFile { node_key };
+        let identity = IdentityFile::read(reader, &data_dir, &upgrade);
         Self {
             cluster: cluster.unwrap_or_else(|| "unknown".parse().expect("a name by construction")),
             node_id,

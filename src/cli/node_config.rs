@@ -8,6 +8,8 @@ use serde_json::json;
 use super::{Exit, Failure, Printer};
 use crate::config::{Config, ConfigError, Loaded, Overrides};
 use crate::domain::ids::Invalid;
+use crate::seal::SealError;
+use crate::server::identity;
 use crate::server::preflight::{Findings, ports_in_use, preflight};
 
 /// A configuration file, with overrides.
@@ -41,6 +43,10 @@ impl NodeConfig {
     /// Prints the configuration with the source of each value, if a node can run with it.
     pub(super) fn check(&self, printer: Printer) -> Result<(), Failure> {
         let (loaded, mut findings) = self.load()?;
+        if let Err(SealError::IdentityCommand { program, reason }) = identity::from_command(&loaded.config) {
+            let problem = Invalid::new("identity.command", format!("{program}: {reason}"));
+            return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
+        }
         findings.warnings.extend(ports_in_use(&loaded.config));
         let fields = loaded.fields().map_err(|error| refused(&self.config, error))?;
         let warnings: Vec<String> =

@@ -7,6 +7,7 @@ use super::{Failure, Global, Printer, keyring};
 use crate::domain::ids::Timestamp;
 use crate::proto::json::known;
 use crate::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
+use crate::rpc::remedy::advice;
 
 /// Digits of a digest in the table: enough to see a difference.
 const DIGEST_SHOWN: usize = 12;
@@ -31,6 +32,7 @@ struct StatusReport<'a> {
     failure_tolerance: Option<usize>,
     health: Option<&'a str>,
     warnings: &'a [String],
+    advice: Vec<String>,
     feature_level: Option<u32>,
     keyring: Option<&'a KeyringStatus>,
     backup: Option<BackupStatus>,
@@ -107,6 +109,7 @@ impl<'a> StatusReport<'a> {
             failure_tolerance: tolerated.checked_sub(voters_away(&nodes)),
             health: known(&status.health),
             warnings: &status.warnings,
+            advice: advice(&status.nodes).into_iter().map(|concern| concern.warning).collect(),
             feature_level: (status.feature_level > 0).then_some(status.feature_level),
             keyring: status.keyring.as_ref(),
             backup: status.backup,
@@ -131,8 +134,9 @@ impl<'a> StatusReport<'a> {
         let backup = self.backup.map_or("no verified backup".to_owned(), |backup| {
             format!("last verified backup {} ago, at node {}", age(backup.age_ms), backup.node)
         });
-        let warnings: String =
-            self.warnings.iter().map(|warning| format!("\n{}", wrapped("warning: ", warning))).collect();
+        let warnings = self.warnings.iter().map(|warning| wrapped("warning: ", warning));
+        let advice = self.advice.iter().map(|advice| wrapped("advice: ", advice));
+        let warnings: String = warnings.chain(advice).map(|text| format!("\n{text}")).collect();
         format!(
             "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}\n{backup}{keyring}{warnings}\n\n{}\n\n{}",
             self.cluster_name.unwrap_or_default(),

@@ -135,6 +135,26 @@ impl<'a> FieldReader<'a> {
         self.texts(field).into_iter().map(|text| self.resolved(field, text)).collect()
     }
 
+    /// A program and its arguments; empty if it is missing. A program with a slash in its name is a path.
+    pub(super) fn command(&mut self, field: &str) -> Vec<String> {
+        let mut words = self.texts(field);
+        if words.iter().any(|word| SECRET_MARKS.iter().any(|mark| word.contains(mark))) {
+            self.refuse(field, "a command without a key in it: every user can read arguments");
+            return Vec::new();
+        }
+        match words.first_mut() {
+            Some(program) if program.contains('/') => {
+                let path = self.resolved(field, program.clone());
+                *program = path.to_string_lossy().into_owned();
+            }
+            None if self.sources.contains_key(field) && self.accepts(field) => {
+                self.refuse(field, r#"a program and its arguments: ["program", "argument"]"#);
+            }
+            _ => {}
+        }
+        words
+    }
+
     /// A path that may not be missing or empty.
     pub(super) fn required_path(&mut self, field: &str) -> PathBuf {
         self.required(field).map(|text| self.resolved(field, text)).unwrap_or_default()

@@ -60,7 +60,7 @@ fn fields_have_their_documented_defaults() {
     assert_eq!(config.listen.api, "0.0.0.0:7420".parse().unwrap());
     assert_eq!(config.listen.peer, "0.0.0.0:7421".parse().unwrap());
     assert_eq!(config.listen.admin, "127.0.0.1:7422".parse().unwrap());
-    assert_eq!(config.identity.node_key, Path::new("/var/lib/strongroom/node.key"));
+    assert_eq!(config.identity.node_key, Path::new("/var/lib/strongroom/identity.key"));
     assert_eq!(config.recovery.quorum_timeout(), Duration::from_secs(2));
     assert_eq!(
         config.limits,
@@ -128,7 +128,7 @@ fn the_feature_level_is_that_of_the_release_unless_it_is_held() {
 fn relative_paths_are_relative_to_the_directory_of_the_file() {
     let config = parse(&with("", r#"data_dir = "data""#)).unwrap();
     assert_eq!(config.data_dir, Path::new("/etc/strongroom/data"));
-    assert_eq!(config.identity.node_key, Path::new("/etc/strongroom/data/node.key"));
+    assert_eq!(config.identity.node_key, Path::new("/etc/strongroom/data/identity.key"));
     assert_eq!(config.tls.ca, Path::new("/etc/strongroom/tls/ca.crt"));
     assert_eq!(config.tls.cert, Path::new("/etc/pki/node.crt"));
     assert_eq!(config.tls.crl, None);
@@ -200,6 +200,9 @@ fn every_problem_names_its_field_and_the_expected_value() {
         ("tls", r#"ca = """#, "tls.ca", "required"),
         ("tls", r#"crl = """#, "tls.crl", "a path"),
         ("tls", r#"cert_file = "x""#, "tls.cert_file", "no such field"),
+        ("identity", "command = []", "identity.command", "a program and its arguments"),
+        ("identity", "command = ['echo', 'AGE-SECRET-KEY-1X']", "identity.command", "without a key in it"),
+        ("identity", "command = 'unseal'\nnode_key = 'file'", "identity.command", "not both"),
         ("identity", "node_key = 1", "identity.node_key", "a text in quotes"),
         ("recovery", "quorum_timeout_ms = 499", "recovery.quorum_timeout_ms", "from 500 to 2400, not 499"),
         ("recovery", "quorum_timeout_ms = 2401", "recovery.quorum_timeout_ms", "from 500 to 2400, not 2401"),

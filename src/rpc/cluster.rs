@@ -148,6 +148,7 @@ impl Context {
             draining: self.is_draining(),
             frozen: self.backups.is_frozen(),
             backup_fault: self.backups.fault().unwrap_or_default(),
+            plain_identity: self.plain_identity.as_ref().is_some_and(|file| file.exists()),
             disk_free_bytes: usage.map_or(0, |usage| usage.space.free),
             disk_size_bytes: usage.map_or(0, |usage| usage.space.size),
             disk_used_bytes: usage.map_or(0, |usage| usage.disk_bytes()),

@@ -37,6 +37,7 @@ pub mod sessions;
 pub mod status;
 pub mod wire;
 
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -92,6 +93,8 @@ pub struct Context {
     pub censuses: report::census::Censuses,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
+    /// The plain file with the node's identity, as found at the start, unless the configuration accepts it.
+    pub plain_identity: Option<Arc<Path>>,
 }
 
 impl Context {

@@ -4,6 +4,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::domain::ids::NodeId;
+use crate::proto::NodeStatus;
 
 /// A warning with its next steps.
 #[derive(Debug, Serialize, ToSchema)]
@@ -35,6 +36,7 @@ pub(super) enum Remedy {
     LeaderLog,
     Log(NodeId),
     NodeKey(NodeId),
+    PlainIdentity,
     Quorum,
     Renew(NodeId),
     Restart(NodeId),
@@ -49,6 +51,24 @@ pub(super) enum Remedy {
 const LOG: &str = "journalctl -u strongroom -n 200";
 const STOP_FOR_GOOD: &str = "systemctl disable --now strongroom";
 const RESTART: &str = "systemctl restart strongroom";
+
+/// Advice about choices that the operator may accept. Unlike a warning, it does not change the health.
+pub fn advice(nodes: &[NodeStatus]) -> Vec<Concern> {
+    let plain: Vec<_> = nodes.iter().filter(|node| node.plain_identity).map(|node| node.id).collect();
+    plain_identity(&plain).map(|text| Remedy::PlainIdentity.of(text)).into_iter().collect()
+}
+
+/// The advice about `nodes`, whose identities are plain files; `None` if there are none.
+pub fn plain_identity(nodes: &[NodeId]) -> Option<String> {
+    let subject = match &nodes.iter().map(NodeId::to_string).collect::<Vec<_>>()[..] {
+        [] => return None,
+        [one] => format!("node {one} keeps its identity in a plain file"),
+        several => format!("nodes {} keep their identities in plain files", several.join(", ")),
+    };
+    Some(format!(
+        "{subject}, so a copy of a disk opens every key: set identity.command, or identity.accept_plain_file"
+    ))
+}
 
 impl Remedy {
     pub fn of(self, warning: String) -> Concern {
@@ -91,8 +111,18 @@ impl Remedy {
             Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
             Self::Log(node) => vec![at(node, "read why", LOG)],
             Self::NodeKey(node) => {
-                vec![stop_at(node, "put its node.key back, and restart it", RESTART), replace(node)]
+                vec![stop_at(node, "put its identity back, and restart it", RESTART), replace(node)]
             }
+            Self::PlainIdentity => vec![
+                step(
+                    "Seal each identity with a TPM or a key service, as docs/identity.md shows. Then delete the file",
+                    "shred --remove /var/lib/strongroom/IDENTITY_FILE",
+                ),
+                step(
+                    "Or, if the disks and all their images are encrypted, put this in the section [identity]",
+                    "accept_plain_file = true",
+                ),
+            ],
             Self::Quorum => vec![step(
                 "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
                 "strongroom recover-cluster --plan --config /etc/strongroom/node.toml",

@@ -14,6 +14,9 @@ pub enum SealError {
     Crypto(#[source] aws_lc_rs::error::Unspecified),
     #[error("sealing the keyring failed")]
     Encrypt(#[source] age::EncryptError),
+    /// The program that prints the node's identity did not. It may succeed later.
+    #[error("identity.command: {program}: {reason}")]
+    IdentityCommand { program: String, reason: String },
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },

@@ -22,6 +22,7 @@ pub mod envelope;
 mod error;
 mod fingerprint;
 pub mod group;
+mod identity_command;
 mod json;
 mod keyring;
 mod keyring_format;

@@ -14,7 +14,7 @@ use crate::private_file::{self, PermissionRule};
 use crate::secret::Secret;
 
 /// Largest identity file that is read, in bytes: one key and some comments.
-const IDENTITY_FILE_MAX_BYTES: u64 = 4 * 1_024;
+pub(super) const IDENTITY_FILE_MAX_BYTES: u64 = 4 * 1_024;
 
 /// An age X25519 identity: a node's, in a file that only its node can read, or the organisation's offline
 /// one.

@@ -3,6 +3,7 @@
 mod admin;
 mod api;
 mod grpc;
+pub mod identity;
 #[cfg(test)]
 pub(crate) mod in_process;
 mod notify;
@@ -133,9 +134,11 @@ pub fn load_tls(config: &Config) -> Result<Tls, ServerError> {
 /// Loads the node's credentials and locks its data directory.
 fn claim(config: &Config) -> Result<Claimed, ServerError> {
     let tls = load_tls(config)?;
-    let directory = DataDir::open_or_create(&config.data_dir)?;
-    directory.claim(&Owner { cluster: config.cluster.clone(), node: config.node_id })?;
-    let key = NodeKey::load_or_create(&config.identity.node_key)?;
+    let (key, directory) = identity::with_directory(config, || {
+        let directory = DataDir::open_or_create(&config.data_dir)?;
+        directory.claim(&Owner { cluster: config.cluster.clone(), node: config.node_id })?;
+        Ok(directory)
+    })?;
     let metrics = Metrics::default();
     let options = NodeOptions {
         id: config.node_id,
@@ -283,6 +286,7 @@ impl Server {
             sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
             devices: Arc::default(),
             refusals: Default::default(),
+            plain_identity: identity::plain_file(config).map(Arc::from),
         };
         Ok(Self { context, api, peer, admin, web, limits: config.limits.clone() })
     }

@@ -41,7 +41,10 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
     findings.credentials(config, is_known);
     if is_known("data_dir") {
         let directory = findings.data_dir(config, is_known);
-        if is_known("identity.node_key") {
+        // The command is not run here. It may fail only for a while, as when its key service is down, and the
+        // service manager does not start a node again whose configuration was refused.
+        if is_known("identity.node_key") && is_known("identity.command") && config.identity.command.is_empty()
+        {
             findings.node_key(config, directory.is_some_and(|directory| directory.has_log));
         }
     }
@@ -222,7 +225,8 @@ impl Findings {
         if has_run {
             // The node would draw a new identity, and the keyring is not sealed to that.
             let why = "is missing, and the data directory holds a log: without the identity the node had, it cannot \
-                       open a single key; bring it back, or remove the node and add it under a new id";
+                       open a single key; if it is sealed, give the settings of the service; otherwise bring it back, or \
+                       remove the node and add it under a new id";
             return self.refuse(FIELD, format!("{} {why}", path.display()));
         }
         match path.parent().map(here_if_empty) {

@@ -22,7 +22,7 @@ use crate::error::chain;
 use crate::proto::peer::DescribeResponse;
 use crate::raft::network::peers::{Peers, describe};
 use crate::raft::recovery::ASK_TIMEOUT;
-use crate::seal::{Keyring, NodeKey};
+use crate::seal::Keyring;
 use crate::store::staging::Staging;
 
 /// Machines that are read at once.
@@ -120,9 +120,10 @@ pub(crate) async fn restore_as(
     is_copy: bool,
 ) -> Result<ClusterId, ServerError> {
     let key_file = config.identity.node_key.as_path();
-    let staging = Staging::begin(&config.data_dir, &[key_file, &config.backup_settings().folder])?;
     let is_ours = key_file.starts_with(&config.data_dir) || !key_file.exists();
-    let recipient = NodeKey::load_or_create(key_file)?.recipient();
+    let begin = || Ok(Staging::begin(&config.data_dir, &[key_file, &config.backup_settings().folder])?);
+    let (key, staging) = super::identity::with_directory(config, begin)?;
+    let (recipient, is_ours) = (key.recipient(), is_ours && key_file.exists());
     let first = FirstMember { id: config.node_id, member: member(config, staging.stage()), recipient };
     let successor = (!is_copy).then(|| config.upgrade.feature_level());
     let cluster = backup::restore_as(contents, keyring, staging.stage(), first, successor).await?;

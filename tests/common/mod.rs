@@ -4,6 +4,7 @@
 
 mod admin;
 mod base;
+mod browser;
 mod disk;
 mod held;
 mod load;
@@ -32,6 +33,7 @@ use uuid::Uuid;
 
 pub use self::admin::*;
 pub use self::base::*;
+pub use self::browser::*;
 pub use self::disk::*;
 pub use self::held::*;
 pub use self::load::*;

@@ -7,8 +7,9 @@ use std::process::Stdio;
 use crate::common::{program, without_settings};
 
 /// Pages under `docs/`, in the order in which their commands are run: later ones use the nodes and files of earlier ones.
-const PAGES: [&str; 20] = [
+const PAGES: [&str; 21] = [
     "install",
+    "identity",
     "settings",
     "access",
     "import",

@@ -294,10 +294,10 @@ fn the_disk_of_another_node_or_of_a_newer_release_or_without_its_identity_is_ref
         "{problem}"
     );
 
-    fs::rename(world.path("data/node.key"), world.path("elsewhere.key")).unwrap();
+    fs::rename(world.path("data/identity.key"), world.path("elsewhere.key")).unwrap();
     let problem = world.refused_for(&[]);
     assert!(problem.starts_with("identity.node_key: ") && problem.contains("is missing"), "{problem}");
-    assert!(!world.path("data/node.key").exists(), "no new one was drawn");
+    assert!(!world.path("data/identity.key").exists(), "no new one was drawn");
     world.succeed(&[
         "server",
         "--check",
@@ -306,7 +306,7 @@ fn the_disk_of_another_node_or_of_a_newer_release_or_without_its_identity_is_ref
         "--set",
         "identity.node_key=elsewhere.key",
     ]);
-    fs::rename(world.path("elsewhere.key"), world.path("data/node.key")).unwrap();
+    fs::rename(world.path("elsewhere.key"), world.path("data/identity.key")).unwrap();
 
     let identity = world.path("data/storage.json");
     let newer = fs::read_to_string(&identity).unwrap().replacen("\"format\": ", "\"format\": 1000", 1);

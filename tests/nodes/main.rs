@@ -27,6 +27,7 @@ mod doubt;
 mod drain;
 mod gate;
 mod healing;
+mod identity;
 mod import;
 mod input;
 mod keyring;

@@ -10,9 +10,12 @@ use tokio::net::TcpStream;
 
 use crate::backup::FREEZE_MAX;
 use crate::cli::node_config::NodeConfig;
+use crate::cli::output::wrapped;
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::client::{Client, ClientOptions};
-use crate::server::load_tls;
+use crate::config::Config;
+use crate::rpc::remedy::plain_identity;
+use crate::server::{identity, load_tls};
 
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);
@@ -50,8 +53,13 @@ impl HookCommand {
     }
 
     async fn call(self, timeout: Duration, printer: Printer) -> Result<(), Failure> {
-        let Some(client) = self.connect(timeout).await? else {
-            return printer.result(&json!({ "running": false }), || "no node runs here".to_owned());
+        let config = self.node.load_unchecked()?;
+        let is_exposed = self.step == HookStep::Freeze && identity::plain_file(&config).is_some();
+        let advice = Vec::from_iter(plain_identity(is_exposed.then_some(config.node_id).as_slice()));
+        let advised: String = advice.iter().map(|text| format!("\n{}", wrapped("advice: ", text))).collect();
+        let Some(client) = Self::connect(&config, timeout).await? else {
+            let report = json!({ "running": false, "advice": advice });
+            return printer.result(&report, || format!("no node runs here{advised}"));
         };
         if self.step == HookStep::Thaw {
             client.thaw().await?;
@@ -62,18 +70,18 @@ impl HookCommand {
             return Err(Failure::failed(format!("the backup failed: {}", frozen.fault)));
         }
         let file = Some(&frozen.file).filter(|file| !file.is_empty());
-        printer.result(&json!({ "running": true, "file": file, "remarks": frozen.remarks }), || {
+        let report = json!({ "running": true, "file": file, "remarks": frozen.remarks, "advice": advice });
+        printer.result(&report, || {
             let lines = file.map(|file| format!("wrote {file}")).into_iter().chain(frozen.remarks.clone());
             lines
-                .chain([format!("frozen for {} s at most", FREEZE_MAX.as_secs())])
+                .chain([format!("frozen for {} s at most{advised}", FREEZE_MAX.as_secs())])
                 .collect::<Vec<_>>()
                 .join("\n")
         })
     }
 
     /// A client of the node on this machine; `None` if nothing listens on its port.
-    async fn connect(&self, timeout: Duration) -> Result<Option<Client>, Failure> {
-        let config = self.node.load_unchecked()?;
+    async fn connect(config: &Config, timeout: Duration) -> Result<Option<Client>, Failure> {
         let mut address = config.listen.api;
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() {
@@ -87,6 +95,6 @@ impl HookCommand {
             return Ok(None);
         }
         let options = ClientOptions { timeout, ..ClientOptions::default() };
-        Ok(Some(Client::new(vec![address.to_string().parse()?], load_tls(&config)?, options)?))
+        Ok(Some(Client::new(vec![address.to_string().parse()?], load_tls(config)?, options)?))
     }
 }

@@ -59,8 +59,10 @@ struct RestoreReport {
 impl RestoreCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let config = self.node.load_unchecked()?;
-        let own = Some(&config.identity.node_key).filter(|path| path.exists());
-        let identity = self.identity.as_ref().or(own).map(|path| load_identity(path)).transpose()?;
+        let identity = match &self.identity {
+            Some(path) => Some(load_identity(path)?),
+            None => crate::server::identity::existing(&config).map_err(super::wrong_identity)?,
+        };
         let trust = global.trust(Some(self.ca.clone().unwrap_or_else(|| config.tls.ca.clone())))?;
         let contents = BackupContents::verify(Backup::open(&self.file, Some(&trust))?)?;
         let mut report = RestoreReport::new(&config, &contents, restore::plan(&config, &contents).await?);

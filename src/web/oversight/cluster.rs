@@ -8,7 +8,7 @@ use super::{Overseer, UtcTime};
 use crate::domain::policy::Operation;
 use crate::proto::{BackupStatus, NodeStatus, StatusRequest};
 use crate::rpc::now;
-use crate::rpc::remedy::Concern;
+use crate::rpc::remedy::{Concern, advice};
 
 #[derive(Serialize, ToSchema)]
 pub struct ClusterAnswer {
@@ -24,6 +24,8 @@ pub struct ClusterAnswer {
     pub backup: Option<BackupStatus>,
     pub nodes: Vec<MemberAnswer>,
     pub warnings: Vec<Concern>,
+    /// Risks that a setting can accept. They do not change the health.
+    pub advice: Vec<Concern>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -73,6 +75,7 @@ pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, Status> {
         }),
     };
     Ok(ClusterAnswer {
+        advice: advice(&status.nodes),
         failure_tolerance: (status.failure_tolerance as usize)
             .checked_sub(away)
             .filter(|_| status.health != "no-quorum"),

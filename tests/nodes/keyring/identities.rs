@@ -22,10 +22,10 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     let others: Vec<NodeId> = ALL.into_iter().filter(|id| *id != lost).collect();
 
     assert!(test.cluster.stop(lost).await.expect("stopped"), "it ends by itself");
-    let path = data(&test, lost).join("node.key");
+    let path = data(&test, lost).join("identity.key");
     std::fs::remove_file(&path).expect("its identity is gone");
     let refusal = test.cluster.start(lost).await.expect_err("it is told before it serves").to_string();
-    assert!(refusal.contains("node.key is missing") && refusal.contains("bring it back"), "{refusal}");
+    assert!(refusal.contains("identity.key is missing") && refusal.contains("bring it back"), "{refusal}");
     // With another one it votes and replicates, and opens nothing.
     assert_ne!(NodeKey::load_or_create(&path).expect("drawn").recipient(), "");
     test.cluster.start(lost).await.expect("starts");
@@ -95,7 +95,7 @@ async fn the_offline_identity_alone_opens_what_the_disk_of_any_node_holds() {
     for node in ALL {
         // All it takes is the disk and the offline identity.
         let open = |identity: &Path, more: &[&str]| open(&test, node, identity, more);
-        let mine = data(&test, node).join("node.key");
+        let mine = data(&test, node).join("identity.key");
         std::fs::rename(&mine, test.dir.path().join(format!("node-{node}.key"))).expect("taken away");
         let report = done(&open(&offline, &[]));
         assert_eq!(

@@ -34,7 +34,7 @@ pub struct Stored {
 
 pub fn stored(test: &TestCluster, node: NodeId) -> Stored {
     let [record]: [KeyringRecord; 1] = rows(test, node).try_into().expect("one keyring");
-    let key = NodeKey::load(&data(test, node).join("node.key")).expect("its private identity");
+    let key = NodeKey::load(&data(test, node).join("identity.key")).expect("its private identity");
     let keyring = Keyring::open(&record.age_file, &key).expect("its own keyring");
     Stored { keys: rows(test, node), record, keyring }
 }
