@@ -124,6 +124,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".strongroom.v1.BackupChunk")
         // Bytes may be of an owner that wipes them.
         .bytes(".strongroom.v1.RecoverResponse")
+        .boxed(".strongroom.v1.peer.RelayedKey.response")
         .skip_debug(SECRET_MESSAGES);
     printed(config, &descriptors).compile_fds(descriptors)?;
     Ok(())

@@ -18,6 +18,10 @@ const LIMIT_MAX: i64 = 1_000;
 /// Added if no key id begins with the given digits: the caller may have another part of the id.
 const NO_SUCH_ID: &str = "no key id begins so: its first 8 digits count, which a locked screen shows";
 
+/// Added to the answer of a node without a leader.
+pub(super) const INCOMPLETE: &str =
+    "without a quorum this answer may be incomplete:\na node that is down or cut off may have more keys";
+
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["key_id", "machine", "user"]))]
 pub(super) struct FindCommand {
@@ -43,7 +47,11 @@ impl FindCommand {
         let found = global.client()?.find(&self.request()).await?;
         printer.result(&found, || {
             let text = text_of(&found);
-            if by_id && found.keys.is_empty() { format!("{text}\n\n{NO_SUCH_ID}") } else { text }
+            if by_id && found.keys.is_empty() && !found.incomplete {
+                format!("{text}\n\n{NO_SUCH_ID}")
+            } else {
+                text
+            }
         })
     }
 
@@ -68,6 +76,9 @@ pub(super) fn text_of(found: &proto::FindResponse) -> String {
     };
     for (machine, since) in owing(&found.keys) {
         text.push_str(&format!("\n\n{machine} owes a rotation since {}", minute(&at(since))));
+    }
+    if found.incomplete {
+        text.push_str(&format!("\n\n{INCOMPLETE}"));
     }
     if found.truncated {
         text.push_str("\n\nthere are more keys: narrow the search or raise --limit");
@@ -171,7 +182,12 @@ mod tests {
             leader_known: true,
             quorum_age_ms: Some(12),
         };
-        proto::FindResponse { keys: vec![key, old, displaced], truncated: true, freshness: Some(freshness) }
+        proto::FindResponse {
+            keys: vec![key, old, displaced],
+            truncated: true,
+            incomplete: true,
+            freshness: Some(freshness),
+        }
     }
 
     #[test]

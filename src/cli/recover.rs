@@ -110,7 +110,12 @@ impl RecoverCommand {
                 Some(_) => "no key is known whose id begins so",
                 None => "no key is known of this machine",
             };
-            return Ok(Failure::new(Exit::NotFound, message));
+            let caveat = if found.incomplete {
+                format!("; {}", find::INCOMPLETE.replace('\n', " "))
+            } else {
+                String::new()
+            };
+            return Ok(Failure::new(Exit::NotFound, format!("{message}{caveat}")));
         }
         printer.result(&found, || find::text_of(&found))?;
         let message = match (prefix, found.keys.len()) {

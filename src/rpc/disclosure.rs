@@ -14,8 +14,6 @@ use crate::domain::state::Rows as _;
 use crate::proto::{Freshness, RecoverResponse};
 use crate::raft::{Consensus, NodeError};
 use crate::seal::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord};
-use crate::seal::{Part, context_of};
-use crate::secret::Secret;
 
 use super::recovery::SealedKey;
 use super::{Context, now};
@@ -54,6 +52,11 @@ impl Context {
             Some(key) => key.open().map(drop),
         });
         let Err(failure) = opened else { return Ok(()) };
+        if self.would_deny(by, reveal).await? { Ok(()) } else { Err(failure) }
+    }
+
+    /// Whether this replica lacks the key of a reveal, or the right to it. Limits are not looked at.
+    pub(super) async fn would_deny(&self, by: &Identity, reveal: &Reveal) -> Result<bool, NodeError> {
         let (by, reveal) = (by.clone(), reveal.clone());
         let denied = self.read_state(move |view| {
             let none = RevealTally::none(None);
@@ -68,7 +71,7 @@ impl Context {
             let request = RevealRequest { by: &by, key_id: *key_id, user: user.as_ref(), reason, at: now() };
             Ok(matches!(rules::decide(view, &grounds, &request)?, Disclosure::Denied { .. }))
         });
-        if denied.await? { Ok(()) } else { Err(failure) }
+        denied.await
     }
 
     /// Opens the key of a recorded reveal from this replica, and signs the receipt.
@@ -78,8 +81,8 @@ impl Context {
         allowed: AllowedReveal,
         freshness: Freshness,
     ) -> Result<RecoverResponse, Status> {
-        let secret = sealed.open()?;
-        let SealedKey { key, keyring } = sealed;
+        let (secret, package) = (sealed.open()?, sealed.package_if(allowed.wants_package)?);
+        let key = sealed.key;
         let (shown, own, has_assignments) = (key.clone(), allowed.by.user(), self.has_assignments());
         let read = move |node: &Consensus| {
             let view = node.view()?;
@@ -97,8 +100,6 @@ impl Context {
             Ok((users.cloned().collect::<Vec<_>>(), shown.history))
         };
         let (users, history) = self.node.read_briefly(read).await?;
-        let package = key.sealed_package.as_ref().filter(|_| allowed.wants_package);
-        let package = package.map(|package| keyring.open_sealed(&context_of(&key, Part::Package), package));
         let (audit_sequence, journal, journal_sequence) = match allowed.on_record {
             OnRecord::Audit(sequence) => (sequence, String::new(), 0),
             OnRecord::Journal(place) => (0, place.journal.to_string(), place.sequence),
@@ -116,11 +117,7 @@ impl Context {
             journal,
             journal_sequence,
             users: users.iter().map(ToString::to_string).collect(),
-            package: package
-                .transpose()
-                .map_err(NodeError::from)?
-                .map(Secret::into_bytes)
-                .unwrap_or_default(),
+            package,
             revealed_at_ms: allowed.at.0,
             replaced_by: history.replaced_by.map(|id| id.to_string()).unwrap_or_default(),
             receipt: Some(self.sign_disclosure(key, allowed)?.into()),

@@ -28,6 +28,7 @@ pub mod peer;
 pub mod policy;
 pub mod recovery;
 pub mod refusals;
+mod relay;
 pub mod remedy;
 pub mod report;
 mod rotation;
@@ -93,6 +94,8 @@ pub struct Context {
     pub censuses: report::census::Censuses,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
+    /// Which other node has applied the most, for requests while there is no leader.
+    pub last_survey: relay::LastSurvey,
     /// The plain file with the node's identity, as found at the start, unless the configuration accepts it.
     pub plain_identity: Option<Arc<Path>>,
 }

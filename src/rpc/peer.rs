@@ -17,7 +17,8 @@ use crate::proto::peer::{
     DescribeResponse, DigestsRequest, DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange,
     ForwardedCommand, HandOverRequest, HandOverResponse, Introduction, KeepJournalRequest,
     KeepJournalResponse, ProposeManyRequest, ProposeManyResponse, ProveCustodyRequest, ProveCustodyResponse,
-    ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, SnapshotChunk,
+    ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
+    SnapshotChunk,
 };
 use crate::raft::disk_loss::doubt::Trust;
 use crate::raft::leader::Forwarded;
@@ -191,6 +192,10 @@ impl PeerService for Context {
         let caller = self.admit_reporter(&request)?;
         self.node.upkeep.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
         Ok(Response::new(KeepJournalResponse {}))
+    }
+
+    async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
+        self.answer_relayed(request).await.map(Response::new)
     }
 
     async fn prove_custody(

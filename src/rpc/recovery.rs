@@ -1,8 +1,11 @@
 //! Finding and revealing keys, and proving that every member holds them.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::timeout;
+use bytes::Bytes;
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
 use crate::domain::command::{Action, Command, Refusal, Reply, Reveal};
@@ -19,7 +22,7 @@ use crate::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
 use crate::raft::upkeep::degraded_reveals::DegradedOutcome;
-use crate::raft::{Consensus, NodeError};
+use crate::raft::{Committed, Consensus, NodeError};
 use crate::seal::receipt::disclosure::OnRecord;
 use crate::seal::{Keyring, Part, context_of};
 use crate::secret::Secret;
@@ -37,7 +40,7 @@ impl RecoveryService for Context {
     }
 
     async fn recover(&self, request: Request<RecoverRequest>) -> Result<Response<RecoverResponse>, Status> {
-        let answer = self.unless_removed(self.reveal(request)).await;
+        let answer = self.unless_removed(self.reveal(request, Hop::First)).await;
         self.node.options().metrics.reveals.count(outcome(&answer));
         answer.map(Response::new)
     }
@@ -46,6 +49,15 @@ impl RecoveryService for Context {
         let caller = self.admit(&request, Operation::Custody)?;
         self.prove_everywhere(&caller, request.into_inner()).await.map(Response::new)
     }
+}
+
+/// How a reveal came to this node. It is [relayed](super::relay) once at most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hop {
+    /// From its caller.
+    First,
+    /// From a node that has already waited for a quorum.
+    Relayed,
 }
 
 /// A key of this replica, and the keyring of the same entry, which opens it.
@@ -58,6 +70,14 @@ impl SealedKey {
     /// The plaintext.
     pub(super) fn open(&self) -> Result<Secret, NodeError> {
         Ok(self.keyring.open_sealed(&context_of(&self.key, Part::Secret), &self.key.sealed)?)
+    }
+
+    /// The plaintext of the key package if it `is_wanted` and stored; otherwise empty.
+    pub(super) fn package_if(&self, is_wanted: bool) -> Result<Bytes, NodeError> {
+        let Some(sealed) = self.key.sealed_package.as_ref().filter(|_| is_wanted) else {
+            return Ok(Bytes::new());
+        };
+        Ok(self.keyring.open_sealed(&context_of(&self.key, Part::Package), sealed)?.into_bytes())
     }
 
     /// As [`SealedKey::open`], and checks that the key package opens too and that both are what was escrowed.
@@ -85,6 +105,25 @@ fn outcome(answer: &Result<RecoverResponse, Status>) -> RevealOutcome {
 
 impl Context {
     async fn find_keys(&self, caller: Caller, request: FindRequest) -> Result<FindResponse, Status> {
+        // Also if this replica has a match: the newest key of the machine may be missing.
+        if self.has_no_leader()
+            && !wire::wants_quorum(request.consistency)?
+            && let Some(found) = Box::pin(self.find_ahead(&caller, &request)).await
+        {
+            return Ok(found);
+        }
+        self.find_here(caller, request).await
+    }
+
+    fn has_no_leader(&self) -> bool {
+        self.node.leader_in_contact().is_none()
+    }
+
+    pub(super) async fn find_here(
+        &self,
+        caller: Caller,
+        request: FindRequest,
+    ) -> Result<FindResponse, Status> {
         let mut query = wire::query(&request)?;
         // The help desk learns the user's name from the person who calls, not from this answer.
         query.names_asked_only = must_name_user(caller.identity.role);
@@ -102,6 +141,7 @@ impl Context {
         Ok(FindResponse {
             keys: found.keys.into_iter().map(wire::key).collect(),
             truncated: found.truncated,
+            incomplete: !freshness.leader_known && !wire::wants_quorum(request.consistency)?,
             freshness: Some(freshness),
         })
     }
@@ -120,10 +160,14 @@ impl Context {
     }
 
     /// Audits a reveal through a quorum, then returns the key.
-    async fn reveal(&self, request: Request<RecoverRequest>) -> Result<RecoverResponse, Status> {
+    pub(super) async fn reveal(
+        &self,
+        request: Request<RecoverRequest>,
+        hop: Hop,
+    ) -> Result<RecoverResponse, Status> {
         let (caller, denied) = self.admit_or_deny(&request, Operation::Recover)?;
-        let wants_package = request.get_ref().package;
-        let parsed = wire::reveal(request.get_ref());
+        let (began, asked) = (Instant::now(), request.into_inner());
+        let (wants_package, parsed) = (asked.package, wire::reveal(&asked));
         let (request, mut reveal) =
             parsed.map_err(|invalid| denied.clone().unwrap_or_else(|| invalid.into()))?;
         reveal.user = self.storable_user(reveal.user)?;
@@ -133,19 +177,17 @@ impl Context {
         }
         self.check_opens(&caller.identity, &reveal, wants_package).await?;
         let command = caller.command(request, Action::Reveal(reveal.clone()));
-        // With this policy, a quorum grants a reveal at once, but a single node only after an approval. If
-        // the request were proposed first, it could still be granted after its caller was told to have it
-        // approved.
-        if self.approves_without_quorum()?
-            && let Some(no_quorum) = self.no_quorum().await?
-        {
-            return self.reveal_without_quorum(&command, wants_package, no_quorum).await;
-        }
-        let committed = match self.node.propose_within(&command, self.reveal_timeout).await {
-            Err(error @ (NodeError::NoQuorum(_) | NodeError::Unconfirmed(_))) => {
-                return self.reveal_without_quorum(&command, wants_package, error).await;
+        let committed = match self.commit_reveal(&command, hop).await? {
+            Ok(committed) => committed,
+            Err(no_quorum) => {
+                if hop == Hop::First
+                    && self.would_deny(&caller.identity, &reveal).await?
+                    && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, began.elapsed())).await
+                {
+                    return answer;
+                }
+                return self.reveal_without_quorum(&command, wants_package, no_quorum).await;
             }
-            committed => committed?,
         };
         let revealed = match committed.reply {
             Reply::Revealed(revealed) => revealed,
@@ -153,7 +195,16 @@ impl Context {
             Reply::Refused(refusal) => return Err(refusal.into()),
             other => return Err(unexpected(&other)),
         };
-        self.node.wait_applied(revealed.position.index).await?;
+        if let Some(behind) = self.apply_unless_cut_off(revealed.position.index, began).await? {
+            // The id may have gone to another secret in the entries that this replica lacks. So its own copy is
+            // shown only as a last resort, and only if its own state allows that too.
+            if hop == Hop::First
+                && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, Duration::ZERO)).await
+            {
+                return answer;
+            }
+            return self.reveal_without_quorum(&command, wants_package, behind).await;
+        }
         let freshness = wire::freshness(&self.node, "quorum");
         let key = self.sealed_key(revealed.key_id).await?;
         let key = self.unless_refiled(key, revealed.position.index)?;
@@ -170,13 +221,55 @@ impl Context {
         Ok(response)
     }
 
+    /// Commits a reveal. The inner error says that there is no quorum.
+    async fn commit_reveal(
+        &self,
+        command: &Command,
+        hop: Hop,
+    ) -> Result<Result<Committed, NodeError>, Status> {
+        let has_no_leader = self.has_no_leader();
+        if has_no_leader && hop == Hop::Relayed {
+            return Ok(Err(NodeError::NoQuorum(self.reveal_timeout)));
+        }
+        let commit = async {
+            // With this policy, a quorum grants a reveal at once, but a single node only after an approval. If
+            // the request were proposed first, it could still be granted after its caller was told to have it
+            // approved.
+            if self.approves_without_quorum()?
+                && let Some(no_quorum) = self.no_quorum().await?
+            {
+                return Ok(Err(no_quorum));
+            }
+            match self.node.propose_within(command, self.reveal_timeout).await {
+                Err(error @ (NodeError::NoQuorum(_) | NodeError::Unconfirmed(_))) => Ok(Err(error)),
+                committed => Ok(Ok(committed?)),
+            }
+        };
+        if !has_no_leader {
+            return commit.await;
+        }
+        // During the wait, because a client leaves little time after it.
+        tokio::join!(commit, Box::pin(self.node_ahead(Duration::ZERO))).0
+    }
+
+    /// Waits until the entry at `index` is applied. Gives up with the reason if the time of a reveal that `began`
+    /// then is over, and no leader sends entries: this node can call the leader, but cannot be called.
+    async fn apply_unless_cut_off(&self, index: u64, began: Instant) -> Result<Option<NodeError>, NodeError> {
+        let mut applied = pin!(self.node.wait_applied(index));
+        match timeout_at(began + self.reveal_timeout, &mut applied).await {
+            Ok(applied) => applied.map(|()| None),
+            Err(_) if self.has_no_leader() => {
+                Ok(Some(NodeError::Behind { applied: self.node.applied(), wanted: index }))
+            }
+            Err(_) => applied.await.map(|()| None),
+        }
+    }
+
     /// `key`, unless its id has gone to another secret or machine since the entry at `index` allowed the reveal.
     fn unless_refiled(&self, key: Option<SealedKey>, index: u64) -> Result<SealedKey, Status> {
-        let changed =
-            || Status::unavailable("the key was corrected or purged during this request: ask again");
-        let key = key.ok_or_else(changed)?;
+        let key = key.ok_or_else(status::key_changed)?;
         let sources = KeySources::read(&self.node.view()?, key.key.id).map_err(NodeError::from)?;
-        if sources.refiled_at > index { Err(changed()) } else { Ok(key) }
+        if sources.refiled_at > index { Err(status::key_changed()) } else { Ok(key) }
     }
 
     /// Writes a reveal to this node's journal, because of `no_quorum`, then returns the key.
@@ -195,13 +288,13 @@ impl Context {
             }
         };
         if let Some(refusal) = granted.denied {
-            return Err(status::degraded(refusal));
+            return Err(status::degraded_reveal(refusal, freshness.node));
         }
         let Some(key) = self.sealed_key(granted.key_id).await? else {
             // Another node answered this very request and told this one, which lags behind and does not have
             // the key yet.
             let absent = Refusal::NotFound(format!("no key {} is kept", granted.key_id));
-            return Err(status::degraded(absent));
+            return Err(status::degraded_reveal(absent, freshness.node));
         };
         let key = self.unless_refiled(Some(key), granted.knowledge.position.index)?;
         let allowed = AllowedReveal {

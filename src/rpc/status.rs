@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 
 use crate::backup::BackupError;
 use crate::domain::command::{ApprovalAsked, Refusal, Reply};
-use crate::domain::ids::{Invalid, RequestId};
+use crate::domain::ids::{Invalid, NodeId, RequestId};
 use crate::domain::journal::DegradedAsk;
 use crate::domain::records::Source;
 use crate::domain::state::StateError;
@@ -97,6 +97,18 @@ impl From<BackupError> for Status {
 /// A refusal by a node without a quorum: a node that has one may decide otherwise.
 pub fn degraded(refusal: Refusal) -> Status {
     with(refusal.into(), DEGRADED_KEY, "true")
+}
+
+/// The refusal of a reveal by `node`, which has no quorum. People must not take a missing key for a lost one.
+pub(super) fn degraded_reveal(refusal: Refusal, node: NodeId) -> Status {
+    let Refusal::NotFound(what) = refusal else { return degraded(refusal) };
+    let what = format!("{what} at node {node}, which has no quorum: this answer may be incomplete");
+    with(degraded(Refusal::NotFound(what)), HINT_KEY, "a node that is down or cut off may have the key")
+}
+
+/// The key of a reveal is no longer the one that was allowed.
+pub(super) fn key_changed() -> Status {
+    Status::unavailable("the key was corrected or purged during this request: ask again")
 }
 
 /// The status of a failure that several callers share.

@@ -286,6 +286,7 @@ impl Server {
             sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
             devices: Arc::default(),
             refusals: Default::default(),
+            last_survey: Default::default(),
             plain_identity: identity::plain_file(config).map(Arc::from),
         };
         Ok(Self { context, api, peer, admin, web, limits: config.limits.clone() })

@@ -9,6 +9,7 @@ use strongroom::proto::peer::forwarded_outcome::Outcome;
 use strongroom::proto::peer::{
     CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest, ForwardedChange,
     ForwardedCommand, ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest, ReadIndexRequest,
+    RelayRequest,
 };
 use strongroom::raft::Committed;
 use strongroom::raft::network::peers::{PeerClient, Peers};
@@ -74,6 +75,7 @@ pub async fn every_peer_call(client: &mut PeerClient) -> Vec<(&'static str, Resu
         ("change_membership", client.change_membership(ForwardedChange::default()).await.map(drop)),
         ("digests", client.digests(DigestsRequest::default()).await.map(drop)),
         ("fetch_snapshot", client.fetch_snapshot(FetchSnapshotRequest::default()).await.map(drop)),
+        ("relay", client.relay(RelayRequest::default()).await.map(drop)),
         ("prove_custody", client.prove_custody(ProveCustodyRequest::default()).await.map(drop)),
     ]
 }

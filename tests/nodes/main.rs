@@ -46,5 +46,6 @@ mod rooms;
 mod rotation;
 mod salvage;
 mod succession;
+mod survivors;
 mod upgrade;
 mod without_quorum;

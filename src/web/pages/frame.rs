@@ -141,6 +141,8 @@ struct ErrorPage<'a> {
     v: &'a Visit,
     title: Text,
     is_busy: bool,
+    /// Whether a key was not found without a quorum.
+    may_lack_key: bool,
     /// The beginning of the request's id, if the node is at fault.
     request: Option<String>,
 }
@@ -161,6 +163,9 @@ pub(super) fn error_page_titled(v: &Visit, error: &Status, title: Text) -> Respo
     let request = TraceId::current()
         .filter(|_| status.is_server_error())
         .map(|id| id.as_str().chars().take(8).collect());
-    let page = ErrorPage { v, title, is_busy: status == StatusCode::SERVICE_UNAVAILABLE, request };
+    let is_of_key = v.path().starts_with("/keys/");
+    let may_lack_key = status == StatusCode::NOT_FOUND && is_of_key && v.is_alone();
+    let page =
+        ErrorPage { v, title, may_lack_key, is_busy: status == StatusCode::SERVICE_UNAVAILABLE, request };
     failed(render(&page).unwrap_or_default(), error)
 }

@@ -192,7 +192,9 @@ impl Clients {
         // Cut off all the while, and not healed and cut again meanwhile.
         let cut_off = cut.filter(|_| cut == since()).map(|cut| called - cut);
         let freshness = found.freshness.clone().expect("said");
-        assert!(freshness.consistency == "local" && at.nodes == [freshness.node], "{freshness:?}");
+        assert_eq!(freshness.consistency, "local");
+        // A node without a leader passes the lookup to one that is ahead.
+        let cut_off = cut_off.filter(|_| at.nodes == [freshness.node]);
         let mut record = self.record();
         let seen = record.seen(key(n), &found);
         let answered = Instant::now();

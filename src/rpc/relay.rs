@@ -1,0 +1,193 @@
+//! A node that has no leader may lack keys that another node has. It then passes the request to the node that has
+//! applied the most.
+//!
+//! That node decides by its own state, and audits or journals a reveal as if the caller had asked there. The request
+//! keeps its id, so it has one record. No request goes to a node that is behind: it may still have a key that was
+//! purged, or a right that has ended. The key comes back sealed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+use tonic::{Code, Request, Status};
+
+use super::guard::Caller;
+use super::recovery::{Hop, SealedKey};
+use super::{Context, status};
+use crate::domain::apply::SOURCE_ADDRESS_MAX_BYTES;
+use crate::domain::ids::{Identity, Invalid, KeyId, NodeId};
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::domain::records::{KeyRecord, KeyringRecord, Source};
+use crate::domain::rows::ONLY_ROW;
+use crate::domain::state::Rows as _;
+use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY};
+use crate::proto::peer::relay_request::Question;
+use crate::proto::peer::relay_response::Answer;
+use crate::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey, RelayedRefusal};
+use crate::proto::{FindRequest, FindResponse, RecoverRequest, RecoverResponse};
+use crate::raft::NodeError;
+use crate::store::format;
+
+/// Longest wait for the other nodes to say how much they have applied.
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long lookups rely on one survey. A search in the portal is many lookups.
+const SURVEY_LIFETIME: Duration = Duration::from_secs(2);
+/// Longest wait for the answer of the other node. It may wait for its own peers first.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The metadata of a refusal that its caller needs.
+const DETAILS: [&str; 4] = [APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY];
+
+/// The last survey of the other nodes. One is under way at a time, and concurrent requests share it.
+#[derive(Clone, Default)]
+pub struct LastSurvey(Arc<Mutex<Option<Survey>>>);
+
+#[derive(Clone, Copy)]
+struct Survey {
+    ended: Instant,
+    /// The highest applied index of a node that serves, and that node.
+    furthest: Option<(u64, NodeId)>,
+}
+
+impl Context {
+    /// The answer of the node that is furthest ahead of this one; `None` if there is none, or it does not answer.
+    pub(super) async fn find_ahead(&self, caller: &Caller, request: &FindRequest) -> Option<FindResponse> {
+        let node = self.node_ahead(SURVEY_LIFETIME).await?;
+        match self.relay(node, caller, Question::Find(request.clone())).await? {
+            Answer::Found(found) => Some(found),
+            Answer::Refusal(_) | Answer::Revealed(_) => None,
+        }
+    }
+
+    /// As [`Context::find_ahead`], for a reveal, by a survey that is at most `age` old.
+    pub(super) async fn reveal_ahead(
+        &self,
+        caller: &Caller,
+        request: &RecoverRequest,
+        age: Duration,
+    ) -> Option<Result<RecoverResponse, Status>> {
+        let node = self.node_ahead(age).await?;
+        match self.relay(node, caller, Question::Recover(request.clone())).await? {
+            Answer::Revealed(revealed) => Some(self.open_relayed(revealed, request.package)),
+            // The fault of that node, such as a damaged row, is no decision.
+            Answer::Refusal(refusal) if Code::from(refusal.code) == Code::Internal => None,
+            Answer::Refusal(refusal) => Some(Err(refusal.into())),
+            Answer::Found(_) => None,
+        }
+    }
+
+    /// The node that has applied the most, if that is more than this one has, by a survey that is at most `age` old.
+    pub(super) async fn node_ahead(&self, age: Duration) -> Option<NodeId> {
+        let asked = Instant::now();
+        let mut last = self.last_survey.0.lock().await;
+        let survey = match *last {
+            Some(survey) if survey.ended + age >= asked => survey,
+            _ => *last.insert(self.survey().await),
+        };
+        survey.furthest.filter(|(applied, _)| *applied > self.node.applied()).map(|(_, node)| node)
+    }
+
+    async fn survey(&self) -> Survey {
+        let others = self.node.members().into_keys().filter(|id| *id != self.node.options().id);
+        let answers = join_all(others.map(|id| async move {
+            let mut client = self.node.member_client(id)?;
+            let described = timeout(SURVEY_TIMEOUT, client.describe(DescribeRequest {})).await.ok()?.ok()?;
+            let status = described.into_inner().status?;
+            (status.quarantine.is_empty() && status.opening_fault.is_empty()).then_some((status.applied, id))
+        }));
+        let furthest = answers.await.into_iter().flatten().max();
+        Survey { ended: Instant::now(), furthest }
+    }
+
+    async fn relay(&self, node: NodeId, caller: &Caller, question: Question) -> Option<Answer> {
+        let (by, source_address) = (caller.identity.to_string(), caller.source.address.clone());
+        let (request, mut client) =
+            (RelayRequest { by, source_address, question: Some(question) }, self.node.member_client(node)?);
+        match timeout(RELAY_TIMEOUT, client.relay(request)).await.ok()? {
+            Ok(response) => response.into_inner().answer,
+            // A node of an older release does not know the call.
+            Err(status) => {
+                tracing::debug!(node, %status, "a node that is ahead does not take a request");
+                None
+            }
+        }
+    }
+
+    /// Opens the key with the keyring of the other node: the data key may be newer than this replica.
+    fn open_relayed(&self, revealed: RelayedKey, wants_package: bool) -> Result<RecoverResponse, Status> {
+        let key: KeyRecord = format::decode(&revealed.key).map_err(NodeError::from)?;
+        let record: KeyringRecord = format::decode(&revealed.keyring).map_err(NodeError::from)?;
+        let keyring = self.node.keyring_cache().open_another(&record).map_err(NodeError::from)?;
+        let sealed = SealedKey { key, keyring: keyring.into() };
+        let response = revealed.response.ok_or_else(|| Status::internal("a reveal without its details"))?;
+        let (secret, package) = (sealed.open()?.into_bytes(), sealed.package_if(wants_package)?);
+        Ok(RecoverResponse { secret, package, ..*response })
+    }
+
+    /// Answers a request that a member passes on. An error says that this node takes none; a refusal of the
+    /// request itself is an answer.
+    pub(super) async fn answer_relayed(
+        &self,
+        request: Request<RelayRequest>,
+    ) -> Result<RelayResponse, Status> {
+        self.admit_member(&request)?;
+        self.check_serves()?;
+        let RelayRequest { by, source_address, question } = request.into_inner();
+        let identity: Identity = by.parse()?;
+        // The source is this node: a journal entry names the node that decided.
+        let source = Source { node: self.node.options().id, address: source_address };
+        // The audit trail would never take a journal entry of such a caller.
+        if identity.cluster != self.tls.identity().cluster
+            || source.network_address().len() > SOURCE_ADDRESS_MAX_BYTES
+        {
+            return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
+        }
+        let caller = Caller { identity, source };
+        let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
+            Question::Find(find) => {
+                let caller = self.admit(&request_of(caller, ()), Operation::Find)?;
+                self.find_here(caller, find).await.map(Answer::Found)
+            }
+            Question::Recover(recover) => self.reveal_sealed(request_of(caller, recover)).await,
+        };
+        let answer = answer.unwrap_or_else(|refusal| Answer::Refusal(refusal.into()));
+        Ok(RelayResponse { answer: Some(answer) })
+    }
+
+    async fn reveal_sealed(&self, request: Request<RecoverRequest>) -> Result<Answer, Status> {
+        let mut response = self.unless_removed(Box::pin(self.reveal(request, Hop::Relayed))).await?;
+        (response.secret, response.package) = Default::default();
+        let key_id: KeyId = response.key_id.parse()?;
+        let read = self.read_state(move |view| Ok((lookup::key(view, key_id)?, view.required(ONLY_ROW)?)));
+        let (key, keyring): (_, KeyringRecord) = read.await?;
+        let shown = response.receipt.as_ref().map(|receipt| &receipt.fingerprint);
+        let key =
+            key.filter(|key| Some(&key.fingerprint.to_string()) == shown).ok_or_else(status::key_changed)?;
+        let (key, keyring) = (format::encode(&key).into(), format::encode(&keyring).into());
+        Ok(Answer::Revealed(RelayedKey { response: Some(response.into()), key, keyring }))
+    }
+}
+
+fn request_of<T>(caller: Caller, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.extensions_mut().insert(caller);
+    request
+}
+
+impl From<Status> for RelayedRefusal {
+    fn from(refusal: Status) -> Self {
+        let detail = |key: &str| Some((key.to_owned(), status::detail(&refusal, key)?.to_owned()));
+        let details = DETAILS.into_iter().filter_map(detail).collect();
+        Self { code: refusal.code().into(), message: refusal.message().to_owned(), details }
+    }
+}
+
+impl From<RelayedRefusal> for Status {
+    fn from(refusal: RelayedRefusal) -> Self {
+        let details = DETAILS.into_iter().filter_map(|key| Some((key, refusal.details.get(key)?)));
+        let bare = Self::new(refusal.code.into(), &refusal.message);
+        details.fold(bare, |all, (key, value)| status::with(all, key, value))
+    }
+}

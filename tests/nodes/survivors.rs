@@ -1,0 +1,157 @@
+//! A node that lacks entries still gives the help desk what another node has.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use strongroom::client::{ClientError, Deposit};
+use strongroom::domain::audit::ChainHead;
+use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::ids::NodeId;
+use strongroom::local_cluster::ClusterPlan;
+use strongroom::seal::NodeKey;
+use strongroom::secret::Secret;
+
+use crate::common::trail::*;
+use crate::common::*;
+
+const INCOMPLETE: &str = "may be incomplete";
+
+/// The reasons of the reveals that were shown, once all are recorded, and how often each one is.
+async fn recorded(test: &TestCluster, nodes: &[NodeId]) -> BTreeMap<String, usize> {
+    all_on_record(test, nodes).await;
+    test.cluster.wait_settled(nodes).await.expect("settled");
+    shown(&audit_after(test, nodes[0], ChainHead::default()).await)
+}
+
+fn once(reasons: &[&str]) -> BTreeMap<String, usize> {
+    reasons.iter().map(|reason| ((*reason).to_owned(), 1)).collect()
+}
+
+/// The value of the hidden field `name` in a page.
+fn field<'a>(page: &'a str, name: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap_or_else(|| panic!("{page}"));
+    rest.split('"').next().expect("a value")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_quorum_a_stale_node_answers_with_what_another_survivor_has_and_never_the_reverse() {
+    let (five, fresh, stale) = ([1, 2, 3, 4, 5], 4, 5);
+    let mut test = laid_out(&ClusterPlan { nodes: 5, members: 5, ..plan("") });
+    test.cluster.form().await.expect("formed");
+    let has_level = test
+        .cluster
+        .wait_for("the level", SOON, &five, |status| status.feature_level >= FeatureLevel::VERSION_0_2.0);
+    has_level.await.expect("risen");
+    let importer = test.client("importer", &five[..4]);
+    importer.escrow(&deposit(1)).await.expect("kept");
+    test.cluster.wait_settled(&five).await.expect("all have it");
+    test.cluster.stop(stale).await.expect("stopped");
+
+    // The stale node misses the end of a right, a data key, and a key under that data key.
+    let unassign = ["machine", "user", "remove", "PC-00001", r"CORP\user1"];
+    assert!(test.strongroom("officer", &five[..4], &unassign).status.success());
+    test.client("operator", &five[..4]).rotate_keyring().await.expect("rotated");
+    let package = Secret::new(b"a key package".to_vec());
+    importer.escrow(&Deposit { package: Some(package.clone()), ..deposit(2) }).await.expect("kept");
+    test.cluster.wait_settled(&five[..4]).await.expect("four have it");
+    for node in ALL {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    // If it was the leader, it would fill the stale node's log.
+    test.cluster.stop(fresh).await.expect("stopped");
+    for node in [fresh, stale] {
+        test.cluster.start(node).await.expect("started");
+    }
+
+    let found = test.strongroom("helpdesk", &[stale], &["find", "--machine", "PC-00002"]);
+    let found: serde_json::Value = serde_json::from_slice(&found.stdout).expect("JSON");
+    assert_eq!(found["keys"][0]["key_id"], key(2).to_string(), "{found}");
+    assert!(found["incomplete"] == true && found["freshness"]["node"] == fresh, "{found}");
+    let (code, error) =
+        failure(&test.strongroom("helpdesk", &[stale], &["recover", "--machine", "PC-9", "--reason", "x"]));
+    assert!(code == 3 && error.to_string().contains(INCOMPLETE), "{error}");
+
+    let (at_stale, at_fresh) = (test.client("helpdesk", &[stale]), test.client("helpdesk", &[fresh]));
+    let advanced = test.client("helpdesk-advanced", &[stale, fresh]);
+    let (former, owner) = (deposit(1).user, deposit(2).user);
+    let (shown, wrong_user, ended, unknown) = tokio::join!(
+        at_stale.recover_with(key(2), "by gRPC", owner.as_ref(), true),
+        at_stale.recover(key(2), "wrong user", former.as_ref()),
+        at_fresh.recover(key(1), "right has ended", former.as_ref()),
+        advanced.recover(key(9), "unknown", None),
+    );
+    let shown = shown.expect("shown");
+    assert!(same(&shown.secret, &deposit(2).secret) && same(shown.package.as_ref().expect("sent"), &package));
+    assert_eq!(consistency(&shown), "degraded");
+    assert!(matches!(wrong_user, Err(ClientError::Denied(_))), "{wrong_user:?}");
+    assert!(matches!(ended, Err(ClientError::Denied(_))), "{ended:?}");
+    let unknown = unknown.expect_err("nobody has it");
+    assert!(
+        matches!(unknown, ClientError::NotFound(_)) && unknown.to_string().contains(INCOMPLETE),
+        "{unknown}"
+    );
+
+    let browser = Browser::of(&test, "helpdesk-advanced", stale);
+    assert!(browser.get("/?q=PC-00002").contains(&key(2).to_string()));
+    assert!(browser.get(&format!("/keys/{}", key(9))).contains("may be missing"));
+    let path = format!("/keys/{}", key(2));
+    let form = browser.get(&path);
+    let filled =
+        format!("session={}&form={}&words=by+portal&save=txt", field(&form, "session"), field(&form, "form"));
+    let file = browser.send(&path, &["--data", &filled, "--header", "Sec-Fetch-Site: same-origin"]);
+    assert!(file.as_bytes() == deposit(2).secret.expose(), "{file}");
+
+    for node in ALL {
+        test.cluster.start(node).await.expect("started");
+    }
+    assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
+}
+
+/// Stops a follower, and returns its configuration. At its next start its peer port is at another address
+/// than the one that the others call.
+async fn move_a_follower(test: &mut TestCluster, node: NodeId) -> String {
+    test.cluster.stop(node).await.expect("stopped");
+    let path = test.cluster.layout().node(node).expect("a node").config_path();
+    let right = fs::read_to_string(&path).expect("read");
+    fs::write(&path, right.replacen("peer = \"127.0.0.1:", "peer = \"127.0.0.2:", 1)).expect("written");
+    right
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_can_call_out_but_cannot_be_called_reveals_with_one_record() {
+    let mut test = three_nodes().await;
+    let importer = test.client("importer", &ALL);
+    importer.escrow(&deposit(1)).await.expect("kept");
+    test.cluster.wait_settled(&ALL).await.expect("all have it");
+    let deaf = others(test.leader().await)[0];
+    let right = move_a_follower(&mut test, deaf).await;
+    importer.escrow(&deposit(2)).await.expect("kept");
+    test.cluster.start(deaf).await.expect("started");
+
+    let desk = test.client("helpdesk-advanced", &[deaf]);
+    let (old, new) = tokio::join!(desk.recover(key(1), "old", None), desk.recover(key(2), "new", None));
+    assert!(same(&old.expect("shown").secret, &deposit(1).secret));
+    assert!(same(&new.expect("shown").secret, &deposit(2).secret));
+
+    // The others still commit, but cannot open their copies. So the node shows its own.
+    test.cluster.stop(deaf).await.expect("stopped");
+    fs::write(test.cluster.layout().node(deaf).expect("a node").config_path(), &right).expect("written");
+    for node in others(deaf) {
+        test.cluster.kill(node).await.expect("killed");
+        fs::write(data(&test, node).join("identity.key"), NodeKey::generate().to_text().expose())
+            .expect("written");
+        test.cluster.start(node).await.expect("started");
+    }
+    test.cluster.wait_settled(&others(deaf)).await.expect("a leader");
+    test.cluster.start(deaf).await.expect("started");
+    test.cluster.wait_settled(&ALL).await.expect("it knows the leader");
+    move_a_follower(&mut test, deaf).await;
+    test.cluster.start(deaf).await.expect("started");
+    let own = desk.recover(key(1), "own copy", None).await.expect("shown");
+    assert!(same(&own.secret, &deposit(1).secret) && consistency(&own) == "degraded");
+
+    test.cluster.stop(deaf).await.expect("stopped");
+    fs::write(test.cluster.layout().node(deaf).expect("a node").config_path(), right).expect("written");
+    test.cluster.start(deaf).await.expect("started");
+    assert_eq!(recorded(&test, &ALL).await, once(&["new", "old", "own copy"]));
+}
