@@ -15,6 +15,10 @@ data:
     [listen]
     admin = "0.0.0.0:7422" # the probes come from outside of the pod
 
+    [backup]
+    folder = "/var/backups/strongroom/files"
+    keep = 2
+
     [tls]
     ca = "/etc/strongroom/trust/ca.crt"
     cert = "/etc/strongroom/tls/node.crt"
@@ -28,6 +32,10 @@ data:
     [listen]
     admin = "0.0.0.0:7422" # the probes come from outside of the pod
 
+    [backup]
+    folder = "/var/backups/strongroom/files"
+    keep = 2
+
     [tls]
     ca = "/etc/strongroom/trust/ca.crt"
     cert = "/etc/strongroom/tls/node.crt"
@@ -40,6 +48,10 @@ data:
 
     [listen]
     admin = "0.0.0.0:7422" # the probes come from outside of the pod
+
+    [backup]
+    folder = "/var/backups/strongroom/files"
+    keep = 2
 
     [tls]
     ca = "/etc/strongroom/trust/ca.crt"

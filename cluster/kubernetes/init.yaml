@@ -4,7 +4,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-strongroom-1
-  labels: {app.kubernetes.io/name: strongroom}
+  labels: {app.kubernetes.io/name: strongroom, velero.io/exclude-from-backup: "true"}
 spec:
   accessModes: [ReadWriteOnce]
   resources: {requests: {storage: 20Gi}}
@@ -16,6 +16,8 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    metadata:
+      annotations: {backup.velero.io/backup-volumes-excludes: data}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
@@ -50,6 +52,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/strongroom}
+            - {name: backups, mountPath: /var/backups/strongroom}
             - {name: config, mountPath: /etc/strongroom/config, readOnly: true}
             - {name: trust, mountPath: /etc/strongroom/trust, readOnly: true}
             - name: tls
@@ -59,6 +62,9 @@ spec:
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-strongroom-1}
+        # `init` writes no backup, but warns if it could not.
+        - name: backups
+          emptyDir: {}
         - name: config
           configMap: {name: strongroom}
         - name: trust

@@ -80,9 +80,12 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: strongroom}
-      # Before Velero saves the volume, the node writes a fresh backup to it. The shell is there to expand the pod's
-      # name. A failed thaw does no harm: the node thaws by itself after a minute.
+      # Before Velero saves the volume `backups`, the node writes a fresh backup to it. The shell is there to expand
+      # the pod's name. A failed thaw does no harm: the node thaws by itself after a minute.
       annotations:
+        # The volume `data` has the node's identity, which opens every key. This keeps it out of file system backups;
+        # the label of its claim keeps it out of snapshots.
+        backup.velero.io/backup-volumes-excludes: data
         pre.hook.backup.velero.io/container: node
         pre.hook.backup.velero.io/command: >-
           ["/bin/sh", "-c", "exec strongroom backup hook freeze --config /etc/strongroom/config/$POD_NAME.toml"]
@@ -167,6 +170,7 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/strongroom}
+            - {name: backups, mountPath: /var/backups/strongroom}
             - {name: config, mountPath: /etc/strongroom/config, readOnly: true}
             - {name: trust, mountPath: /etc/strongroom/trust, readOnly: true}
             # This node's part of the Secret, and no other's. Such a mount does not follow changes: a renewed
@@ -197,7 +201,13 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
-        labels: {app.kubernetes.io/name: strongroom}
+        labels: {app.kubernetes.io/name: strongroom, velero.io/exclude-from-backup: "true"}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 20Gi}}
+    - metadata:
+        name: backups
+        labels: {app.kubernetes.io/name: strongroom}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: 10Gi}}

@@ -307,6 +307,37 @@ fn what_the_kubernetes_files_say_of_each_other_fits() {
     assert_eq!(secret["secret"]["defaultMode"].as_i64(), Some(0o400), "a key for nobody but the pod's group");
 }
 
+/// Velero leaves a volume out of file system backups by an annotation of the pod, and out of snapshots by a label of
+/// the claim.
+#[test]
+fn velero_saves_the_backups_of_each_pod_and_neither_its_identity_nor_the_secret() {
+    const EXCLUDED: &str = "velero.io/exclude-from-backup";
+    let (common, all) = (documents("kubernetes/config.yaml"), documents("kubernetes/strongroom.yaml"));
+    let spec = &of_kind(&all, "StatefulSet")["spec"];
+    let container = &list(&spec["template"]["spec"]["containers"])[0];
+    let skipped = |pod: &Yaml| {
+        text(&pod["metadata"]["annotations"]["backup.velero.io/backup-volumes-excludes"]).to_owned()
+    };
+    let is_excluded = |claim: &Yaml| claim["metadata"]["labels"][EXCLUDED].as_str() == Some("true");
+    for index in 1..=3 {
+        let config = pod_configuration(of_kind(&common, "ConfigMap"), container, index);
+        for (path, is_left_out) in
+            [(config.backup_settings().folder, false), (config.identity.node_key, true)]
+        {
+            let mut mounts = list(&container["volumeMounts"]).iter();
+            let volume = &mounts.find(|mount| path.starts_with(text(&mount["mountPath"]))).unwrap()["name"];
+            let mut claims = list(&spec["volumeClaimTemplates"]).iter();
+            let claim = claims.find(|claim| claim["metadata"]["name"] == *volume).unwrap();
+            let is_skipped = skipped(&spec["template"]) == text(volume);
+            assert_eq!((is_skipped, is_excluded(claim)), (is_left_out, is_left_out), "{}", path.display());
+        }
+    }
+    let init = documents("kubernetes/init.yaml");
+    assert!(is_excluded(of_kind(&init, "PersistentVolumeClaim")));
+    assert_eq!(skipped(&of_kind(&init, "Job")["spec"]["template"]), "data");
+    assert!(read("../docs/kubernetes.md").contains(&format!("kubectl label --local -f - {EXCLUDED}=true")));
+}
+
 /// The units with the tested binary in place of the installed one, for tools that look whether it exists.
 fn units(dir: &Path) -> [PathBuf; 2] {
     let place = |name: &str, placed: &str| {
