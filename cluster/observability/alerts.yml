@@ -1,8 +1,18 @@
 # Alert rules for a cluster scraped as job "strongroom" (see prometheus.yml). What to do about each is in
-# docs/monitoring.md.
+# docs/monitoring.md. After a change, run: promtool test rules alerts.test.yml
 groups:
   - name: strongroom
     rules:
+      # The other rules need a node to scrape. This one also fires if service discovery has dropped every target.
+      - alert: StrongroomClusterDown
+        expr: absent(up{job="strongroom"} == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node answers its scrape"
+          description: "All nodes are down, or Prometheus reaches none. No key may be available, and the other alerts see nothing."
+
       - alert: StrongroomNodeDown
         expr: up{job="strongroom"} == 0
         for: 1m

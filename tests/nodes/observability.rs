@@ -341,6 +341,11 @@ fn promtool(arguments: &[&str], input: &str) {
     assert!(output.status.success(), "promtool {}:\n{said}", arguments.join(" "));
 }
 
+#[test]
+fn every_outage_that_stops_writes_raises_a_critical_alert() {
+    promtool(&["test", "rules", "cluster/observability/alerts.test.yml"], "");
+}
+
 /// Escrows and reveals of every outcome that a caller can bring about, each by a known number.
 async fn traffic(test: &TestCluster) {
     for (n, node) in (1..).zip(ALL) {
