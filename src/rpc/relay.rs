@@ -17,12 +17,14 @@ use super::guard::Caller;
 use super::recovery::{Hop, SealedKey};
 use super::{Context, status};
 use crate::domain::apply::SOURCE_ADDRESS_MAX_BYTES;
-use crate::domain::ids::{Identity, Invalid, KeyId, NodeId};
+use crate::domain::ids::{Identity, Invalid, KeyId, NodeId, UserName};
 use crate::domain::lookup;
+use crate::domain::people::Person;
 use crate::domain::policy::Operation;
 use crate::domain::records::{KeyRecord, KeyringRecord, Source};
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::Rows as _;
+use crate::domain::typed::lower;
 use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY};
 use crate::proto::peer::relay_request::Question;
 use crate::proto::peer::relay_response::Answer;
@@ -145,6 +147,7 @@ impl Context {
             return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
         }
         let caller = Caller { identity, source };
+        self.check_bound(&caller)?;
         let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
             Question::Find(find) => {
                 let caller = self.admit(&request_of(caller, ()), Operation::Find)?;
@@ -154,6 +157,21 @@ impl Context {
         };
         let answer = answer.unwrap_or_else(|refusal| Answer::Refusal(refusal.into()));
         Ok(RelayResponse { answer: Some(answer) })
+    }
+
+    /// Checks that a person of the identity provider has their name here too. The node that signed them in may not
+    /// know that the name belongs to another account.
+    fn check_bound(&self, caller: &Caller) -> Result<(), Status> {
+        let Some(subject) = caller.source.subject() else { return Ok(()) };
+        let person = Person::of_subject(&self.node.view()?, &subject)?;
+        let is_callers = |name: &UserName| match caller.identity.user() {
+            Some(user) => user == *name,
+            None => caller.identity.name == lower(name.name()),
+        };
+        if person.and_then(|person| person.binding).is_some_and(|binding| is_callers(&binding.name)) {
+            return Ok(());
+        }
+        Err(Status::permission_denied("the caller's account is not bound to its name at this node"))
     }
 
     async fn reveal_sealed(&self, request: Request<RecoverRequest>) -> Result<Answer, Status> {

@@ -3,13 +3,24 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use prost::Message as _;
 use strongroom::client::{ClientError, Deposit};
+use strongroom::domain::access::changes::AccessAction;
 use strongroom::domain::audit::ChainHead;
+use strongroom::domain::command::{Action, Command};
+use strongroom::domain::credential::Subject;
 use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::ids::{Identity, NodeId, RequestId, Role};
+use strongroom::domain::records::Source;
 use strongroom::local_cluster::ClusterPlan;
+use strongroom::proto::RecoverRequest;
+use strongroom::proto::peer::RelayRequest;
+use strongroom::proto::peer::relay_request::Question;
+use strongroom::proto::peer::relay_response::Answer;
 use strongroom::seal::NodeKey;
 use strongroom::secret::Secret;
+use strongroom::store::format;
+use uuid::Uuid;
 
 use crate::common::trail::*;
 use crate::common::*;
@@ -98,13 +109,53 @@ async fn without_a_quorum_a_stale_node_answers_with_what_another_survivor_has_an
     let form = browser.get(&path);
     let filled =
         format!("session={}&form={}&words=by+portal&save=txt", field(&form, "session"), field(&form, "form"));
-    let file = browser.send(&path, &["--data", &filled, "--header", "Sec-Fetch-Site: same-origin"]);
+    let file = browser.send(&path, &["--data", &filled]);
+    let page = browser.send(&path, &["--data", &filled.replace("&save=txt", "")]);
+    assert!(page.contains(r#"value="package""#), "the page offers the key package");
     assert!(file.as_bytes() == deposit(2).secret.expose(), "{file}");
 
     for node in ALL {
         test.cluster.start(node).await.expect("started");
     }
     assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
+}
+
+/// A stale node may have signed in the namesake of a person.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_name() {
+    let test = one_node().await;
+    let has_level = test
+        .cluster
+        .wait_for("the level", SOON, &[1], |status| status.feature_level >= FeatureLevel::VERSION_0_2.0);
+    has_level.await.expect("risen");
+    test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
+    let (mut peer, cluster) = (peers::caller_as(&test, 1, 1, true).await, &test.cluster.layout().cluster);
+    let user = |name| Identity::new(cluster.clone(), Role::SelfService, name).expect("a name");
+    let source = |account| {
+        let subject = Subject::new("https://login.corp.example", account).expect("a subject");
+        Source { node: 1, address: "192.0.2.7:4000".to_owned() }.with_subject(&subject)
+    };
+    for (account, name, user_name) in
+        [("owner", "corp/user1", r"CORP\user1"), ("other", "corp/user2", r"CORP\user2")]
+    {
+        let action = Action::Access(AccessAction::SignIn(user_name.parse().expect("a user"), Vec::new()));
+        let (request, by) = (RequestId(Uuid::new_v4()), user(name));
+        let sign_in = Command { request, at: strongroom::rpc::now(), by, source: source(account), action };
+        peers::propose(&mut peer, format::encode(&sign_in)).await.expect("bound");
+    }
+    let mut ask = async |account| {
+        let (request_id, key_id) = (Uuid::new_v4().to_string(), key(1).to_string());
+        let asked = RecoverRequest { request_id, key_id, reason: "locked out".into(), ..Default::default() };
+        let (by, source_address) = (user("corp/user1").to_string(), source(account).address);
+        peer.relay(RelayRequest { by, source_address, question: Some(Question::Recover(asked)) }).await
+    };
+    for account in ["namesake", "other"] {
+        assert_eq!(ask(account).await.expect_err(account).code(), tonic::Code::PermissionDenied);
+    }
+    let answer = ask("owner").await.expect("taken").into_inner();
+    assert!(matches!(answer.answer, Some(Answer::Revealed(_))), "{answer:?}");
+    let (sent, secret) = (answer.encode_to_vec(), deposit(1).secret);
+    assert!(!sent.windows(secret.expose().len()).any(|part| part == secret.expose()));
 }
 
 /// Stops a follower, and returns its configuration. At its next start its peer port is at another address

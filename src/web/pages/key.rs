@@ -22,7 +22,7 @@ use crate::domain::lookup;
 use crate::domain::secrets::SecretKind;
 use crate::metadata::APPROVAL_KEY;
 use crate::proto::recovery_service_server::RecoveryService as _;
-use crate::proto::{RecoverRequest, RecoverResponse};
+use crate::proto::{FindRequest, RecoverRequest, RecoverResponse};
 use crate::rpc::status::detail;
 use crate::secret::Secret;
 use crate::web::failure::failed;
@@ -47,6 +47,7 @@ struct KeyPage<'a> {
     key: &'a RecoverResponse,
     kind: SecretKind,
     secret: &'a str,
+    has_package: bool,
 }
 
 #[derive(Template)]
@@ -74,7 +75,9 @@ pub(super) async fn reveal(v: &Visit, to: &Identity, asked: Reveal) -> PageResul
         Err(error) => return denied(v, to, &asked, error),
     };
     let secret = str::from_utf8(&key.secret).map_err(|_| Status::internal("the secret is not text"))?;
-    let page = KeyPage { v, to, asked: &asked, key: &key, kind: key.kind.parse()?, secret };
+    let kind = key.kind.parse()?;
+    let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
+    let page = KeyPage { v, to, asked: &asked, key: &key, kind, secret, has_package };
     match v.field("save") {
         "" => page.show(),
         "package" if page.kind == SecretKind::BitlockerPackage => {
@@ -86,6 +89,15 @@ pub(super) async fn reveal(v: &Visit, to: &Identity, asked: Reveal) -> PageResul
         // The secret alone, as `cryptsetup --key-file` takes it.
         _ => Ok(page.file("txt", key.secret.clone())),
     }
+}
+
+/// Whether a package is stored with a key. If this replica lacks the key, another node has revealed it.
+async fn stores_package(v: &Visit, to: &Identity, key_id: KeyId) -> bool {
+    if let Some(key) = v.context().node.view().ok().and_then(|view| lookup::key(&view, key_id).ok()?) {
+        return key.sealed_package.is_some();
+    }
+    let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
+    super::search::find(v, to, query).await.is_ok_and(|found| found.keys.iter().any(|key| key.has_package))
 }
 
 fn denied(v: &Visit, to: &Identity, asked: &Reveal, error: Status) -> PageResult {
@@ -134,12 +146,6 @@ impl KeyPage<'_> {
 
     fn is_end_user(&self) -> bool {
         self.to.role == Role::SelfService
-    }
-
-    fn has_package(&self) -> bool {
-        let stored =
-            self.v.context().node.view().ok().and_then(|view| lookup::key(&view, self.asked.key_id).ok()?);
-        stored.is_some_and(|key| key.sealed_package.is_some()) || self.kind == SecretKind::BitlockerPackage
     }
 
     fn shown_at(&self) -> Text {
