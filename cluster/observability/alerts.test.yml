@@ -111,3 +111,17 @@ tests:
       - eval_time: 6m
         expr: *firing
         exp_samples: []
+
+  - name: the cluster is split for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="strongroom",instance="1"}', values: 1x20}
+      - {series: 'strongroom_cluster_split{job="strongroom",instance="1"}', values: 0x4 1x9 0x5}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="StrongroomClusterSplit",severity="critical"}', value: 1}
+      - eval_time: 16m
+        expr: *firing
+        exp_samples: []

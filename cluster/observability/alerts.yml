@@ -31,6 +31,15 @@ groups:
           summary: "No node knows a leader"
           description: "Nothing can be escrowed and no reveal put on record until a majority of the voters is in contact."
 
+      - alert: StrongroomClusterSplit
+        expr: strongroom_cluster_split{job="strongroom"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} knows of a second cluster with the same origin, or of a clone of a node"
+          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/recovery.md)."
+
       - alert: StrongroomNodeWithoutLeader
         expr: strongroom_raft_leader_known{job="strongroom"} == 0
         for: 1m
