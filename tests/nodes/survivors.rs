@@ -11,7 +11,7 @@ use strongroom::domain::command::{Action, Command};
 use strongroom::domain::credential::Subject;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{Identity, NodeId, RequestId, Role};
-use strongroom::domain::records::Source;
+use strongroom::domain::records::{AuditEvent, Source};
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::RecoverRequest;
 use strongroom::proto::peer::RelayRequest;
@@ -118,6 +118,11 @@ async fn without_a_quorum_a_stale_node_answers_with_what_another_survivor_has_an
         test.cluster.start(node).await.expect("started");
     }
     assert_eq!(recorded(&test, &five).await, once(&["by gRPC", "by portal"]));
+    for record in audit_after(&test, 1, ChainHead::default()).await {
+        if let AuditEvent::RevealReconciled { reveal, .. } = record.event {
+            assert_eq!(reveal.source.node, fresh, "the record names the node that decided: {reveal:?}");
+        }
+    }
 }
 
 /// A stale node may have signed in the namesake of a person.

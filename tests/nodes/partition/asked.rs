@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use strongroom::domain::ids::{KeyId, NodeId};
+use strongroom::domain::ids::KeyId;
 use strongroom::domain::journal::JournalPlace;
 
 use crate::common::Kept;
@@ -12,8 +12,6 @@ use crate::common::Kept;
 pub struct Attempt {
     /// By the profile of this name.
     pub by: &'static str,
-    /// At this node; `None` for whichever answered.
-    pub at: Option<NodeId>,
     pub key: KeyId,
     pub outcome: Outcome,
 }

@@ -102,7 +102,7 @@ impl Shared {
         for turn in 0.. {
             let (deposit, receipt) = self.kept(&mut chance);
             let reason = format!("seed {} {who} {turn}", self.seed);
-            self.begin(&reason, ADVANCED, at, receipt.key_id);
+            self.begin(&reason, ADVANCED, receipt.key_id);
             let answer = client.recover(receipt.key_id, &reason, None).await;
             if let Ok(recovered) = &answer {
                 assert!(same(&recovered.secret, &deposit.secret), "{reason}: another secret");
@@ -123,7 +123,7 @@ impl Shared {
                 _ => self.kept(&mut chance).1.key_id,
             };
             let reason = format!("seed {} in vain at node {node} {turn}", self.seed);
-            self.begin(&reason, HELPDESK, Some(node), key);
+            self.begin(&reason, HELPDESK, key);
             let answer = client.recover(key, &reason, Some(&another)).await;
             assert!(answer.is_err(), "{BROKEN}: {reason}: shown");
             self.end(&reason, answer);
@@ -134,8 +134,8 @@ impl Shared {
     }
 
     /// Noted before it is asked: no record may come from nowhere.
-    fn begin(&self, reason: &str, by: &'static str, at: Option<NodeId>, key: KeyId) {
-        let attempt = Attempt { by, at, key, outcome: Outcome::Unknown };
+    fn begin(&self, reason: &str, by: &'static str, key: KeyId) {
+        let attempt = Attempt { by, key, outcome: Outcome::Unknown };
         let before = self.asked().reveals.insert(reason.to_owned(), attempt);
         assert!(before.is_none(), "{reason} is given once");
     }

@@ -17,7 +17,7 @@ struct Record {
     sequence: u64,
     key: KeyId,
     by: Identity,
-    /// The node that was asked.
+    /// The node that decided: the one that was asked, or one ahead of it.
     at: NodeId,
     was_shown: bool,
 }
@@ -56,9 +56,8 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
         let attempt = asked.reveals.get(reason);
         let attempt = attempt.unwrap_or_else(|| panic!("nobody asked for this: {reason}: {records:?}"));
         for record in records {
-            let asked_so = record.key == attempt.key
-                && record.by.name == attempt.by
-                && attempt.at.is_none_or(|node| node == record.at);
+            let asked_so =
+                record.key == attempt.key && record.by.name == attempt.by && ALL.contains(&record.at);
             assert!(asked_so, "{reason}: asked as {attempt:?}, on record as {record:?}");
         }
     }
@@ -76,8 +75,7 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
 fn is_on_record(attempt: &Attempt, records: &[Record]) -> bool {
     let (shown, denied): (Vec<_>, Vec<_>) = records.iter().partition(|record| record.was_shown);
     // A node that did not have the key yet may have denied, once, what another one then showed.
-    let asked_nodes = if attempt.at.is_some() { 1 } else { ALL.len() };
-    if shown.len() > 1 || denied.len() > asked_nodes {
+    if shown.len() > 1 || denied.len() > ALL.len() {
         return false;
     }
     match (&attempt.outcome, shown.first()) {
