@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use prost_types::FileDescriptorSet;
 use tonic_prost_build::Builder;
 
-const SERVICES: [&str; 12] = [
+const SERVICES: [&str; 13] = [
     "strongroom/v1/access.proto",
     "strongroom/v1/audit.proto",
     "strongroom/v1/backup.proto",
@@ -14,6 +14,7 @@ const SERVICES: [&str; 12] = [
     "strongroom/v1/corrections.proto",
     "strongroom/v1/enrolment.proto",
     "strongroom/v1/escrow.proto",
+    "strongroom/v1/keyring.proto",
     "strongroom/v1/peer.proto",
     "strongroom/v1/policy.proto",
     "strongroom/v1/portal.proto",
@@ -31,7 +32,7 @@ const SECRET_MESSAGES: [&str; 5] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 40] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 42] = [
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
     ("BackupStatus", &[]),
@@ -62,6 +63,8 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 40] = [
     ("Members", &[]),
     ("NameFacts", &[("source", TEXT_OR_NULL)]),
     ("PersonFacts", &[("acts_as", TEXT_OR_NULL), ("subject", TEXT_OR_NULL)]),
+    ("RecipientFacts", &[("agreed_by", TEXT_OR_NULL), ("asked_by", TEXT_OR_NULL), ("plugin", TEXT_OR_NULL)]),
+    ("RecipientList", &[]),
     (
         "ReportHeader",
         &[

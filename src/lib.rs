@@ -7,7 +7,7 @@
 //! | room | what it is for |
 //! |---|---|
 //! | `main.rs` | flags to command to exit code; the only exit point |
-//! | [`cli`] | one file per command; prints, asks nothing, holds no domain logic |
+//! | [`cli`] | one file per command; prints, holds no domain logic; only the offline commands ask |
 //! | [`install`] | puts the program, its units and hooks on a machine, completely or not at all |
 //! | [`local_cluster`] | a cluster of processes on this machine: for `dev`, `demo`, tests and benches |
 //! | [`agent`] | the side of a Linux device: encrypts, takes over, rotates and proves LUKS2 volumes |

@@ -5,6 +5,7 @@ use crate::domain::audit::{self, ChainHead};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::KeyId;
 use crate::domain::lookup;
+use crate::domain::recipients::OfflineRecipients;
 use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::Rows as _;
@@ -26,6 +27,8 @@ pub struct BackupContents {
     pub cluster: ClusterRecord,
     /// The sealed keyring.
     pub keyring: KeyringRecord,
+    /// The offline recipients.
+    pub recipients: Vec<String>,
     /// The end of the audit trail.
     pub audit: ChainHead,
 }
@@ -46,6 +49,7 @@ impl BackupContents {
         }
         Ok(Self {
             keyring: rows.required(ONLY_ROW)?,
+            recipients: OfflineRecipients::in_use(&rows)?,
             audit: lookup::heads(&rows)?.audit,
             cluster,
             rows,

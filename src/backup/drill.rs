@@ -17,6 +17,7 @@ use crate::domain::state::{Rows as _, Table};
 use crate::raft::Node;
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::Member;
+use crate::seal::plugin_of;
 use crate::store::directory::DataDir;
 use crate::store::view::View;
 
@@ -30,7 +31,9 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
     let (sample, contents, directory) = apart(move || {
         // More than a restore needs: the node may write a snapshot and a backup meanwhile.
         check_room(&scratch, 6 * backup.snapshot.bytes())?;
-        let contents = BackupContents::verify(backup)?;
+        let mut contents = BackupContents::verify(backup)?;
+        // A plugin that hangs would block a thread of the running node, for a keyring that is thrown away.
+        contents.recipients.retain(|recipient| plugin_of(recipient).is_none());
         contents.verify_audit_chain()?;
         Ok((draw_sample(&contents)?, contents, DataDir::open_or_create(scratch)?))
     })

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! strongroom backup 1   a line, with the version of this layout
-//! {"cluster":…}         a line: the signed manifest, which names the hash of the snapshot
+//! {"cluster":…}         a line: the signed manifest, which names the hash of the snapshot and carries the CA
 //! snapshot              see `store::snapshot`
 //! ```
 //!
@@ -61,7 +61,7 @@ impl Backup {
             bytes: snapshot.bytes(),
             sha256: snapshot.sha256(),
         };
-        Ok(Self { manifest: Signed::new(manifest, tls)?, snapshot })
+        Ok(Self { manifest: Signed::carrying_ca(manifest, tls)?, snapshot })
     }
 
     /// The two lines before the snapshot.

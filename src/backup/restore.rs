@@ -94,7 +94,7 @@ fn first_commands(
 ) -> Result<[Command; 2], BackupError> {
     let (id, at, recipient) = (first.id, now(), first.recipient.clone());
     let Member { peer_address, api_address, zone, storage } = first.member.clone();
-    let recipients = vec![recipient.clone(), contents.cluster.offline_recipient.clone()];
+    let recipients = [vec![recipient.clone()], contents.recipients.clone()].concat();
     let restore = RestoreCluster {
         cluster,
         backup: contents.backup.manifest.point(),

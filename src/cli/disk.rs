@@ -14,7 +14,7 @@ pub(super) struct Disk {
     /// The data directory of a node, or a copy of it.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// The file of the offline identity that `init` wrote, or of another one that the keyring is sealed to.
+    /// The file of an identity that the keyring is sealed to, or - to type it or pipe it in.
     #[arg(long, value_name = "FILE")]
     identity: PathBuf,
 }
@@ -22,11 +22,13 @@ pub(super) struct Disk {
 impl Disk {
     /// Opens the directory. The copy has to be closed at the end.
     pub(super) async fn open(&self) -> Result<OfflineCopy, Failure> {
-        OfflineCopy::open(&self.data, &self.identity).await.map_err(|error| match error {
-            ServerError::Seal(_) => {
-                Failure::new(Exit::Invalid, format!("identity: {}", crate::error::chain(&error)))
-            }
-            error => error.into(),
-        })
+        OfflineCopy::open(&self.data, super::identity::load_identity(&self.identity)?).await.map_err(
+            |error| match error {
+                ServerError::Seal(_) => {
+                    Failure::new(Exit::Invalid, format!("identity: {}", crate::error::chain(&error)))
+                }
+                error => error.into(),
+            },
+        )
     }
 }

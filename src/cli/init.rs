@@ -41,7 +41,7 @@ impl InitCommand {
                 "{} is kept: it may belong to a cluster that was made all the same; start the server to see",
                 path.display()
             )),
-            (ServerError::Seal(cause @ SealError::Recipient { .. }), None) => {
+            (ServerError::Seal(cause @ (SealError::Recipient { .. } | SealError::Plugin { .. })), None) => {
                 Failure::new(Exit::Invalid, format!("offline_recipient: {cause}"))
             }
             (error, path) => {

@@ -44,7 +44,7 @@ pub(super) fn stdin_unbuffered() -> io::Result<File> {
 }
 
 /// Reads a secret from `source`, which errors call `name`.
-fn read(field: &str, name: &str, source: io::Result<impl Read>) -> Result<Secret, Failure> {
+pub(super) fn read(field: &str, name: &str, source: io::Result<impl Read>) -> Result<Secret, Failure> {
     let invalid = |what: String| Failure::new(Exit::Invalid, format!("{field}: {what}"));
     // Allocated at full size: a growing buffer would leave copies behind that are never wiped.
     let mut bytes = Zeroizing::new(Vec::with_capacity(INPUT_MAX_BYTES + 1));

@@ -21,6 +21,7 @@ mod expiry;
 mod failure;
 mod find;
 mod health;
+mod identity;
 mod import;
 mod init;
 mod input;
@@ -46,6 +47,7 @@ mod sample;
 mod server;
 mod status;
 mod steps;
+mod terminal;
 mod whole_file;
 
 use std::ffi::OsString;

@@ -18,6 +18,7 @@ use crate::proto::compliance_service_client::ComplianceServiceClient;
 use crate::proto::correction_service_client::CorrectionServiceClient;
 use crate::proto::enrolment_service_client::EnrolmentServiceClient;
 use crate::proto::escrow_service_client::EscrowServiceClient;
+use crate::proto::keyring_service_client::KeyringServiceClient;
 use crate::proto::policy_service_client::PolicyServiceClient;
 use crate::proto::portal_service_client::PortalServiceClient;
 use crate::proto::recovery_service_client::RecoveryServiceClient;
@@ -131,6 +132,11 @@ unary! {
         import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
+    }
+    KeyringServiceClient {
+        add_recipient(AddRecipientRequest) -> RecipientList;
+        list_recipients(ListRecipientsRequest) -> RecipientList;
+        remove_recipients(RemoveRecipientsRequest) -> RecipientList;
     }
     PolicyServiceClient {
         decide_approval(DecideApprovalRequest) -> DecideApprovalResponse;

@@ -58,7 +58,7 @@ pub struct RestoreCluster {
     pub backup: BackupPoint,
     /// The only member.
     pub node: NodeRecord,
-    /// The keyring with a new data key, sealed to that member and the offline identity.
+    /// The keyring with a new data key, sealed to that member and the offline recipients.
     pub keyring: KeyringRecord,
 }
 

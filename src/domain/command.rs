@@ -15,6 +15,7 @@ use super::ids::{
 };
 use super::inventory::ImportedMachine;
 use super::journal::JournalEntry;
+use super::recipients::RecipientChange;
 use super::records::{Fingerprint, KeyHistory, KeyRecord, KeyringRecord, NodeRecord, Sealed, Source};
 use super::secrets::SecretKind;
 
@@ -114,6 +115,8 @@ pub enum Action {
     ExpireAudit,
     /// Import, correct or erase, with the sealings that apply has asked for.
     Filing(Filing, Vec<SealedCopy>),
+    /// Add or remove offline recipients, with the next keyring once apply has asked for it.
+    ChangeRecipients(RecipientChange, Option<KeyringRecord>),
 }
 
 impl Action {
@@ -176,6 +179,7 @@ impl Action {
             Self::Access(_) => "access",
             Self::ExpireAudit => "expire-audit",
             Self::Filing(..) => "filing",
+            Self::ChangeRecipients(..) => "change-recipients",
         }
     }
 }
@@ -287,7 +291,7 @@ pub struct RecoverCluster {
     pub cluster: ClusterId,
     /// The node that goes on. Every other registered node has departed.
     pub survivor: NodeId,
-    /// The keyring with a new data key, sealed to the survivor and the offline recipient alone. It must
+    /// The keyring with a new data key, sealed to the survivor and the offline recipients alone. It must
     /// directly follow the stored generation.
     pub keyring: KeyringRecord,
 }

@@ -65,7 +65,7 @@ impl FeatureLevel {
     pub fn required_by(command: &Command) -> Self {
         match &command.action {
             _ if !command.by.is_plain() => Self::VERSION_0_2,
-            Action::Access(_) | Action::Filing(..) | Action::ExpireAudit => Self::VERSION_0_2,
+            Action::Access(_) | Action::ChangeRecipients(..) | Action::Filing(..) | Action::ExpireAudit => Self::VERSION_0_2,
             Action::SetPolicy(set) if Policy::from_json(&set.policy).is_ok_and(|policy| !policy.is_released()) => {
                 Self::VERSION_0_2
             }

@@ -35,6 +35,7 @@
 //! | [`audit`] | the hash chain of audit records, its exports and their check |
 //! | [`backup`] | the last verified backup and the last drill of each node |
 //! | [`lineage`] | the clusters that this one has replaced |
+//! | [`recipients`] | the offline recipients of the keyring |
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`memory`] | a state in memory, for tests |
 
@@ -65,6 +66,7 @@ mod named;
 pub mod names;
 pub mod people;
 pub mod policy;
+pub mod recipients;
 pub mod records;
 pub mod reports;
 pub mod rotation;

@@ -22,6 +22,8 @@ pub enum Operation {
     ChangeAssignments,
     /// Add, promote, demote, remove or replace a member, or move the leadership.
     ChangeMembership,
+    /// Add and remove offline recipients.
+    ChangeRecipients,
     /// Rename, merge, retire and purge machines, move and withdraw keys, and forget people.
     Correct,
     /// Challenge every member to prove that it holds a key.
@@ -66,7 +68,7 @@ pub enum Operation {
     SetCompliancePolicy,
     /// Replace the policy of reveals.
     SetPolicy,
-    /// See the policy of reveals.
+    /// See the policy of reveals, and the offline recipients.
     ShowPolicy,
     /// Seal stored keys under the current data key, and drop older ones. No RPC: the leader does it.
     Reseal,
@@ -85,6 +87,7 @@ named!(Operation:
     BackUp = "make or test backups",
     ChangeAssignments = "change assignments",
     ChangeMembership = "change the membership",
+    ChangeRecipients = "change the offline recipients",
     Correct = "correct or erase machines, keys and people",
     Custody = "ask for custody",
     DecideExemption = "decide about exemptions",
@@ -172,6 +175,7 @@ pub fn allows(role: Role, operation: Operation) -> bool {
             operation,
             Approve
                 | ChangeAssignments
+                | ChangeRecipients
                 | Correct
                 | ListImports
                 | UndoImport
@@ -220,20 +224,20 @@ mod tests {
     fn each_role_may_do_exactly_what_the_table_says() {
         // One column for each operation, in the order of `Operation::ALL`.
         let table = [
-            // approve back-up change-assignments change correct custody decide-exemption escrow escrow-many find init keep-backups
+            // approve back-up change-assignments change recipients correct custody decide-exemption escrow escrow-many find init keep-backups
             // list-imports enrolment
             // raise read-assignments read-audit read-compliance reconcile recover recover-cluster report-compliance
             // report-compliance-many request-exemption reseal rotate salvage set-compliance-policy set-policy
             // show-policy status undo-import
-            (Role::Agent, ".......x.............x........x."),
-            (Role::Auditor, ".....x...x..x..xxx...........xx."),
-            (Role::Helpdesk, ".....x...x.......x.x...x.....xx."),
-            (Role::HelpdeskAdvanced, "x....x...x.....x.x.x...x.....xx."),
-            (Role::Importer, ".......xx...x........xx.......xx"),
-            (Role::Node, "..........xx..x...x.x...x.x....."),
-            (Role::Officer, "x.x.xxx..x..xx.x.x.......xxxxxxx"),
-            (Role::Operator, ".x.x.x...xx....x.x.....x.x...xx."),
-            (Role::SelfService, ".........x.........x..........x."),
+            (Role::Agent, "........x.............x........x."),
+            (Role::Auditor, "......x...x..x..xxx...........xx."),
+            (Role::Helpdesk, "......x...x.......x.x...x.....xx."),
+            (Role::HelpdeskAdvanced, "x.....x...x.....x.x.x...x.....xx."),
+            (Role::Importer, "........xx...x........xx.......xx"),
+            (Role::Node, "...........xx..x...x.x...x.x....."),
+            (Role::Officer, "x.x.xxxx..x..xx.x.x.......xxxxxxx"),
+            (Role::Operator, ".x.x..x...xx....x.x.....x.x...xx."),
+            (Role::SelfService, "..........x.........x..........x."),
         ];
         assert_eq!(table.map(|(role, _)| role), Role::ALL);
         for (role, row) in table {

@@ -80,7 +80,8 @@ pub struct ClusterRecord {
     pub name: ClusterName,
     /// When the cluster was initialised.
     pub created_at: Timestamp,
-    /// The organisation's offline recovery recipient (an age X25519 public key).
+    /// The offline recipient that `init` was given. [`OfflineRecipients`](super::recipients::OfflineRecipients) has the
+    /// current ones.
     pub offline_recipient: String,
 }
 

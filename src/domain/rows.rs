@@ -20,6 +20,7 @@ use super::journal::JournalPlace;
 use super::lineage::Lineage;
 use super::names::MachineName;
 use super::people::{Person, PersonIndex};
+use super::recipients::OfflineRecipients;
 use super::records::{
     Approval, AuditRecord, ClusterRecord, DenialTally, DepartedNode, ExemptionTally, FeatureLevelRecord,
     Fingerprint, KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord,
@@ -148,6 +149,7 @@ row!(MachineName, MachineName, |row| {
 });
 row!(MachineRecord, Machine, |machine| machine.id.row_key());
 row!(NodeRecord, Node, |node| number_key(node.id));
+row!(OfflineRecipients, OfflineRecipients, |_| ONLY_ROW.to_vec());
 row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number));
 row!(Person, Person, |person| person.id.0.as_bytes().to_vec());
 row!(PersonIndex, PersonIndex, |row| row.key.as_bytes().to_vec());

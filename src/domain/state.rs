@@ -112,6 +112,8 @@ pub enum Table {
     KeySources = 44,
     /// Id (16 bytes): imports.
     Import = 45,
+    /// One row: the offline recipients, once they were changed.
+    OfflineRecipients = 46,
 }
 
 /// A type of row.

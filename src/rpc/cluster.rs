@@ -89,6 +89,7 @@ impl Context {
         let mut concerns: Vec<_> =
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
         concerns.extend(self.lone_successor()?);
+        concerns.extend(super::keyring::plugin_concerns(&nodes));
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
@@ -161,6 +162,7 @@ impl Context {
             journal_begun_anew: journal.begun_anew,
             keys_not_opened: opening.unopened,
             not_opened: opening.named.iter().map(ToString::to_string).collect(),
+            missing_plugins: self.missing_plugins(),
             opening_fault: opening.fault,
             opened_all_at_ms: opening.complete.map(|pass| pass.at.0),
             keys_opened: opening.complete.map_or(0, |pass| pass.opened),

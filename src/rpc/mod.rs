@@ -20,6 +20,7 @@ mod escrow_many;
 mod filing;
 pub mod guard;
 pub mod health;
+mod keyring;
 mod labels;
 mod machines;
 mod membership;

@@ -37,6 +37,7 @@ pub(super) enum Remedy {
     Log(NodeId),
     NodeKey(NodeId),
     PlainIdentity,
+    Plugin(NodeId),
     Quorum,
     Renew(NodeId),
     Restart(NodeId),
@@ -121,6 +122,13 @@ impl Remedy {
                 step(
                     "Or, if the disks and all their images are encrypted, put this in the section [identity]",
                     "accept_plain_file = true",
+                ),
+            ],
+            Self::Plugin(node) => vec![
+                at(node, "install the plugin", "install age-plugin-NAME /usr/local/bin/"),
+                step(
+                    "Or remove the recipient that needs it",
+                    "strongroom keyring recipient remove RECIPIENT",
                 ),
             ],
             Self::Quorum => vec![step(

@@ -17,6 +17,7 @@ use crate::proto::RefusedRecord;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::raft::network::PeerError;
+use crate::seal::SealError;
 use crate::store::StoreError;
 
 impl From<NodeError> for Status {
@@ -52,6 +53,7 @@ impl From<NodeError> for Status {
             NodeError::Store(StoreError::Abandoned | StoreError::Busy | StoreError::Closed) => {
                 Code::Unavailable
             }
+            NodeError::Keyring(SealError::Plugin { .. }) => Code::FailedPrecondition,
             NodeError::Keyring(_) | NodeError::State(_) | NodeError::Store(_) => Code::Internal,
         };
         if code == Code::Internal {
@@ -63,6 +65,11 @@ impl From<NodeError> for Status {
         let status = Self::new(code, chain(&error));
         match &error {
             NodeError::Change(refused) => with(status, HINT_KEY, &refused.instead),
+            NodeError::Keyring(SealError::Plugin { .. }) => with(
+                status,
+                HINT_KEY,
+                "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
+            ),
             NodeError::NoCluster => with(status, HINT_KEY, "add this node with: strongroom member add"),
             NodeError::NoRoom(_) => {
                 with(status, HINT_KEY, "make room on these disks; writes resume by themselves")

@@ -20,6 +20,8 @@ pub enum SealError {
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
+    #[error("expected one line of AGE-SECRET-KEY-1… or AGE-PLUGIN-…, but {0}")]
+    IdentityMalformed(&'static str),
     /// The sealed keyring was changed or cut short, or is no age file.
     #[error("the keyring is damaged")]
     KeyringDamaged(#[source] age::DecryptError),
@@ -41,7 +43,11 @@ pub enum SealError {
     /// The keyring is not sealed to this identity: the node is not a member, or was removed.
     #[error("the keyring is not sealed to this identity")]
     NotARecipient,
-    #[error("recipient {recipient:?}: not an age X25519 public key (age1…): {reason}")]
+    /// The age plugin of an offline recipient or identity is missing, or has failed.
+    #[error("{program}: {reason}")]
+    Plugin { program: String, reason: String },
+    /// The message leaves the text out: it may be an identity that was given by mistake.
+    #[error("not an age public key (age1…): {reason}")]
     Recipient { recipient: String, reason: &'static str },
     /// A sealed record does not authenticate: it was changed or cut short, or belongs to another key.
     #[error("the sealed record of key {key_id} was changed or belongs to another key")]

@@ -1,24 +1,23 @@
 //! The keyring: the data keys of one cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{Read, Write};
 
-use age::x25519::Recipient;
 use aws_lc_rs::rand;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
 use super::error::SealError;
-use super::node_key::NodeKey;
-use super::recipient;
+use super::offline_identity::Opener;
+use super::recipient::Recipient;
 
 /// Bytes of every key in the keyring (AES-256, HMAC-SHA-256).
 pub(super) const KEY_BYTES: usize = 32;
 /// Most data keys in a keyring. Every rotation adds one, and so does every removal of a node.
 pub const DATA_KEYS_MAX: usize = 1_024;
-/// Largest sealed keyring that is opened, in bytes. It has room for the largest plaintext (37 KiB) and far
-/// more recipients than a cluster has members.
+/// Largest sealed keyring that is opened, in bytes. It has room for the largest plaintext (37 KiB), the
+/// output of every plugin (128 KiB), and far more recipients than a cluster has members.
 const SEALED_KEYRING_MAX_BYTES: usize = 256 * 1_024;
 
 /// A key in memory. It stays in one place on the heap, is wiped when dropped, and is never printed.
@@ -71,8 +70,8 @@ impl Keyring {
     /// # Errors
     /// [`SealError::NotARecipient`] if it is not sealed to `identity`; [`SealError::KeyringDamaged`],
     /// [`SealError::KeyringMalformed`] or [`SealError::KeyringUnknownFormat`] if [`Keyring::seal_to`] did not
-    /// write it.
-    pub fn open(age_file: &[u8], identity: &NodeKey) -> Result<Self, SealError> {
+    /// write it; [`SealError::Plugin`] if the plugin of the identity fails.
+    pub fn open(age_file: &[u8], identity: &impl Opener) -> Result<Self, SealError> {
         if age_file.len() > SEALED_KEYRING_MAX_BYTES {
             return Err(SealError::KeyringMalformed("it is larger than any keyring"));
         }
@@ -81,8 +80,15 @@ impl Keyring {
             error => SealError::KeyringDamaged(error),
         };
         let decryptor = age::Decryptor::new_buffered(age_file).map_err(damaged)?;
-        let identity: &dyn age::Identity = identity.age();
-        let mut reader = decryptor.decrypt(std::iter::once(identity)).map_err(damaged)?;
+        let mut reader =
+            decryptor.decrypt(std::iter::once(identity.age_identity())).map_err(|error| match error {
+                // The header is read by now, so only a plugin does I/O.
+                age::DecryptError::Plugin(_) | age::DecryptError::Io(_) => SealError::Plugin {
+                    program: "its plugin".to_owned(),
+                    reason: error.to_string().trim().to_owned(),
+                },
+                error => damaged(error),
+            })?;
         // The plaintext is shorter than the file, so with this capacity the buffer never moves, and leaves no
         // unwiped copy of the keys.
         let mut plaintext = Zeroizing::new(Vec::with_capacity(age_file.len()));
@@ -90,23 +96,33 @@ impl Keyring {
         Self::decode(&plaintext)
     }
 
-    /// Seals the keyring to each of `recipients` (age X25519 public keys): those of the members and the
-    /// offline one. Duplicates are ignored. Returns a binary age file.
+    /// Seals the keyring to each of `recipients` (age public keys): those of the members and the offline ones.
+    /// Duplicates are ignored. Returns a binary age file. Blocks while plugins run.
     ///
     /// # Errors
     /// [`SealError::NoRecipients`] if there are none, [`SealError::Recipient`] with the first that does not
-    /// parse, [`SealError::Encrypt`] if age refuses.
+    /// parse, [`SealError::Plugin`] with the first whose plugin fails, [`SealError::Encrypt`] if age refuses.
     pub fn seal_to(&self, recipients: &[String]) -> Result<Vec<u8>, SealError> {
-        let mut distinct: Vec<Recipient> = Vec::with_capacity(recipients.len());
-        for text in recipients {
-            let recipient = recipient::parse(text)?;
-            if !distinct.contains(&recipient) {
-                distinct.push(recipient);
-            }
-        }
+        let (age_file, failures) = self.seal_despite_plugins(recipients)?;
+        failures.into_iter().next().map_or(Ok(age_file), Err)
+    }
+
+    /// As [`Keyring::seal_to`], but it leaves out the recipients whose plugins fail, and returns those failures.
+    ///
+    /// # Errors
+    /// The others of [`Keyring::seal_to`].
+    pub fn seal_despite_plugins(
+        &self,
+        recipients: &[String],
+    ) -> Result<(Vec<u8>, Vec<SealError>), SealError> {
+        let mut seen = BTreeSet::new();
+        let distinct = recipients.iter().filter(|text| seen.insert(text.to_ascii_lowercase()));
+        let mut distinct = distinct.map(|text| Recipient::parse(text)).collect::<Result<Vec<_>, _>>()?;
         if distinct.is_empty() {
             return Err(SealError::NoRecipients);
         }
+        // age gives up at the first malformed stanza of its kind. So those of plugins come last.
+        distinct.sort_by_key(|recipient| matches!(recipient, Recipient::Plugin(..)));
         let encryptor = age::Encryptor::with_recipients(
             distinct.iter().map(|recipient| recipient as &dyn age::Recipient),
         )
@@ -116,7 +132,7 @@ impl Keyring {
         let mut writer = encryptor.wrap_output(&mut age_file).map_err(io)?;
         writer.write_all(&self.encode()).map_err(io)?;
         writer.finish().map_err(io)?;
-        Ok(age_file)
+        Ok((age_file, distinct.into_iter().filter_map(Recipient::into_failure).collect()))
     }
 
     /// The version of the data key that new secrets are sealed with.

@@ -8,9 +8,9 @@
 //! There are three layers of keys:
 //!
 //! 1. Every node has a private [`NodeKey`] (an age X25519 identity), which never leaves it. The organisation
-//!    keeps an offline one of the same kind ([`offline_identity`]).
+//!    keeps one or more [`OfflineIdentity`]s, of the same kind or of an age plugin.
 //! 2. The [`Keyring`] holds the cluster's data keys. It is replicated as an age file, sealed to the
-//!    recipients of all members and to the offline one. Any single one of them opens it, and nobody else.
+//!    recipients of all members and to the offline ones. Any single one of them opens it, and nobody else.
 //! 3. Every record is sealed under its own key, derived from a data key and the place of the record
 //!    ([`SealContext`]). A record that is moved to another place does not open.
 //!
@@ -28,6 +28,8 @@ mod keyring;
 mod keyring_format;
 mod manifest;
 mod node_key;
+mod offline_identity;
+mod plugin;
 pub mod receipt;
 mod recipient;
 mod resealed;
@@ -41,7 +43,8 @@ pub use keyring::{DATA_KEYS_MAX, Keyring};
 pub use keyring_format::KEYRING_FORMAT_VERSION;
 pub use manifest::Manifest;
 pub use node_key::{NodeKey, offline_identity};
-pub use recipient::is_recipient;
+pub use offline_identity::{OfflineIdentity, Opener};
+pub use recipient::{is_recipient, missing_plugins, offline_recipient, plugin_of};
 pub use resealed::{Resealed, context_of};
 pub use sealed::{Part, SealContext};
 pub use signed::{Signed, Statement, StatementError};

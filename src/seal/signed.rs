@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::group::{self, PROOF_MAX_HASHES};
 use super::json::{base64, base64_list};
 use crate::domain::ids::{ClusterName, Identity, Role};
-use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
+use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors, verify_with_carried};
 
 /// Most certificates in one statement.
 const CERTIFICATES_MAX: usize = 8;
@@ -86,9 +86,37 @@ impl<T: Statement> Signed<T> {
         Ok(Self { statement, signature, certificates, proof: Vec::new() })
     }
 
+    /// As [`Signed::new`], with the certificate of the CA after the signer's chain. Readers that do not expect it take
+    /// it for an intermediate CA that they do not need.
+    pub fn carrying_ca(statement: T, tls: &Tls) -> Result<Self, TlsError> {
+        let mut certificates = Vec::new();
+        let (signature, _) = tls.sign(|chain| {
+            certificates = chain.to_vec();
+            let ca = tls.trust().authority_of(chain, statement.signing_time());
+            certificates.extend(ca.filter(|ca| chain.last() != Some(ca) && chain.len() < CERTIFICATES_MAX));
+            signed_bytes(&statement, &certificates)
+        })?;
+        Ok(Self { statement, signature, certificates, proof: Vec::new() })
+    }
+
     /// Checks the signature against the CAs, and that the signer is the node of the cluster that the
     /// statement names.
     pub fn verify(&self, trust: &TrustAnchors) -> Result<(), StatementError> {
+        self.verify_by(|certificates, bytes, signature, time| {
+            trust.verify_signed(certificates, bytes, signature, time)
+        })
+    }
+
+    /// As [`Signed::verify`], against the last certificate of the statement itself. This proves nothing unless the
+    /// caller knows that certificate.
+    pub fn verify_with_carried(&self) -> Result<(), StatementError> {
+        self.verify_by(verify_with_carried)
+    }
+
+    fn verify_by(
+        &self,
+        signer_of: impl FnOnce(&[Vec<u8>], &[u8], &[u8], SigningTime) -> Result<Identity, TlsError>,
+    ) -> Result<(), StatementError> {
         let Self { statement, signature, certificates, proof } = self;
         if certificates.len() > CERTIFICATES_MAX {
             return Err(StatementError::TooManyCertificates { found: certificates.len() });
@@ -98,8 +126,7 @@ impl<T: Statement> Signed<T> {
         } else {
             group::signed_bytes(statement, proof, certificates).ok_or(StatementError::MalformedProof)?
         };
-        let signer = trust
-            .verify_signed(certificates, &bytes, signature, statement.signing_time())
+        let signer = signer_of(certificates, &bytes, signature, statement.signing_time())
             .map_err(StatementError::Unverified)?;
         let (named, cluster) = statement.signer();
         if signer != *named {

@@ -15,6 +15,7 @@ use crate::proto::compliance_service_server::ComplianceServiceServer;
 use crate::proto::correction_service_server::CorrectionServiceServer;
 use crate::proto::enrolment_service_server::EnrolmentServiceServer;
 use crate::proto::escrow_service_server::EscrowServiceServer;
+use crate::proto::keyring_service_server::KeyringServiceServer;
 use crate::proto::peer::peer_service_server::PeerServiceServer;
 use crate::proto::policy_service_server::PolicyServiceServer;
 use crate::proto::portal_service_server::PortalServiceServer;
@@ -23,7 +24,7 @@ use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
 use crate::rpc::{API_MESSAGE_MAX_BYTES, Context};
 
 /// The services that gRPC health reports on. The empty name is the node as a whole.
-const HEALTH_NAMES: [&str; 12] = [
+const HEALTH_NAMES: [&str; 13] = [
     "",
     <AccessServiceServer<Context> as NamedService>::NAME,
     <AuditServiceServer<Context> as NamedService>::NAME,
@@ -33,6 +34,7 @@ const HEALTH_NAMES: [&str; 12] = [
     <CorrectionServiceServer<Context> as NamedService>::NAME,
     <EnrolmentServiceServer<Context> as NamedService>::NAME,
     <EscrowServiceServer<Context> as NamedService>::NAME,
+    <KeyringServiceServer<Context> as NamedService>::NAME,
     <PolicyServiceServer<Context> as NamedService>::NAME,
     <PortalServiceServer<Context> as NamedService>::NAME,
     <RecoveryServiceServer<Context> as NamedService>::NAME,
@@ -87,6 +89,7 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (GrpcServices, H
         .with(service!(ComplianceServiceServer))
         .with(service!(EnrolmentServiceServer))
         .with(service!(EscrowServiceServer))
+        .with(service!(KeyringServiceServer))
         .with(service!(PolicyServiceServer))
         .with(service!(PortalServiceServer))
         .with(service!(RecoveryServiceServer))

@@ -15,7 +15,7 @@ use crate::domain::lookup::{self, FoundKeys, LookupError, Query};
 use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord, LogPosition};
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::{NodeError, StopReason};
-use crate::seal::{Keyring, NodeKey, Part, SealError, context_of};
+use crate::seal::{Keyring, OfflineIdentity, Part, SealError, context_of};
 use crate::secret::Secret;
 use crate::store::StoreError;
 use crate::store::directory::{DataDir, holds_data};
@@ -30,7 +30,7 @@ pub struct OfflineCopy {
     storage: Storage,
     keyring: Keyring,
     cluster: ClusterRecord,
-    identity: NodeKey,
+    identity: OfflineIdentity,
     /// Locked for as long as the storage is open.
     directory: DataDir,
 }
@@ -62,11 +62,10 @@ impl OfflineCopy {
     /// all entries known to be committed. It changes no entry, vote or member.
     ///
     /// # Errors
-    /// [`ServerError::Seal`] if the identity cannot be read, or does not open the keyring;
+    /// [`ServerError::Seal`] if the identity does not open the keyring;
     /// [`ServerError::Store`] if the directory holds no storage, or one that is in use or cannot be opened;
     /// [`ServerError::Node`] if it belongs to no cluster, or to one whose commands this release cannot apply.
-    pub async fn open(data_dir: &Path, identity: &Path) -> Result<Self, ServerError> {
-        let key = NodeKey::load(identity)?;
+    pub async fn open(data_dir: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
         // A wrong path must not become an empty data directory.
         if !holds_data(data_dir) {
             let reason = "holds no data of a node".to_owned();
@@ -86,7 +85,7 @@ impl OfflineCopy {
     async fn read(
         directory: &DataDir,
         storage: &Storage,
-        key: &NodeKey,
+        key: &OfflineIdentity,
     ) -> Result<(ClusterRecord, Keyring), ServerError> {
         storage.replay_committed().await?;
         let mut found = Self::records_in(&storage.machine.view()?)?;
@@ -172,7 +171,10 @@ impl OfflineCopy {
 
 impl OfflineState {
     /// `None` for a state without a keyring, which has no keys.
-    fn open(rows: Result<Transaction, StoreError>, identity: &NodeKey) -> Result<Option<Self>, ServerError> {
+    fn open(
+        rows: Result<Transaction, StoreError>,
+        identity: &OfflineIdentity,
+    ) -> Result<Option<Self>, ServerError> {
         let rows = rows?;
         let Some(record) = lookup::keyring(&rows).map_err(NodeError::from)? else { return Ok(None) };
         Ok(Some(Self { keyring: Keyring::open(&record.age_file, identity)?, rows }))

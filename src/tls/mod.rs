@@ -9,6 +9,7 @@
 
 mod bundle;
 pub mod ca;
+mod carried;
 mod certificate;
 mod credentials;
 mod enrolment;
@@ -50,6 +51,7 @@ use hello::HelloObserver;
 use verifier::{Expected, PeerVerifier, client_config};
 
 pub use bundle::{BundleChange, change_bundle};
+pub use carried::{fingerprint, verify_with_carried};
 pub use certificate::CertificateFacts;
 pub use enrolment::{DeviceKey, EnrolmentKey};
 pub use error::{CertificateFault, TlsError};

@@ -10,6 +10,7 @@ mod held;
 mod load;
 mod logs;
 mod seeded;
+mod terminal;
 
 pub mod network;
 pub mod peers;
@@ -39,6 +40,7 @@ pub use self::held::*;
 pub use self::load::*;
 pub use self::logs::*;
 pub use self::seeded::*;
+pub use self::terminal::*;
 
 /// The three voters of a test cluster.
 pub const ALL: [NodeId; 3] = [1, 2, 3];

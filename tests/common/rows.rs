@@ -10,6 +10,7 @@ use strongroom::domain::lineage::Lineage;
 use strongroom::domain::memory::Memory;
 use strongroom::domain::names::MachineName;
 use strongroom::domain::people::{Person, PersonIndex};
+use strongroom::domain::recipients::OfflineRecipients;
 use strongroom::domain::records::*;
 use strongroom::domain::rows::*;
 use strongroom::domain::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
@@ -45,6 +46,6 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     compare!(AuditExpiry, AuditRecord, RequestRow, RequestSlot, RevealTally, DenialTally, ExemptionTally);
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
     compare!(MachineAccess, Person, PersonIndex, Lineage);
-    compare!(SecretRecord, IndexProgress, KeySources, ImportLog);
+    compare!(SecretRecord, IndexProgress, KeySources, ImportLog, OfflineRecipients);
     (rows != known).then(|| format!("{rows} rows are counted, and there are {known}"))
 }

@@ -167,7 +167,8 @@ fn offered(n: u64, fingerprint: Vec<u8>) -> LostKey {
 async fn a_node_takes_back_no_secret_that_the_cluster_never_had() {
     let mut test = one_node().await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
-    let copy = OfflineCopy::open(&data(&test, 1), &test.cluster.layout().offline_identity()).await;
+    let identity = strongroom::seal::NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
+    let copy = OfflineCopy::open(&data(&test, 1), identity.into()).await;
     let copy = copy.expect("it opens");
     let mark = copy.states().expect("listed").next().expect("one").expect("it opens").mark().to_vec();
     copy.close().await.expect("closed");

@@ -14,7 +14,7 @@ use crate::cli::output::facts;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
-use crate::seal::Manifest;
+use crate::seal::{Manifest, Signed};
 use crate::store::snapshot::SnapshotHash;
 
 /// Most attempts at a file, if nodes go away while they send it.
@@ -126,8 +126,8 @@ async fn receive(
     mut download: BackupDownload,
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
     printer: Printer,
-) -> Result<Manifest, Failure> {
-    let manifest = Backup::manifest_in(&download.heading)?.statement;
+) -> Result<Signed<Manifest>, Failure> {
+    let manifest = Backup::manifest_in(&download.heading)?;
     if !manifest.quorum {
         printer.note("warning: no quorum confirms this backup: it may lack acknowledged writes");
     }

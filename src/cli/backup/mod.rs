@@ -3,24 +3,23 @@
 mod create;
 mod drill;
 mod hook;
+mod origin;
 mod restore;
 mod show;
 mod verify;
-
-use std::path::Path;
 
 use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde::Serialize;
 
+use super::identity::{load_identity, wrong_identity};
 use super::output::age;
-use super::{Exit, Failure, Global, Printer};
+use super::{Failure, Global, Printer};
 use crate::backup::BackupContents;
 use crate::domain::ids::{ClusterId, ClusterName, NodeId};
 use crate::domain::state::Table;
-use crate::error::chain;
 use crate::raft::now;
-use crate::seal::{Keyring, Manifest, NodeKey, SealError};
+use crate::seal::{Keyring, Manifest, OfflineIdentity, Signed};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
@@ -61,6 +60,8 @@ struct BackupReport {
     index: u64,
     digest: String,
     state_bytes: u64,
+    /// `None` if the backup does not carry its CA.
+    ca_fingerprint: Option<String>,
     /// Known once the state is read.
     #[serde(flatten)]
     counts: Option<BackupCounts>,
@@ -72,10 +73,11 @@ struct BackupCounts {
     machines: u64,
     compliance_reports: u64,
     audit_records: u64,
+    offline_recipients: Vec<String>,
 }
 
 impl BackupReport {
-    fn of_manifest(manifest: &Manifest) -> Self {
+    fn of_manifest(manifest: &Signed<Manifest>) -> Self {
         Self {
             cluster: manifest.cluster,
             cluster_name: manifest.node.cluster.clone(),
@@ -86,6 +88,7 @@ impl BackupReport {
             index: manifest.index,
             digest: manifest.digest.clone(),
             state_bytes: manifest.bytes,
+            ca_fingerprint: origin::carried_ca(manifest),
             counts: None,
         }
     }
@@ -94,7 +97,9 @@ impl BackupReport {
         let [keys, machines, compliance_reports, audit_records] =
             [Table::Key, Table::Machine, Table::Compliance, Table::Audit]
                 .map(|table| contents.rows.count(table));
-        let counts = Some(BackupCounts { keys, machines, compliance_reports, audit_records });
+        let offline_recipients = contents.recipients.clone();
+        let counts =
+            Some(BackupCounts { keys, machines, compliance_reports, audit_records, offline_recipients });
         Self { counts, ..Self::of_manifest(&contents.backup.manifest) }
     }
 
@@ -112,27 +117,21 @@ impl BackupReport {
                 format!("entry {}, digest {:.12}, {}", self.index, self.digest, HumanBytes(self.state_bytes)),
             ),
         ];
-        if let Some(BackupCounts { keys, machines, compliance_reports, audit_records }) = self.counts {
+        facts.extend(self.ca_fingerprint.clone().map(|fingerprint| ("CA", fingerprint)));
+        if let Some(BackupCounts { keys, machines, compliance_reports, audit_records, offline_recipients }) =
+            &self.counts
+        {
             facts.push(("holds", format!("keys: {keys}, machines: {machines}\ncompliance reports: {compliance_reports}, audit records: {audit_records}")));
+            facts.push(("offline", offline_recipients.join("\n")));
         }
         facts
     }
 }
 
-/// Read before the backup, so that a wrong path is found at once.
-fn load_identity(path: &Path) -> Result<NodeKey, Failure> {
-    NodeKey::load(path).map_err(wrong_identity)
-}
-
-fn open_keyring(contents: &BackupContents, identity: &NodeKey) -> Result<Keyring, Failure> {
+fn open_keyring(contents: &BackupContents, identity: &OfflineIdentity) -> Result<Keyring, Failure> {
     Keyring::open(&contents.keyring.age_file, identity).map_err(|error| {
-        wrong_identity(error).with_hint(format!(
-            "give --identity FILE with the offline identity of {}",
-            contents.cluster.offline_recipient
-        ))
+        let recipients = contents.recipients.join(" or ");
+        wrong_identity(error)
+            .with_hint(format!("give --identity FILE with the offline identity of {recipients}"))
     })
-}
-
-fn wrong_identity(error: SealError) -> Failure {
-    Failure::new(Exit::Invalid, format!("identity: {}", chain(&error)))
 }

@@ -1,17 +1,20 @@
 //! `strongroom backup restore`: shows what a restore brings back and what it loses, and does it.
 
-use std::path::PathBuf;
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Serialize;
 
+use super::origin::Origin;
 use super::{BackupReport, load_identity, open_keyring};
-use crate::backup::{Backup, BackupContents};
+use crate::backup::BackupContents;
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::{facts, line, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 use crate::config::Config;
 use crate::domain::ids::{ClusterId, MachineId, NodeId};
+use crate::seal::missing_plugins;
 use crate::server::restore::{self, OldMember, RestorePlan};
 
 /// Most machines that the text names.
@@ -20,7 +23,8 @@ const NAMED_MAX: usize = 10;
 /// Begin a new cluster from a backup, in an empty data directory.
 ///
 /// Run it on one machine only, with the configuration of its node. The other nodes join with `member add`. Nodes of
-/// the old cluster stop serving when they meet the new one. If it is interrupted, run it again.
+/// the old cluster stop serving when they meet the new one. If it is interrupted, run it again. If the node's CA has
+/// not signed the backup, it shows the fingerprint of the CA in the backup, and asks before it goes on.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RestoreCommand {
     /// The backup.
@@ -34,12 +38,11 @@ pub(in crate::cli) struct RestoreCommand {
     /// Make a copy, for a test or for old audit records: the cluster of the backup goes on.
     #[arg(long)]
     copy: bool,
-    /// The file of the offline identity; not needed if the node's own identity has survived.
+    /// The file of an offline identity, or - to type it or pipe it in; not needed if the node's own has survived.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// The certificate of the CA at the time of the backup; by default that of the configuration.
-    #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[command(flatten)]
+    origin: Origin,
 }
 
 /// A restore for output. Scripts rely on the names.
@@ -61,10 +64,10 @@ impl RestoreCommand {
         let config = self.node.load_unchecked()?;
         let identity = match &self.identity {
             Some(path) => Some(load_identity(path)?),
-            None => crate::server::identity::existing(&config).map_err(super::wrong_identity)?,
+            None => crate::server::identity::existing(&config).map_err(super::wrong_identity)?.map(Into::into),
         };
-        let trust = global.trust(Some(self.ca.clone().unwrap_or_else(|| config.tls.ca.clone())))?;
-        let contents = BackupContents::verify(Backup::open(&self.file, Some(&trust))?)?;
+        let contents =
+            BackupContents::verify(self.origin.open_or_ask(&self.file, &config.tls.ca, global, printer)?)?;
         let mut report = RestoreReport::new(&config, &contents, restore::plan(&config, &contents).await?);
         if !self.copy {
             report.plan.objections.append(&mut report.plan.rivals);
@@ -81,14 +84,21 @@ impl RestoreCommand {
                 format!("nothing was changed: {}", report.plan.objections.join("; ")),
             ));
         }
-        let keyring = match identity {
+        let mut keyring = match identity {
             Some(identity) => open_keyring(&contents, &identity),
             None => Err(Failure::new(
                 Exit::Invalid,
                 "identity: the keys in a backup are sealed; nothing was changed",
             )
-            .with_hint("give --identity FILE with the offline identity")),
+            .with_hint("give --identity FILE with an offline identity, or --identity - to pipe it in")),
         };
+        if keyring.is_err() && self.identity.is_none() && !self.plan && io::stdin().is_terminal() {
+            keyring = open_keyring(&contents, &load_identity(Path::new("-"))?);
+        }
+        for plugin in missing_plugins(&contents.recipients) {
+            let effect = "its recipient opens no new backup, and no member can be added";
+            printer.note(&format!("warning: until this node has {plugin} on its PATH, {effect}"));
+        }
         // A plan can be made before the identity is fetched from the safe.
         if self.plan && (keyring.is_ok() || self.identity.is_none()) {
             let identity = if keyring.is_ok() { "" } else { ", and with --identity FILE" };
@@ -106,7 +116,7 @@ impl RestoreCommand {
             "start old nodes whose disks are whole; stop each when `status` says that it has handed over",
             "strongroom member add HOST:PORT, for each other node, started empty",
             "strongroom salvage --data DIR --identity FILE, for each old disk",
-            "repeat the revocations and changes of policy since the backup",
+            "repeat the revocations and changes of policy and recipients since the backup",
             "wipe the old nodes; revoke the certificates of machines that are gone",
         ];
         [start].into_iter().chain(rest.map(str::to_owned).into_iter().filter(|_| !self.copy)).collect()
@@ -126,6 +136,8 @@ impl RestoreReport {
                 contents.audit.sequence
             ),
             "Later revocations, enrolments, exemptions and policies, and all open approvals.".to_owned(),
+            "Later changes of the offline recipients: one that was removed since opens new backups again."
+                .to_owned(),
         ];
         if plan.rotations_owed > 0 {
             let named: Vec<_> = plan.machines_owing.iter().take(NAMED_MAX).map(MachineId::as_str).collect();

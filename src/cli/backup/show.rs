@@ -16,7 +16,7 @@ use crate::domain::ids::MachineId;
 use crate::domain::lookup::{self, FoundKeys, KeyIdPrefix, Query};
 use crate::domain::secrets::check_is_none;
 use crate::raft::{NodeError, now};
-use crate::seal::{Manifest, NodeKey};
+use crate::seal::{Manifest, OfflineIdentity};
 use crate::server::offline::open_key;
 
 /// Show the keys of one machine out of a backup, without any node.
@@ -35,7 +35,7 @@ pub(in crate::cli) struct ShowBackupCommand {
     /// The first digits of the key id, as the locked screen shows them.
     #[arg(long, value_name = "PREFIX")]
     key_id: Option<KeyIdPrefix>,
-    /// The file of the offline identity.
+    /// The file of an offline identity, or - to type it or pipe it in.
     #[arg(long, value_name = "FILE")]
     identity: PathBuf,
     /// The reason, for the record.
@@ -72,7 +72,7 @@ impl ShowBackupCommand {
         show_keys(&found, &|key| open_key(&keyring, key), printer.format())
     }
 
-    fn line(&self, manifest: &Manifest, identity: &NodeKey, found: &FoundKeys) -> String {
+    fn line(&self, manifest: &Manifest, identity: &OfflineIdentity, found: &FoundKeys) -> String {
         let keys =
             found.keys.iter().map(|found| json!({ "key_id": found.key.id, "machine": found.key.machine }));
         let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
@@ -80,7 +80,7 @@ impl ShowBackupCommand {
             "time": now().to_string(),
             "user": user,
             "user_id": rustix::process::getuid().as_raw(),
-            "identity": identity.recipient(),
+            "identity": identity.name(),
             "reason": self.reason,
             "cluster": manifest.cluster,
             "index": manifest.index,

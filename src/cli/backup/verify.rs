@@ -5,14 +5,16 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
+use super::origin::Origin;
 use super::{BackupReport, load_identity, open_keyring};
-use crate::backup::{Backup, BackupContents};
+use crate::backup::BackupContents;
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
 
 /// Check a backup, without any node.
 ///
-/// Ends with 1 if the backup is damaged, or not signed by a node of the CA. It writes nothing, and shows no secret.
+/// Ends with 1 if the backup is damaged, or not signed by a node of the CA, by default the profile's. It writes nothing,
+/// and shows no secret.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VerifyBackupCommand {
     /// The backup.
@@ -21,12 +23,11 @@ pub(in crate::cli) struct VerifyBackupCommand {
     /// How much to check; by default keys with --identity, and otherwise state.
     #[arg(long, value_enum)]
     depth: Option<VerifyDepth>,
-    /// The file of the offline identity.
+    /// The file of an offline identity, or - to type it or pipe it in.
     #[arg(long, value_name = "FILE", required_if_eq_any = [("depth", "keys"), ("depth", "3")])]
     identity: Option<PathBuf>,
-    /// The certificate of the CA; by default that of the profile.
-    #[arg(long, value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[command(flatten)]
+    origin: Origin,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -54,7 +55,7 @@ impl VerifyBackupCommand {
     pub(super) fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let identity = self.identity.filter(|_| self.depth.is_none_or(|depth| depth == VerifyDepth::Keys));
         let identity = identity.as_deref().map(load_identity).transpose()?;
-        let backup = Backup::open(&self.file, Some(&global.trust(self.ca)?))?;
+        let backup = self.origin.open(&self.file, global)?;
         let mut passed = vec!["the file is whole and signed"];
         let report = if self.depth == Some(VerifyDepth::File) {
             backup.verify_hash()?;

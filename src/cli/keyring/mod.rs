@@ -1,6 +1,7 @@
 //! `strongroom keyring`: the data keys that seal all secrets.
 
 mod open;
+mod recipient;
 
 use clap::Subcommand;
 use serde_json::json;
@@ -13,6 +14,9 @@ use crate::proto::KeyringStatus;
 pub(super) enum KeyringCommand {
     /// Open the data directory of a node with the offline identity alone, without any node.
     Open(open::OpenCommand),
+    /// Add, remove or list the offline recipients, whose identities open backups and disks.
+    #[command(subcommand)]
+    Recipient(recipient::RecipientCommand),
     /// Make a new data key for all new secrets. Stored keys are resealed with it in the background.
     Rotate,
     /// Show the current data key, and how many keys are still sealed with older ones.
@@ -23,6 +27,7 @@ impl KeyringCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
             Self::Open(open) => open.run(printer).await,
+            Self::Recipient(recipient) => recipient.run(global, printer).await,
             Self::Rotate => {
                 let key_version = global.client()?.rotate_keyring().await?;
                 printer.result(&json!({ "key_version": key_version }), || {

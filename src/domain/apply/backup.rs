@@ -1,6 +1,6 @@
 //! Records backups and drills, and turns the state of a backup into that of a new cluster.
 
-use super::{APPROVALS_MAX, Halt, Turn, audit_expiry, nodes, reconcile, requests};
+use super::{APPROVALS_MAX, Halt, Turn, audit_expiry, nodes, recipients, reconcile, requests};
 use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
 use crate::domain::command::Reply;
 use crate::domain::features::FeatureLevel;
@@ -76,6 +76,7 @@ fn begin_cluster<S: State>(
     for approval in turn.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         turn.state.delete::<Approval>(&approval.key());
     }
+    recipients::drop_requests(turn)?;
     // The backup may be restored for its old audit records, or hold a period that was taken back since.
     if lookup::policy(turn.state)?.retention.audit_days().is_some() {
         audit_expiry::pause(turn)?;

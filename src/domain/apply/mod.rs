@@ -37,6 +37,7 @@ mod merge;
 mod nodes;
 mod people;
 mod policy;
+mod recipients;
 mod reconcile;
 mod refile;
 mod requests;
@@ -176,6 +177,7 @@ impl<'a, S: State> Turn<'a, S> {
             Action::SignOut(generation) => sign_out::apply(self, *generation),
             Action::Enrolment(action) => enrolment::apply(self, action),
             Action::Backup(action) => backup::apply(self, action),
+            Action::ChangeRecipients(change, keyring) => recipients::apply(self, change, keyring.as_ref()),
             Action::ExpireAudit => audit_expiry::apply(self),
             Action::Access(action) => match action {
                 AccessAction::Change(machine, change) => machine_change::apply(self, machine, change),

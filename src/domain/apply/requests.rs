@@ -177,6 +177,9 @@ fn digest(command: &Command) -> [u8; 32] {
         }
         // As `EscrowMany` and `ImportMachines`.
         Action::Filing(..) => canonical.number(41),
+        Action::ChangeRecipients(change, _) => {
+            canonical.number(42).text(&serde_json::to_string(change).expect("texts, and no I/O"))
+        }
         Action::Access(action) => {
             canonical.number(36).text(&serde_json::to_string(action).expect("names and ids, and no I/O"))
         }

@@ -521,4 +521,23 @@ pub enum AuditEvent {
         /// From how many machines they were removed.
         machines: u64,
     },
+    /// An officer asked for another offline recipient.
+    RecipientRequested {
+        /// The recipient.
+        recipient: String,
+    },
+    /// A second officer agreed, and the keyring is sealed to the recipient.
+    RecipientAdded {
+        /// The recipient.
+        recipient: String,
+        /// The officer who asked for it.
+        asked_by: Identity,
+    },
+    /// An officer removed an offline recipient, or the request for one.
+    RecipientRemoved {
+        /// The recipient.
+        recipient: String,
+        /// The new data key; `None` if it was only asked for.
+        key_version: Option<u32>,
+    },
 }

@@ -181,7 +181,10 @@ impl<'a> Facts<'a> {
             | AuditEvent::NodeAdmitted { .. }
             | AuditEvent::NodeRemoved { .. }
             | AuditEvent::PeopleImported { .. }
-            | AuditEvent::PolicySet { .. } => Self::NONE,
+            | AuditEvent::PolicySet { .. }
+            | AuditEvent::RecipientAdded { .. }
+            | AuditEvent::RecipientRemoved { .. }
+            | AuditEvent::RecipientRequested { .. } => Self::NONE,
         }
     }
 

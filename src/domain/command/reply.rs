@@ -102,6 +102,8 @@ pub enum Reply {
     NeedsSealing(Vec<SealingRequest>),
     /// The correction has taken effect, now or since an earlier entry.
     Corrected,
+    /// The offline recipients are changed, or the request for one is noted, now or since an earlier entry.
+    RecipientsChanged,
 }
 
 /// The outcome for one salvaged key.

@@ -587,6 +587,7 @@ fn describe(reply: &Reply) -> String {
         Reply::SignedOut => "signed out".to_owned(),
         Reply::AccessChanged | Reply::BackupRecorded | Reply::EnrolmentChanged => "done".to_owned(),
         Reply::Corrected
+        | Reply::RecipientsChanged
         | Reply::NeedsSealing(_)
         | Reply::PeopleImported(_)
         | Reply::Unfinished

@@ -4,5 +4,6 @@ mod access;
 mod golden;
 mod lineage;
 mod properties;
+mod recipients;
 pub mod replica;
 mod retention;

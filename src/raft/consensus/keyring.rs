@@ -4,22 +4,28 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::domain::ids::NodeId;
 use crate::domain::lookup;
+use crate::domain::recipients::{OfflineRecipients, RecipientChange};
 use crate::domain::records::{KeyringRecord, NodeRecord};
 use crate::seal::{Keyring, NodeKey, SealError};
 use crate::store::view::View;
 
 use super::Consensus;
 use crate::raft::error::NodeError;
+use crate::raft::on_own_thread;
 
-/// What happens to the data keys when the keyring is sealed again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::raft) enum DataKeys {
-    /// All stay.
-    Kept,
-    /// All but the current one are dropped.
-    OnlyCurrent,
-    /// A new one is added and becomes the current one.
-    Rotated,
+/// The reason to seal the keyring again. If it loses a recipient, it gets a new data key.
+#[derive(Debug, Clone)]
+pub(in crate::raft) enum KeyringChange {
+    /// A node is admitted.
+    Joins(NodeRecord),
+    /// A node is removed.
+    Leaves(NodeId),
+    /// The offline recipients change.
+    Offline(RecipientChange),
+    /// A new data key is added and becomes the current one.
+    Rotate,
+    /// All data keys but the current one are dropped.
+    DropOldDataKeys,
 }
 
 impl Consensus {
@@ -65,34 +71,46 @@ impl Consensus {
         Ok(lookup::keyring(&self.view()?)?.is_some_and(|stored| stored.generation >= generation))
     }
 
-    /// Seals the next generation of the keyring to every registered member and to `joins`, but not to
-    /// `leaves`, nor to any node that was removed before.
-    pub(in crate::raft) fn resealed(
-        &self,
-        joins: Option<&NodeRecord>,
-        leaves: Option<NodeId>,
-        data_keys: DataKeys,
-    ) -> Result<KeyringRecord, NodeError> {
-        // The view is dropped before the slow work: an open view holds back the store.
-        let (cluster, current, nodes, departed) = {
+    /// Seals the next generation of the keyring to the members and the offline recipients, as they will be after
+    /// `change`. It runs on a thread for blocking work, because of plugins.
+    pub(in crate::raft) async fn resealed(&self, change: KeyringChange) -> Result<KeyringRecord, NodeError> {
+        let consensus = self.clone();
+        on_own_thread(move || consensus.seal_next(&change)).await
+    }
+
+    fn seal_next(&self, change: &KeyringChange) -> Result<KeyringRecord, NodeError> {
+        // One view, so that the recipients are those of this generation. It is dropped before the slow work: an open
+        // view holds back the store.
+        let (current, mut nodes, departed, mut offline) = {
             let view = self.view()?;
-            let keyring = lookup::keyring(&view)?;
-            (lookup::cluster(&view)?, keyring, lookup::nodes(&view)?, lookup::departed(&view)?)
+            let keyring = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+            (keyring, lookup::nodes(&view)?, lookup::departed(&view)?, OfflineRecipients::in_use(&view)?)
         };
-        let (cluster, current) = cluster.zip(current).ok_or(NodeError::NoCluster)?;
         let opened = self.core.keyring.open(&current)?;
-        let is_removed = |id: NodeId| leaves == Some(id) || departed.iter().any(|departed| departed.id == id);
-        // If a node joins again with a new key, the old key is left out.
-        let remaining =
-            nodes.iter().filter(|node| !is_removed(node.id) && joins.is_none_or(|joins| joins.id != node.id));
-        let mut recipients: Vec<String> = remaining.map(|node| node.recipient.clone()).collect();
-        recipients.extend(joins.map(|node| node.recipient.clone()));
-        recipients.push(cluster.offline_recipient);
-        let keyring = match data_keys {
-            DataKeys::Kept => opened,
-            DataKeys::OnlyCurrent => Arc::new(opened.without_old_data_keys()),
-            DataKeys::Rotated => Arc::new(opened.rotated()?),
+        nodes.retain(|node| departed.iter().all(|departed| departed.id != node.id));
+        let keyring = match change {
+            KeyringChange::Joins(joins) => {
+                // If a node joins again with a new key, the old key is left out.
+                nodes.retain(|node| node.id != joins.id);
+                nodes.push(joins.clone());
+                opened
+            }
+            KeyringChange::Leaves(leaves) => {
+                nodes.retain(|node| node.id != *leaves);
+                Arc::new(opened.rotated()?)
+            }
+            KeyringChange::Offline(RecipientChange::Add(added)) => {
+                offline.push(added.clone());
+                opened
+            }
+            KeyringChange::Offline(RecipientChange::Remove(removed)) => {
+                offline.retain(|recipient| !removed.contains(recipient));
+                Arc::new(opened.rotated()?)
+            }
+            KeyringChange::Rotate => Arc::new(opened.rotated()?),
+            KeyringChange::DropOldDataKeys => Arc::new(opened.without_old_data_keys()),
         };
+        let recipients: Vec<String> = nodes.into_iter().map(|node| node.recipient).chain(offline).collect();
         Ok(KeyringRecord {
             generation: current.generation + 1,
             current_key_version: keyring.current_version(),

@@ -70,7 +70,7 @@ use super::stop_reason::StopReason;
 use super::storage::{HeldLog, Storage};
 use super::types::{Raft, TypeConfig};
 
-pub(super) use self::keyring::DataKeys;
+pub(super) use self::keyring::KeyringChange;
 pub use self::leader::Committed;
 pub use self::members::LEADER_LOST_ELECTIONS;
 pub use self::options::NodeOptions;

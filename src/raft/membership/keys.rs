@@ -20,7 +20,7 @@ use super::Membership;
 use super::candidate::Candidate;
 use super::refused::Refused;
 use crate::raft::admission::feature_level;
-use crate::raft::consensus::{DataKeys, fatal};
+use crate::raft::consensus::{KeyringChange, fatal};
 use crate::raft::types::EncodedCommands;
 
 /// Longest a command of a change waits for a majority.
@@ -56,7 +56,7 @@ impl Membership {
         }
         let mut attempts = 1..KEYRING_ATTEMPTS_MAX;
         loop {
-            let keyring = self.consensus.resealed(Some(&node), None, DataKeys::Kept)?;
+            let keyring = self.consensus.resealed(KeyringChange::Joins(node.clone())).await?;
             let generation = keyring.generation;
             let command = self.command(context, Action::AdmitNode(AdmitNode { node: node.clone(), keyring }));
             match self.consensus.propose(&command).await?.reply {
@@ -88,7 +88,7 @@ impl Membership {
         }
         let mut attempts = 1..KEYRING_ATTEMPTS_MAX;
         loop {
-            let keyring = self.consensus.resealed(None, Some(node), DataKeys::Rotated)?;
+            let keyring = self.consensus.resealed(KeyringChange::Leaves(node)).await?;
             let generation = keyring.generation;
             let command = self.command(context, Action::RemoveNode(RemoveNode { node, keyring }));
             match self.commit_in_term(term, &command).await? {

@@ -24,6 +24,7 @@ use crate::domain::command::{Action, Command, RecoverCluster, Reply};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{ClusterId, NodeId};
 use crate::domain::lookup;
+use crate::domain::recipients::OfflineRecipients;
 use crate::domain::records::{KeyringRecord, LogPosition};
 use crate::proto::peer::{self, DescribeResponse};
 use crate::seal::NodeKey;
@@ -291,10 +292,9 @@ impl Storage {
     /// As [`Consensus::recover_cluster`].
     pub fn rotated_keyring(&self, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
         let view = self.machine.view()?;
-        let (record, cluster) =
-            lookup::keyring(&view)?.zip(lookup::cluster(&view)?).ok_or(NodeError::NoCluster)?;
+        let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
         let keyring = crate::seal::Keyring::open(&record.age_file, key)?;
-        next_keyring(&keyring, &record, vec![key.recipient(), cluster.offline_recipient])
+        next_keyring(&keyring, &record, [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat())
     }
 }
 
@@ -307,16 +307,23 @@ fn sole_voter(id: NodeId, member: Member) -> Result<Vec<u8>, StoreError> {
 }
 
 /// Adds a new data key to `keyring` and seals it to `recipients`, as the next generation after `record`.
+///
+/// A plugin that fails must not stop a recovery, so its recipient is left out of this generation. It stays a recipient:
+/// the leader seals to it again when it drops the older data keys, and keeps trying until the plugin works.
 pub(crate) fn next_keyring(
     keyring: &crate::seal::Keyring,
     record: &KeyringRecord,
     recipients: Vec<String>,
 ) -> Result<KeyringRecord, NodeError> {
     let rotated = keyring.rotated()?;
+    let (age_file, failures) = rotated.seal_despite_plugins(&recipients)?;
+    for error in failures {
+        tracing::warn!(%error, "an offline recipient is left out of the keyring until its plugin works");
+    }
     Ok(KeyringRecord {
         generation: record.generation + 1,
         current_key_version: rotated.current_version(),
-        age_file: rotated.seal_to(&recipients)?,
+        age_file,
     })
 }
 
@@ -363,15 +370,14 @@ impl Consensus {
         if self.feature_level()? < needed {
             feature_level::raise(self, needed).await?;
         }
-        let (current, record) = {
-            let view = self.view()?;
-            lookup::cluster(&view)?.zip(lookup::keyring(&view)?).ok_or(NodeError::NoCluster)?
-        };
-        if current.id == cluster {
+        if self.cluster()?.ok_or(NodeError::NoCluster)?.id == cluster {
             return Ok(());
         }
-        let recipients = vec![self.recipient(), current.offline_recipient];
-        let keyring = next_keyring(&*self.keyring()?, &record, recipients)?;
+        let (record, offline) = {
+            let view = self.view()?;
+            (lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?, OfflineRecipients::in_use(&view)?)
+        };
+        let keyring = next_keyring(&*self.keyring()?, &record, [vec![self.recipient()], offline].concat())?;
         let survivor = self.options().id;
         let action = Action::RecoverCluster(RecoverCluster { cluster, survivor, keyring });
         match self.propose(&self.own_command(action)).await?.reply {

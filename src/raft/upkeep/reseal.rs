@@ -31,12 +31,13 @@ use crate::domain::command::{Action, Command, Refusal, Reply, Reseal, ResealedKe
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Identity, KeyId, RequestId};
 use crate::domain::lookup;
-use crate::domain::records::{KeyRecord, ResealRecord, Source};
-use crate::seal::{Keyring, Resealed};
+use crate::domain::recipients::RecipientChange;
+use crate::domain::records::{KeyRecord, KeyringRecord, ResealRecord, Source};
+use crate::seal::{Keyring, Resealed, SealError};
 
 use super::index_secrets::index_secrets;
 use super::join_machines::join_machines;
-use crate::raft::consensus::{Consensus, DataKeys};
+use crate::raft::consensus::{Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{every, now, on_own_thread, unexpected};
 
@@ -55,15 +56,17 @@ const COUNT_ROWS: usize = 1_024;
 const COUNT_REST: Duration = Duration::from_millis(5);
 /// Pause after a pass that could not open some keys. This node may be repaired meanwhile.
 const RETRY_AFTER: Duration = Duration::from_secs(3_600);
+/// Pause after a plugin has failed. It may have held up membership changes for some seconds.
+const PLUGIN_REST: Duration = Duration::from_secs(5);
 /// Most attempts at a rotation, if another command replaces the keyring first each time.
 const ROTATE_ATTEMPTS_MAX: usize = 4;
 
-/// An operator's request to rotate the data key.
+/// A person's request to rotate the data key, or to change the offline recipients.
 #[derive(Debug, Clone)]
 pub struct RotationOrder {
     /// The id of the request, which is the same for every retry.
     pub request: RequestId,
-    /// The operator.
+    /// The caller.
     pub by: Identity,
     /// The node and the address that the request came through.
     pub source: Source,
@@ -94,8 +97,13 @@ impl Resealing {
             let (mut retry_at, mut ticks) = (None, every(CHECK_EVERY));
             loop {
                 ticks.tick().await;
-                if let Err(error) = task.reseal(&mut retry_at).await {
-                    tracing::debug!(%error, "sealing keys again is interrupted");
+                match task.reseal(&mut retry_at).await {
+                    Err(error @ NodeError::Keyring(SealError::Plugin { .. })) => {
+                        tracing::error!(%error, "the keyring cannot be sealed to every offline recipient");
+                        sleep(PLUGIN_REST).await;
+                    }
+                    Err(error) => tracing::debug!(%error, "sealing keys again is interrupted"),
+                    Ok(()) => {}
                 }
                 if let Err(error) = join_machines(&task.consensus).await {
                     tracing::debug!(%error, "joining machines is interrupted");
@@ -114,34 +122,59 @@ impl Resealing {
     /// As [`Consensus::propose`]. [`NodeError::Keyring`] if the keyring cannot be opened or has no room for
     /// another data key. [`NodeError::Refused`].
     pub async fn rotate_data_key(&self, order: RotationOrder) -> Result<u32, NodeError> {
+        match self.replace_keyring(&order, KeyringChange::Rotate, Action::RotateKeyring).await? {
+            Reply::KeyringRotated { key_version } => Ok(key_version),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Changes the offline recipients, or notes the request for one. This replica has the result afterwards.
+    ///
+    /// # Errors
+    /// As [`Resealing::rotate_data_key`].
+    pub async fn change_recipients(
+        &self,
+        order: RotationOrder,
+        change: RecipientChange,
+    ) -> Result<(), NodeError> {
+        let action = |keyring| Action::ChangeRecipients(change.clone(), keyring);
+        let mut reply = self.commit(&order, action(None)).await?;
+        if reply == Reply::Unfinished {
+            let offline = KeyringChange::Offline(change.clone());
+            reply = self.replace_keyring(&order, offline, |keyring| action(Some(keyring))).await?;
+        }
+        if reply == Reply::RecipientsChanged { Ok(()) } else { Err(unexpected(reply)) }
+    }
+
+    /// Commits an `action` with the next keyring.
+    async fn replace_keyring(
+        &self,
+        order: &RotationOrder,
+        change: KeyringChange,
+        action: impl Fn(KeyringRecord) -> Action,
+    ) -> Result<Reply, NodeError> {
         let mut attempts = 1..ROTATE_ATTEMPTS_MAX;
         loop {
-            let consensus = self.consensus.clone();
-            let keyring = on_own_thread(move || consensus.resealed(None, None, DataKeys::Rotated)).await?;
+            let keyring = self.consensus.resealed(change.clone()).await?;
             let generation = keyring.generation;
-            let command = Command {
-                request: order.request,
-                at: now(),
-                by: order.by.clone(),
-                source: order.source.clone(),
-                action: Action::RotateKeyring(keyring),
-            };
-            let committed = self.consensus.propose(&command).await?;
-            match committed.reply {
-                Reply::KeyringRotated { key_version } => return Ok(key_version),
-                Reply::Refused(refusal) => {
-                    // This replica may have lagged and rotated an old keyring. Once it has
-                    // applied the refusal, it can tell.
-                    self.consensus.wait_applied(committed.position.index).await?;
-                    let was_replaced = matches!(refusal, Refusal::Conflict(_))
-                        && self.consensus.keyring_has_moved(generation)?;
-                    if !was_replaced || attempts.next().is_none() {
-                        return Err(refusal.into());
-                    }
-                }
-                other => return Err(unexpected(other)),
+            match self.commit(order, action(keyring)).await? {
+                // This replica may have lagged, and sealed an old keyring.
+                Reply::Refused(Refusal::Conflict(_))
+                    if self.consensus.keyring_has_moved(generation)? && attempts.next().is_some() => {}
+                reply => return Ok(reply),
             }
         }
+    }
+
+    /// Commits `action`, and waits until this replica has applied it.
+    async fn commit(&self, order: &RotationOrder, action: Action) -> Result<Reply, NodeError> {
+        let RotationOrder { request, by, source } = order.clone();
+        let committed = self.consensus.propose(&Command { request, at: now(), by, source, action }).await?;
+        // The reply to a rotation says all, and a replica that lags must not delay it.
+        if !matches!(committed.reply, Reply::KeyringRotated { .. }) {
+            self.consensus.wait_applied(committed.position.index).await?;
+        }
+        Ok(committed.reply)
     }
 
     /// Seals keys again until nothing is left to do for now, or this node no longer leads.
@@ -241,8 +274,7 @@ impl Resealing {
     async fn drop_old_data_keys(&self) -> Result<(), NodeError> {
         // A membership change seals the keyring too, and has priority.
         let Some(_no_change) = self.consensus.background_turn() else { return Ok(()) };
-        let consensus = self.consensus.clone();
-        let keyring = on_own_thread(move || consensus.resealed(None, None, DataKeys::OnlyCurrent)).await?;
+        let keyring = self.consensus.resealed(KeyringChange::DropOldDataKeys).await?;
         let key_version = keyring.current_key_version;
         match self.consensus.propose(&self.consensus.own_command(Action::DropDataKeys(keyring))).await?.reply
         {

@@ -9,6 +9,7 @@ mod access;
 mod compliance;
 mod corrections;
 mod lineage;
+mod recipients;
 mod retention;
 
 use std::collections::BTreeSet;
@@ -46,12 +47,13 @@ use crate::store::applied::Applied;
 use crate::store::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
-const GOLDEN: [&str; 6] = [
+const GOLDEN: [&str; 7] = [
     include_str!("../testdata/golden.txt"),
     include_str!("../testdata/golden-access.txt"),
     include_str!("../testdata/golden-compliance.txt"),
     include_str!("../testdata/golden-corrections.txt"),
     include_str!("../testdata/golden-lineage.txt"),
+    include_str!("../testdata/golden-recipients.txt"),
     include_str!("../testdata/golden-retention.txt"),
 ];
 /// `expected failure: hex`, one a line; each is refused as a command.
@@ -168,6 +170,7 @@ fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
     all.filter(|name| !access::PINNED.contains(name) && !compliance::PINNED.contains(name))
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
         .filter(|name| !lineage::PINNED.contains(name))
+        .filter(|name| !recipients::PINNED.contains(name))
         .map(ToString::to_string)
         .collect()
 }

@@ -2,6 +2,7 @@
 
 mod file;
 mod hooks;
+mod origin;
 mod restore;
 mod schedule;
 

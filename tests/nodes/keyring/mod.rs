@@ -2,5 +2,6 @@
 
 mod identities;
 mod lagging;
+mod recipients;
 mod rotation;
 mod stored;

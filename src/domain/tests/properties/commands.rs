@@ -454,7 +454,11 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         | Action::ExpireAudit
         | Action::Review(_)
         | Action::Salvage(_) => Role::Node,
-        Action::Access(_) | Action::Backup(_) | Action::Enrolment(_) | Action::SignOut(_) => drawn,
+        Action::Access(_)
+        | Action::Backup(_)
+        | Action::ChangeRecipients(..)
+        | Action::Enrolment(_)
+        | Action::SignOut(_) => drawn,
         Action::Escrow(_)
         | Action::EscrowMany(_)
         | Action::EscrowPending(_)

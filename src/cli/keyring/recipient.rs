@@ -1,0 +1,91 @@
+//! `strongroom keyring recipient`: the offline recipients, whose identities open backups and disks.
+
+use clap::Subcommand;
+
+use crate::cli::args::ConsistencyArgs;
+use crate::cli::output::{facts, wrapped};
+use crate::cli::{Failure, Global, Printer};
+use crate::domain::ids::Timestamp;
+use crate::proto::{RecipientFacts, RecipientList};
+use crate::seal::offline_recipient;
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum RecipientCommand {
+    /// Add an offline recipient. Two officers must each run this, within 7 days.
+    ///
+    /// Its identity then opens every key in every later backup. If the recipient needs an age plugin, install that on
+    /// every node first.
+    Add {
+        /// The public key, as age-keygen or an age plugin prints it.
+        #[arg(value_name = "age1…")]
+        recipient: String,
+    },
+    /// List the offline recipients, and those that wait for a second officer.
+    List(ConsistencyArgs),
+    /// Remove offline recipients and rotate the data key, or withdraw a request.
+    ///
+    /// A removed identity still opens the backups and copies of disks from before. The last recipient cannot be
+    /// removed. Needs the role officer.
+    Remove {
+        /// The public keys, as `list` shows them.
+        #[arg(value_name = "age1…", required = true)]
+        recipients: Vec<String>,
+    },
+}
+
+impl RecipientCommand {
+    /// Recipients are parsed here and not by clap, whose error would repeat an identity that was given by mistake.
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let (list, next) = match self {
+            Self::List(ConsistencyArgs { consistency }) => {
+                (global.client()?.recipients(consistency).await?, None)
+            }
+            Self::Add { recipient } => {
+                let recipient = offline_recipient(&recipient)?;
+                let list = global.client()?.add_recipient(&recipient).await?;
+                let waits = |one: &RecipientFacts| one.recipient == recipient && one.waits_until_ms.is_some();
+                let next = if list.recipients.iter().any(waits) {
+                    "It is not added yet. A second officer must run the same command, with the recipient from the \
+                     holder of its identity."
+                } else {
+                    "It opens backups from now on. Make one, and test it: `strongroom backup verify FILE --identity -`."
+                };
+                (list, Some(next.to_owned()))
+            }
+            Self::Remove { recipients } => {
+                let recipients: Vec<_> =
+                    recipients.iter().map(|text| offline_recipient(text)).collect::<Result<_, _>>()?;
+                let list = global.client()?.remove_recipients(&recipients).await?;
+                let next = format!(
+                    "Data key {} seals new keys. A removed identity still opens earlier backups and copies of disks. \
+                     Make a new backup once `strongroom keyring status` says \"the only one\".",
+                    list.key_version
+                );
+                (list, Some(next))
+            }
+        };
+        printer.result(&list, || text_of(&list, next))
+    }
+}
+
+fn text_of(list: &RecipientList, next: Option<String>) -> String {
+    let next = next.map(|next| wrapped("", &next));
+    list.recipients.iter().map(block).chain(next).collect::<Vec<_>>().join("\n\n")
+}
+
+fn block(one: &RecipientFacts) -> String {
+    let RecipientFacts { recipient, plugin, since_ms, asked_by, agreed_by, waits_until_ms } = one;
+    let state = match waits_until_ms {
+        Some(until) => format!("WAITS for a second officer until {}", Timestamp(*until)),
+        None => format!("in use since {}", Timestamp(*since_ms)),
+    };
+    let pairs = [
+        ("recipient", recipient),
+        ("state", &state),
+        ("plugin", plugin),
+        ("asked by", asked_by),
+        ("agreed by", agreed_by),
+    ];
+    let known = pairs.into_iter().filter(|(_, value)| !value.is_empty());
+    facts(&known.map(|(name, value)| (name, value.clone())).collect::<Vec<_>>())
+}

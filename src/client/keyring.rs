@@ -1,0 +1,23 @@
+//! The offline recipients of the keyring.
+
+use super::{Client, ClientError};
+use crate::proto::{self, Consistency, RecipientList};
+
+impl Client {
+    /// The offline recipients, and the requests for more.
+    pub async fn recipients(&self, consistency: Consistency) -> Result<RecipientList, ClientError> {
+        self.call(|_| proto::ListRecipientsRequest { consistency: consistency.into() }).await
+    }
+
+    /// Asks for an offline recipient, or adds it if another officer has asked for it.
+    pub async fn add_recipient(&self, recipient: &str) -> Result<RecipientList, ClientError> {
+        self.call(|request_id| proto::AddRecipientRequest { request_id, recipient: recipient.to_owned() })
+            .await
+    }
+
+    /// Removes offline recipients and rotates the data key, or withdraws the requests for them.
+    pub async fn remove_recipients(&self, recipients: &[String]) -> Result<RecipientList, ClientError> {
+        self.call(|request_id| proto::RemoveRecipientsRequest { request_id, recipients: recipients.to_vec() })
+            .await
+    }
+}

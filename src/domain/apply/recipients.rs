@@ -1,0 +1,144 @@
+//! Adds and removes offline recipients. A recipient opens every key in every later backup, so adding one takes two
+//! officers, as a purge does.
+//!
+//! A command first comes without a keyring. If it passes every check and needs one, the answer is
+//! [`Reply::Unfinished`], and the node sends it again with the next keyring. So no node runs the plugin of a recipient
+//! that only one person has asked for. Each change of the recipients in use replaces the keyring, so a keyring that
+//! follows the stored one was sealed to the current recipients.
+
+use super::{Halt, Turn, check_count, nodes, requests};
+use crate::domain::command::{Refusal, Reply};
+use crate::domain::ids::Invalid;
+use crate::domain::lookup;
+use crate::domain::policy::Operation;
+use crate::domain::recipients::{
+    OFFLINE_RECIPIENT_MAX_BYTES, OFFLINE_RECIPIENTS_MAX, OfflineRecipient, OfflineRecipients, RecipientChange,
+};
+use crate::domain::records::{AuditEvent, KeyringRecord};
+use crate::domain::rows::ONLY_ROW;
+use crate::domain::state::{State, StateError};
+
+pub(super) fn apply<S: State>(
+    turn: &mut Turn<'_, S>,
+    change: &RecipientChange,
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, Halt> {
+    turn.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+    keyring.map(nodes::check_keyring).transpose()?;
+    if let Some(reply) = requests::answered(turn)? {
+        return Ok(reply);
+    }
+    let OfflineRecipients(all) = OfflineRecipients::read(turn.state, turn.at)?;
+    let reply = match change {
+        RecipientChange::Add(recipient) => add(turn, all, recipient, keyring)?,
+        RecipientChange::Remove(recipients) => remove(turn, all, recipients, keyring)?,
+    };
+    if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(turn, reply) }
+}
+
+/// Notes the request of the first officer, or adds the recipient for the second.
+fn add<S: State>(
+    turn: &mut Turn<'_, S>,
+    mut all: Vec<OfflineRecipient>,
+    recipient: &str,
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, Halt> {
+    check_form(recipient)?;
+    // Otherwise the removal of that node would not lock it out.
+    let nodes = lookup::nodes(turn.state)?;
+    if let Some(node) = nodes.iter().find(|node| node.recipient.eq_ignore_ascii_case(recipient)) {
+        let why = format!("this is the recipient of node {}: make a new identity off the nodes", node.id);
+        return Err(Refusal::Conflict(why).into());
+    }
+    let (recipient, by, is_full) = (recipient.to_owned(), turn.by(), all.len() >= OFFLINE_RECIPIENTS_MAX);
+    match all.iter_mut().find(|known| known.recipient == recipient) {
+        Some(known) => {
+            let first = known.asked_by.clone().filter(|_| known.waits_until().is_some());
+            let Some(asked_by) = first.filter(|first| first.person() != by.person()) else {
+                return Ok(Reply::RecipientsChanged);
+            };
+            let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+            nodes::check_follows(&turn.state.required(ONLY_ROW)?, keyring)?;
+            (known.since, known.agreed_by) = (turn.at, Some(by.clone()));
+            turn.state.put(keyring);
+            turn.audit(AuditEvent::RecipientAdded { recipient, asked_by });
+        }
+        None if is_full => {
+            return Err(Refusal::Conflict(format!(
+                "{OFFLINE_RECIPIENTS_MAX} offline recipients are in use or asked for, which is the most: run \
+                 `strongroom keyring recipient remove` first"
+            ))
+            .into());
+        }
+        None => {
+            turn.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
+            all.push(OfflineRecipient {
+                recipient,
+                since: turn.at,
+                asked_by: Some(by.clone()),
+                agreed_by: None,
+            });
+        }
+    }
+    turn.state.put(&OfflineRecipients(all));
+    Ok(Reply::RecipientsChanged)
+}
+
+fn remove<S: State>(
+    turn: &mut Turn<'_, S>,
+    all: Vec<OfflineRecipient>,
+    recipients: &[String],
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, Halt> {
+    check_count("recipients", recipients.len(), OFFLINE_RECIPIENTS_MAX)?;
+    for recipient in recipients {
+        check_form(recipient)?;
+        if all.iter().all(|known| known.recipient != *recipient) {
+            let why = format!("{recipient} is no offline recipient: see `strongroom keyring recipient list`");
+            return Err(Refusal::NotFound(why).into());
+        }
+    }
+    let (removed, left): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|one| recipients.contains(&one.recipient));
+    let is_in_use = |one: &OfflineRecipient| one.waits_until().is_none();
+    if !left.iter().any(is_in_use) {
+        let why =
+            "the last offline recipient cannot be removed: run `strongroom keyring recipient add` first";
+        return Err(Refusal::Conflict(why.to_owned()).into());
+    }
+    let mut rotated = None;
+    if removed.iter().any(is_in_use) {
+        let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+        // The holder of a removed identity may have the data keys, from any earlier backup.
+        nodes::check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
+        turn.state.put(keyring);
+        rotated = Some(keyring.current_key_version);
+    }
+    for one in removed {
+        let key_version = rotated.filter(|_| is_in_use(&one));
+        turn.audit(AuditEvent::RecipientRemoved { recipient: one.recipient, key_version });
+    }
+    turn.state.put(&OfflineRecipients(left));
+    Ok(Reply::RecipientsChanged)
+}
+
+/// Drops the open requests of a restored state. They may have been withdrawn after the backup.
+pub(super) fn drop_requests<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
+    if let Some(OfflineRecipients(mut all)) = turn.state.row(ONLY_ROW)? {
+        all.retain(|one| one.waits_until().is_none());
+        turn.state.put(&OfflineRecipients(all));
+    }
+    Ok(())
+}
+
+/// The receiving node has parsed the recipient. This only bounds what is stored and printed.
+fn check_form(recipient: &str) -> Result<(), Invalid> {
+    let is_plain = recipient.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase());
+    if is_plain && recipient.starts_with("age1") && recipient.len() <= OFFLINE_RECIPIENT_MAX_BYTES {
+        return Ok(());
+    }
+    Err(Invalid::new(
+        "recipient",
+        format!("age1… in lower case, at most {OFFLINE_RECIPIENT_MAX_BYTES} bytes"),
+    ))
+}

@@ -1,0 +1,34 @@
+//! Golden vectors of the offline recipients.
+
+use super::*;
+use crate::domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
+
+/// The variants and tables that have their vectors here.
+#[rustfmt::skip]
+pub(super) const PINNED: [&str; 6] = [
+    "ChangeRecipients", "RecipientsChanged", "OfflineRecipients", "RecipientRequested", "RecipientAdded", "RecipientRemoved",
+];
+
+#[test]
+fn the_offline_recipients_keep_decoding() {
+    let (recipient, officer) =
+        (|| "age1new".to_owned(), || "spiffe://acme/officer/o".parse::<Identity>().unwrap());
+    let actions = [
+        Action::ChangeRecipients(RecipientChange::Add(recipient()), None),
+        Action::ChangeRecipients(RecipientChange::Remove(vec![recipient()]), Some(keyring())),
+    ];
+    let events = [
+        AuditEvent::RecipientRequested { recipient: recipient() },
+        AuditEvent::RecipientAdded { recipient: recipient(), asked_by: officer() },
+        AuditEvent::RecipientRemoved { recipient: recipient(), key_version: Some(2) },
+    ];
+    let one = OfflineRecipient {
+        recipient: recipient(),
+        since: Timestamp(5),
+        asked_by: Some(officer()),
+        agreed_by: None,
+    };
+    let row = OfflineRecipients(vec![one]);
+    assert_eq!((OfflineRecipients::TABLE as u8, row.key()), (46, Vec::new()));
+    check("recipients", &(actions, Reply::RecipientsChanged, events, row));
+}
