@@ -4,9 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{Exit, Failure};
+use super::{Exit, Failure, Printer};
 use crate::server::ServerError;
 use crate::server::offline::OfflineCopy;
+
+/// The advice if a disk may have keys that did not come out.
+pub(super) const KEEP_DISK: &str = "keep this disk, and try that of another node";
 
 /// A data directory, and the identity that opens it.
 #[derive(Debug, Args)]
@@ -20,15 +23,26 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Opens the directory. The copy has to be closed at the end.
-    pub(super) async fn open(&self) -> Result<OfflineCopy, Failure> {
-        OfflineCopy::open(&self.data, super::identity::load_identity(&self.identity)?).await.map_err(
-            |error| match error {
+    /// Reads the directory.
+    pub(super) fn open(&self) -> Result<OfflineCopy, Failure> {
+        OfflineCopy::open(&self.data, super::identity::load_identity(&self.identity)?).map_err(|error| {
+            match error {
                 ServerError::Seal(_) => {
                     Failure::new(Exit::Invalid, format!("identity: {}", crate::error::chain(&error)))
                 }
                 error => error.into(),
-            },
-        )
+            }
+        })
     }
+}
+
+/// Warns about everything that could not be read.
+pub(super) fn warn_of_unread(copy: &OfflineCopy, printer: Printer) {
+    copy.unread().iter().for_each(|what| printer.note(&format!("warning: not read: {what}")));
+}
+
+/// Fails if the disk may have keys that could not be read.
+pub(super) fn check_all_read(copy: &OfflineCopy) -> Result<(), Failure> {
+    let Some(why) = copy.unread().first().filter(|_| copy.may_hide_keys()) else { return Ok(()) };
+    Err(Failure::failed(format!("not all of this disk can be read: {why}")).with_hint(KEEP_DISK))
 }

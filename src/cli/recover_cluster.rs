@@ -27,7 +27,7 @@ use crate::store::StoreError;
 pub(super) struct RecoverClusterCommand {
     /// Show the survivors, the one with most of the log, and what may be lost. The node may be running. If it
     /// is not, its storage is opened as at a start: committed entries are applied, but no entry, vote or
-    /// member changes.
+    /// member changes. If its log is damaged, it is only read.
     #[arg(long)]
     plan: bool,
     /// Start the new cluster; the node must be stopped. Cannot be undone.
@@ -39,6 +39,7 @@ pub(super) struct RecoverClusterCommand {
     #[arg(long, value_name = "CLUSTER_ID", requires = "apply")]
     confirm: Option<Uuid>,
     /// Proceed although this survivor has more of the log: its additional entries are lost. May be repeated.
+    /// With the id of this node: proceed although its log is damaged, and lose the entries behind the damage.
     #[arg(long, value_name = "NODE")]
     allow_losing_entries_of: Vec<NodeId>,
     /// Proceed although this node is a learner: only if no voter survives.
@@ -48,7 +49,11 @@ pub(super) struct RecoverClusterCommand {
 
 impl RecoverClusterCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let config = self.node.load_checked(|warning| printer.note(&format!("warning: {warning}")))?;
+        let config = match self.node.load_unchecked() {
+            // The checks of a start would refuse this directory.
+            Ok(config) if recover::lacks_identity(&config) => config,
+            _ => self.node.load_checked(|warning| printer.note(&format!("warning: {warning}")))?,
+        };
         let allowed = Allowed {
             losing_entries_of: self.allow_losing_entries_of.iter().copied().collect(),
             from_learner: self.from_learner,
@@ -83,7 +88,8 @@ impl RecoverClusterCommand {
     }
 
     fn done(&self, recovered: &RecoveredCluster, printer: Printer) -> Result<(), Failure> {
-        let RecoveredCluster { survivor, lost, previous, cluster } = recovered;
+        let RecoveredCluster { survivor, lost, previous, cluster, unread } = recovered;
+        unread.iter().for_each(|what| printer.note(&format!("warning: not read: {what}")));
         let document = json!({
             "cluster": cluster,
             "previous": previous,
@@ -116,6 +122,10 @@ fn failure_of(error: ServerError) -> Failure {
         ServerError::Store(StoreError::Locked(_)) => {
             Failure::from(error).with_hint("stop the node on this machine first")
         }
+        ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error).with_hint(
+            "recover on another survivor, or restore a backup; keep this disk, because `strongroom salvage` and \
+             `strongroom keyring open` still read keys from it",
+        ),
         error => error.into(),
     }
 }
@@ -140,6 +150,8 @@ struct PlanReport<'a> {
     /// The entries that are kept although no survivor knows whether they are committed.
     kept_uncertain: Option<String>,
     objections: Vec<String>,
+    /// What cannot be read of this node's data.
+    unread: &'a [String],
 }
 
 /// A member in the findings, with its answer if it gave one.
@@ -163,7 +175,7 @@ struct MemberReport<'a> {
 
 impl<'a> PlanReport<'a> {
     fn of(plan: &'a RecoveryPlan) -> Self {
-        let RecoveryPlan { survey, objections, begun } = plan;
+        let RecoveryPlan { survey, objections, begun, unread } = plan;
         let (survivors, voters) = (survey.survivors(), survey.voters());
         let left = survivors.keys().filter(|id| voters.contains(id)).count();
         let known = format!(
@@ -205,6 +217,7 @@ impl<'a> PlanReport<'a> {
             loss: format!("{known}: {loss}"),
             kept_uncertain,
             objections: objections.iter().map(ToString::to_string).collect(),
+            unread,
         }
     }
 
@@ -222,6 +235,7 @@ impl<'a> PlanReport<'a> {
             format!("what may be lost: {}", self.loss),
         ];
         lines.extend(self.kept_uncertain.iter().map(|entries| format!("what is kept: {entries}")));
+        lines.extend(self.unread.iter().map(|what| format!("not read: {what}")));
         lines.push(
             "nodes that do not answer count as lost for ever: if one of them can come back, start it instead"
                 .to_owned(),
@@ -333,7 +347,12 @@ mod tests {
         let (previous, cluster) = (ClusterId(Uuid::nil()), ClusterId(Uuid::max()));
         let note = RecoveryNote { previous, cluster, position: last, lost: vec![2] };
         let printed = [None, Some(note)].map(|begun| {
-            let plan = RecoveryPlan { survey: survey.clone(), objections: objections.clone(), begun };
+            let plan = RecoveryPlan {
+                survey: survey.clone(),
+                objections: objections.clone(),
+                begun,
+                unread: Vec::new(),
+            };
             let report = PlanReport::of(&plan);
             format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
         });

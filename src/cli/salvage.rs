@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use clap::Args;
 use serde::Serialize;
 
-use super::disk::Disk;
+use super::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use super::find::{key_table, minute};
 use super::{Exit, Failure, Global, Printer};
 use crate::client::{Client, Salvaged};
@@ -13,7 +13,7 @@ use crate::domain::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
 use crate::domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use crate::domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyState};
 use crate::error::chain;
-use crate::server::offline::{LostKey, OfflineCopy, OfflineState};
+use crate::server::offline::{LostKey, OfflineCopy};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
 /// Most keys in the table.
@@ -24,8 +24,7 @@ const SHOWN_MAX: usize = 1_000;
 /// The disk may be of a node that was removed, left out by `recover-cluster`, or broken; no node may be using
 /// it. Run this before you wipe it. Without --apply, nothing changes in the cluster. With it, the missing
 /// keys are stored again as they were, each with an audit record. Only officers may do this. Repeating it is
-/// safe, also after an interruption. The disk is written to, as when its node starts: if it is failing, use a
-/// copy.
+/// safe, also after an interruption. The disk may be damaged, and is not changed.
 #[derive(Debug, Args)]
 pub(super) struct SalvageCommand {
     #[command(flatten)]
@@ -38,43 +37,36 @@ pub(super) struct SalvageCommand {
 impl SalvageCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let client = global.client()?;
-        let copy = self.disk.open().await?;
-        let mut search = DiskSearch {
-            client,
-            apply: self.apply,
-            on_disk: HashSet::new(),
-            lacking: BTreeMap::new(),
-            unread: Vec::new(),
-        };
-        let ended = search.all(&copy).await;
-        let cluster = copy.cluster().clone();
-        copy.close().await?;
-        ended.map_err(|failure| search.with_progress(failure, &cluster))?;
+        let copy = self.disk.open()?;
+        warn_of_unread(&copy, printer);
+        let mut search =
+            DiskSearch { client, apply: self.apply, on_disk: HashSet::new(), lacking: BTreeMap::new() };
+        let cluster = copy.cluster();
+        search.all(&copy).await.map_err(|failure| search.with_progress(failure, cluster))?;
         let report = SalvageReport {
-            disk_cluster: cluster.id,
-            disk_cluster_name: cluster.name,
+            disk_cluster: cluster.map(|cluster| cluster.id),
+            disk_cluster_name: cluster.map(|cluster| cluster.name.clone()),
             applied: self.apply,
             on_disk: search.on_disk.len(),
             lacking: search.lacking.into_values().collect(),
-            unread: search.unread,
+            unread: copy.unread().to_vec(),
         };
         printer.result(&report, || report.text())?;
-        let left = report.lacking.iter().filter(|key| key.reason.is_some()).count();
-        let of = report.lacking.len();
-        let failure = match report.unread.first() {
-            Some(why) => format!("not all of this disk can be read: {why}"),
-            None if left > 0 => format!("{left} of {of} lacking keys cannot be given back"),
-            None => return Ok(()),
-        };
-        Err(Failure::failed(failure).with_hint("keep this disk, and try that of another node"))
+        check_all_read(&copy)?;
+        let (left, of) =
+            (report.lacking.iter().filter(|key| key.reason.is_some()).count(), report.lacking.len());
+        if left == 0 {
+            return Ok(());
+        }
+        Err(Failure::failed(format!("{left} of {of} lacking keys cannot be given back")).with_hint(KEEP_DISK))
     }
 }
 
 /// The result. Scripts rely on the names.
 #[derive(Serialize)]
 struct SalvageReport {
-    disk_cluster: ClusterId,
-    disk_cluster_name: ClusterName,
+    disk_cluster: Option<ClusterId>,
+    disk_cluster_name: Option<ClusterName>,
     applied: bool,
     on_disk: usize,
     lacking: Vec<LackingKey>,
@@ -112,29 +104,15 @@ struct DiskSearch {
     client: Client,
     apply: bool,
     on_disk: HashSet<KeyId>,
-    /// By id and fingerprint: a disk may have several states with the same keys.
+    /// By id and fingerprint: a disk may have two secrets under one id.
     lacking: BTreeMap<(KeyId, Fingerprint), LackingKey>,
-    /// Why states on the disk could not be read.
-    unread: Vec<String>,
 }
 
 impl DiskSearch {
     async fn all(&mut self, copy: &OfflineCopy) -> Result<(), Failure> {
-        for state in copy.states()? {
-            match state {
-                Ok(state) => self.one(&state).await?,
-                Err(error) => self.unread.push(chain(&error)),
-            }
-        }
-        Ok(())
-    }
-
-    async fn one(&mut self, state: &OfflineState) -> Result<(), Failure> {
-        let (mark, mut after) = (state.mark(), None);
-        loop {
-            let page = state.page(after)?;
-            let Some(last) = page.last() else { return Ok(()) };
-            after = Some(last.id);
+        let mark = copy.mark();
+        for page in copy.pages() {
+            let page = page?;
             self.on_disk.extend(page.iter().map(|key| key.id));
             let answers = self.client.lacks(&mark, &page).await?;
             let mut opened = Vec::new();
@@ -142,7 +120,7 @@ impl DiskSearch {
                 if answer == Salvaged::Known {
                     continue;
                 }
-                match state.lost_key(key.clone()) {
+                match copy.lost_key(key.clone()) {
                     Ok(lost) => {
                         self.note(&key, Ok(answer));
                         opened.push(lost);
@@ -154,6 +132,7 @@ impl DiskSearch {
                 self.give_back(&mark, &opened).await?;
             }
         }
+        Ok(())
     }
 
     async fn give_back(&mut self, mark: &[u8; 32], keys: &[LostKey]) -> Result<(), Failure> {
@@ -169,7 +148,7 @@ impl DiskSearch {
         let place = (key.id, key.fingerprint);
         let before = self.lacking.get(&place);
         let (outcome, kept_as, reason) = match said {
-            // Another state of the disk had the key intact.
+            // Another file of the disk had the key intact.
             Err(_) if before.is_some() => return,
             Err(why) => (LostKeyOutcome::CannotOpen, None, Some(why)),
             Ok(Salvaged::Known) => match before {
@@ -198,8 +177,8 @@ impl DiskSearch {
     }
 
     /// Adds to `failure` what was done so far.
-    fn with_progress(&self, failure: Failure, cluster: &ClusterRecord) -> Failure {
-        if failure.exit == Exit::Conflict {
+    fn with_progress(&self, failure: Failure, cluster: Option<&ClusterRecord>) -> Failure {
+        if let Some(cluster) = cluster.filter(|_| failure.exit == Exit::Conflict) {
             return failure.with_hint(format!("the disk is of cluster {} ({})", cluster.name, cluster.id));
         }
         match kept(self.lacking.values()) {
@@ -218,9 +197,13 @@ fn kept<'a>(keys: impl Iterator<Item = &'a LackingKey>) -> usize {
 
 impl SalvageReport {
     fn text(&self) -> String {
-        let (name, of, count) = (&self.disk_cluster_name, self.on_disk, self.lacking.len());
+        let cluster = self
+            .disk_cluster_name
+            .as_ref()
+            .map_or("the cluster".to_owned(), |name| format!("cluster {name}"));
+        let (of, count) = (self.on_disk, self.lacking.len());
         if count == 0 {
-            return format!("cluster {name} has all {of} keys of this disk");
+            return format!("{cluster} has all {of} keys of this disk");
         }
         let shown = || self.lacking.iter().take(SHOWN_MAX);
         let mut text = key_table(shown().map(LackingKey::cells).collect());
@@ -235,13 +218,14 @@ impl SalvageReport {
         if self.lacking.iter().any(|key| key.new_id().is_some()) {
             text.push_str("\n\na key gets a new id if the cluster has another secret under its own");
         }
+        if self.lacking.iter().any(|key| key.state == KeyState::Disputed) {
+            text.push_str("\n\nno user gets a disputed key until an officer runs `strongroom key restore`");
+        }
         if self.applied {
             let kept = kept(self.lacking.iter());
-            text + &format!(
-                "\n\ncluster {name} lacked {count} of {of} keys of this disk\n{kept} were given back"
-            )
+            text + &format!("\n\n{cluster} lacked {count} of {of} keys of this disk\n{kept} were given back")
         } else {
-            text + &format!("\n\ncluster {name} lacks {count} of {of} keys of this disk\n{NOT_APPLIED}")
+            text + &format!("\n\n{cluster} lacks {count} of {of} keys of this disk\n{NOT_APPLIED}")
         }
     }
 }
@@ -302,8 +286,8 @@ mod tests {
             reason,
         });
         let mut report = SalvageReport {
-            disk_cluster: ClusterId(Uuid::nil()),
-            disk_cluster_name: "demo".parse().unwrap(),
+            disk_cluster: Some(ClusterId(Uuid::nil())),
+            disk_cluster_name: "demo".parse().ok(),
             applied: false,
             on_disk: 9,
             lacking: lacking.into(),

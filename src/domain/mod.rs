@@ -29,6 +29,7 @@
 //! | [`names`] | which machine a name means |
 //! | [`filing`] | the commands that import, correct and erase |
 //! | [`sources`] | the imports that named a key, and the keys that share a secret |
+//! | [`unapplied`] | keys in log entries that were cut off, and how they are judged |
 //! | [`inventory`] | what imports say about machines |
 //! | [`compliance`] | reports of devices about their volumes, and how they compare with the policy |
 //! | [`reports`] | reports for people: machine by machine, and about the audit trail |
@@ -77,6 +78,7 @@ pub mod state;
 pub mod tally;
 pub mod times;
 pub mod typed;
+pub mod unapplied;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,38 +1,39 @@
-//! The disk of one node, opened without a running node: with the organisation's offline identity, or any
-//! other identity that the keyring is sealed to.
+//! The keys on the disk of one node, opened without a running node: with the organisation's offline identity, or any
+//! other identity that the keyring is sealed to. The disk may be damaged, and [is not changed](crate::store::remains).
 //!
 //! This is the last resort when no node is left. There is no authorisation and no audit; keeping the offline
 //! identity locked away takes their place.
 
+mod keyrings;
+mod strays;
+
 use std::path::Path;
 
+use self::keyrings::Keyrings;
+use self::strays::Strays;
 use super::ServerError;
 use crate::domain::apply::salvaged;
 use crate::domain::command::SalvagedKey;
 use crate::domain::features::FeatureLevel;
-use crate::domain::ids::KeyId;
-use crate::domain::lookup::{self, FoundKeys, LookupError, Query};
-use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord, LogPosition};
-use crate::raft::storage::{Storage, StorageOptions};
+use crate::domain::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
+use crate::domain::names::find_by_name;
+use crate::domain::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord, LogPosition};
+use crate::domain::state::{Rows, StateError};
 use crate::raft::{NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity, Part, SealError, context_of};
 use crate::secret::Secret;
 use crate::store::StoreError;
-use crate::store::directory::{DataDir, holds_data};
-use crate::store::replaced::Replaced;
-use crate::store::view::{Transaction, View};
+use crate::store::remains::Remains;
 
 /// Keys in one page.
 const PAGE: usize = 256;
 
-/// The state on a disk, and its keyring.
+/// The keys on a disk, and the keyrings that open them.
 pub struct OfflineCopy {
-    storage: Storage,
-    keyring: Keyring,
-    cluster: ClusterRecord,
-    identity: OfflineIdentity,
-    /// Locked for as long as the storage is open.
-    directory: DataDir,
+    remains: Remains,
+    keyrings: Keyrings,
+    strays: Strays,
+    cluster: Option<ClusterRecord>,
 }
 
 /// A key, opened to be restored to its cluster.
@@ -41,12 +42,6 @@ pub struct LostKey {
     pub found: SalvagedKey,
     /// Its plaintext.
     pub opened: OpenedKey,
-}
-
-/// One of the states on a disk. Drop it before the copy is closed.
-pub struct OfflineState {
-    rows: Transaction,
-    keyring: Keyring,
 }
 
 /// The plaintext of a key.
@@ -58,136 +53,108 @@ pub struct OpenedKey {
 }
 
 impl OfflineCopy {
-    /// Opens the data directory of a stopped node, or a copy of one. Like a start of the node, this applies
-    /// all entries known to be committed. It changes no entry, vote or member.
+    /// Reads the data directory of a stopped node, or a copy of one. Blocks.
     ///
     /// # Errors
     /// [`ServerError::Seal`] if the identity does not open the keyring;
-    /// [`ServerError::Store`] if the directory holds no storage, or one that is in use or cannot be opened;
+    /// [`ServerError::Store`] if the directory holds no storage, is in use, or no keyring is left in it;
     /// [`ServerError::Node`] if it belongs to no cluster, or to one whose commands this release cannot apply.
-    pub async fn open(data_dir: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
-        // A wrong path must not become an empty data directory.
-        if !holds_data(data_dir) {
-            let reason = "holds no data of a node".to_owned();
+    pub fn open(data_dir: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
+        let mut remains = Remains::read(data_dir)?;
+        let Records { cluster, current, others } = records_in(&remains)?;
+        // An identity that was taken off the keyring stays out while the keyring in use is readable.
+        let is_final = current.is_some() && !remains.lacks_entries;
+        let Some(keyrings) = Keyrings::open(current, others, key, is_final)? else {
+            if remains.unread.is_empty() {
+                return Err(NodeError::NoCluster.into());
+            }
+            let unread = remains.unread.join("; ");
+            let reason =
+                format!("no keyring is readable, so no key opens: keep it, and try another disk ({unread})");
             return Err(StoreError::Directory { path: data_dir.to_owned(), reason }.into());
-        }
-        let directory = DataDir::open_or_create(data_dir)?;
-        let storage = Storage::open(&directory, StorageOptions::default()).await?;
-        match Self::read(&directory, &storage, &key).await {
-            Ok((cluster, keyring)) => Ok(Self { storage, keyring, cluster, identity: key, directory }),
-            Err(error) => {
-                storage.close().await?;
-                Err(error)
-            }
-        }
+        };
+        let strays = Strays::collect(&mut remains, &keyrings).map_err(NodeError::from)?;
+        Ok(Self { remains, keyrings, strays, cluster })
     }
 
-    async fn read(
-        directory: &DataDir,
-        storage: &Storage,
-        key: &OfflineIdentity,
-    ) -> Result<(ClusterRecord, Keyring), ServerError> {
-        storage.replay_committed().await?;
-        let mut found = Self::records_in(&storage.machine.view()?)?;
-        // The current state may be empty while an earlier one, set aside, still has keys.
-        for replaced in Replaced::all(directory)? {
-            if found.is_none() {
-                found = Self::records_in(&replaced.view()?)?;
-            }
-        }
-        let (cluster, record) = found.ok_or(NodeError::NoCluster)?;
-        Ok((cluster, Keyring::open(&record.age_file, key)?))
-    }
-
-    fn records_in(view: &View) -> Result<Option<(ClusterRecord, KeyringRecord)>, NodeError> {
-        let level = lookup::feature_level(view)?;
-        if level > FeatureLevel::SUPPORTED {
-            return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
-        }
-        Ok(lookup::cluster(view)?.zip(lookup::keyring(view)?))
-    }
-
-    /// The current state.
-    fn current(&self) -> Result<View, NodeError> {
-        let view = self.storage.machine.view()?;
-        if lookup::cluster(&view)?.is_none() { Err(NodeError::NoCluster) } else { Ok(view) }
-    }
-
-    /// The cluster that the keys belong to.
-    pub fn cluster(&self) -> &ClusterRecord {
-        &self.cluster
-    }
-
-    /// The version of the current data key.
-    pub fn key_version(&self) -> u32 {
-        self.keyring.current_version()
-    }
-
-    /// The last applied entry. Later ones are not on this disk.
-    pub fn position(&self) -> LogPosition {
-        self.storage.machine.applied().position.unwrap_or_default()
-    }
-
-    /// Looks keys up.
-    ///
-    /// # Errors
-    /// [`NodeError::Invalid`] if the query is not well formed, [`NodeError::State`] if the storage fails.
-    pub fn find(&self, query: &Query) -> Result<FoundKeys, NodeError> {
-        lookup::find(&self.current()?, query).map_err(|error| match error {
-            LookupError::Invalid(invalid) => NodeError::Invalid(invalid),
-            LookupError::State(error) => NodeError::State(error),
-        })
-    }
-
-    /// The next keys after `after`, in the order of ids; empty at the end.
-    pub fn page(&self, after: Option<KeyId>) -> Result<Vec<KeyRecord>, NodeError> {
-        Ok(lookup::keys_after(&self.current()?, after, PAGE)?)
-    }
-
-    /// Opens a key.
-    pub fn open_key(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
-        open_key(&self.keyring, key)
-    }
-
-    /// Every state on the disk that has keys, opened one by one: the current one, and earlier ones that have
-    /// [more keys](crate::store::replaced). The current state includes every entry of the log: the last ones
-    /// may be committed and acknowledged without the node knowing.
-    ///
-    /// # Errors
-    /// [`ServerError::Store`] if the disk cannot be read; for each state also [`ServerError::Seal`] if its
-    /// keyring does not open.
-    pub fn states(&self) -> Result<impl Iterator<Item = Result<OfflineState, ServerError>>, ServerError> {
-        let current = std::iter::once_with(|| self.storage.machine.preview(&self.storage.log));
-        let replaced = Replaced::all(&self.directory)?.into_iter();
-        let states = current.chain(replaced.map(|replaced| replaced.view().map(Transaction::over)));
-        Ok(states.filter_map(|rows| OfflineState::open(rows, &self.identity).transpose()))
-    }
-
-    /// Closes the storage in order.
-    pub async fn close(self) -> Result<(), ServerError> {
-        Ok(self.storage.close().await?)
-    }
-}
-
-impl OfflineState {
-    /// `None` for a state without a keyring, which has no keys.
-    fn open(
-        rows: Result<Transaction, StoreError>,
-        identity: &OfflineIdentity,
-    ) -> Result<Option<Self>, ServerError> {
-        let rows = rows?;
-        let Some(record) = lookup::keyring(&rows).map_err(NodeError::from)? else { return Ok(None) };
-        Ok(Some(Self { keyring: Keyring::open(&record.age_file, identity)?, rows }))
+    /// The cluster that the keys belong to, if that is readable.
+    pub fn cluster(&self) -> Option<&ClusterRecord> {
+        self.cluster.as_ref()
     }
 
     /// Identifies the cluster that the keys belong to: see [`Keyring::mark`].
     pub fn mark(&self) -> [u8; 32] {
-        self.keyring.mark()
+        self.keyrings.newest().mark()
     }
 
-    /// As [`OfflineCopy::page`].
-    pub fn page(&self, after: Option<KeyId>) -> Result<Vec<KeyRecord>, NodeError> {
-        Ok(lookup::keys_after(&self.rows, after, PAGE)?)
+    /// The version of the newest data key.
+    pub fn key_version(&self) -> u32 {
+        self.keyrings.newest().current_version()
+    }
+
+    /// The entry up to which nothing is missing. It need not be known to be committed.
+    pub fn position(&self) -> LogPosition {
+        self.remains.position.unwrap_or_default()
+    }
+
+    /// What could not be read, and why.
+    pub fn unread(&self) -> &[String] {
+        &self.remains.unread
+    }
+
+    /// Whether that may hold keys that no readable file has.
+    pub fn may_hide_keys(&self) -> bool {
+        self.remains.may_hide_keys
+    }
+
+    /// Looks keys up by id and machine.
+    ///
+    /// # Errors
+    /// [`NodeError::Invalid`] if the query is not well formed, [`NodeError::State`] if the storage fails.
+    pub fn find(&self, query: &Query) -> Result<FoundKeys, NodeError> {
+        let mut found = lookup::find(&self.remains.state, query).map_err(|error| match error {
+            LookupError::Invalid(invalid) => NodeError::Invalid(invalid),
+            LookupError::State(error) => NodeError::State(error),
+        })?;
+        let machines = query.machine.as_ref().map(|name| find_by_name(&self.remains.state, name));
+        let machines = machines.transpose()?.unwrap_or_default();
+        let mut strays = self.strays.keys().filter(|key| {
+            let has_id = |digits| key.id.0.simple().to_string().starts_with(digits);
+            // The state may not know the machine, and so none of its other names.
+            let has_name = |name: &str| {
+                [key.machine.as_str(), key.machine.parts().0].iter().any(|own| own.eq_ignore_ascii_case(name))
+            };
+            query.key_id_prefix.as_ref().is_none_or(|prefix| has_id(prefix.digits()))
+                && query
+                    .machine
+                    .as_ref()
+                    .is_none_or(|name| machines.contains(&key.machine) || has_name(name.as_str()))
+        });
+        found.keys.extend(strays.by_ref().take(FIND_LIMIT_DEFAULT).map(|key| FoundKey {
+            key: key.clone(),
+            history: KeyHistory { key_id: key.id, disclosed_at: None, retired_at: None, replaced_by: None },
+            made_at: None,
+            owes_since: None,
+            users: Vec::new(),
+            rotation_owed_since: None,
+            is_on_disk: None,
+        }));
+        found.truncated |= strays.next().is_some();
+        Ok(found)
+    }
+
+    /// All keys, page by page: those of the newest state, then those that only other files have.
+    pub fn pages(&self) -> impl Iterator<Item = Result<Vec<KeyRecord>, NodeError>> {
+        let mut strays = self.strays.keys().cloned();
+        let strays = std::iter::repeat_with(move || strays.by_ref().take(PAGE).collect::<Vec<_>>());
+        pages(&self.remains.state)
+            .map(|page| Ok(page?))
+            .chain(strays.take_while(|page| !page.is_empty()).map(Ok))
+    }
+
+    /// Opens a key.
+    pub fn open_key(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
+        self.keyrings.open_key(key).map(|(opened, _)| opened)
     }
 
     /// Opens a key to be restored to its cluster.
@@ -196,10 +163,51 @@ impl OfflineState {
     /// [`ServerError::Seal`] if the key does not open, or is not what was escrowed; [`ServerError::Node`] if
     /// the storage fails.
     pub fn lost_key(&self, key: KeyRecord) -> Result<LostKey, ServerError> {
-        self.keyring.check_kept(&key)?;
-        let opened = open_key(&self.keyring, &key)?;
-        Ok(LostKey { found: salvaged(&self.rows, key).map_err(NodeError::from)?, opened })
+        let (opened, keyring) = self.keyrings.open_key(&key)?;
+        keyring.check_kept(&key)?;
+        let found = match self.strays.found(&key) {
+            Some(found) => found.clone(),
+            None => salvaged(&self.remains.state, key).map_err(NodeError::from)?,
+        };
+        Ok(LostKey { found, opened })
     }
+}
+
+/// The records that the keys of a disk depend on.
+struct Records {
+    cluster: Option<ClusterRecord>,
+    /// The keyring of the newest state.
+    current: Option<KeyringRecord>,
+    /// All other keyrings.
+    others: Vec<KeyringRecord>,
+}
+
+fn records_in(remains: &Remains) -> Result<Records, NodeError> {
+    let level = lookup::feature_level(&remains.state)?;
+    if level > FeatureLevel::SUPPORTED {
+        return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
+    }
+    let mut cluster = lookup::cluster(&remains.state)?;
+    let mut others =
+        [&remains.unapplied.keyrings[..], &remains.damaged.keyrings, &remains.fragments.keyrings].concat();
+    for other in remains.other_states() {
+        cluster = cluster.or(lookup::cluster(other)?);
+        others.extend(lookup::keyring(other)?);
+    }
+    let cluster = cluster.or_else(|| remains.fragments.cluster.clone());
+    Ok(Records { cluster, current: lookup::keyring(&remains.state)?, others })
+}
+
+/// The keys of `rows` in the order of ids, page by page. It ends after an error.
+fn pages<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
+    let mut next = Some(None);
+    std::iter::from_fn(move || match lookup::keys_after(rows, next.take()?, PAGE) {
+        Ok(page) => {
+            next = Some(Some(page.last()?.id));
+            Some(Ok(page))
+        }
+        Err(error) => Some(Err(error)),
+    })
 }
 
 /// Opens `key` and its package.

@@ -10,11 +10,16 @@
 //! 4. Lead, apply the whole log, and commit the new cluster id. *Crash:* as after step 3; the command takes
 //!    effect once.
 //! 5. Stop, and remove the note. *Crash:* running the command again only removes the note.
+//!
+//! A node whose log or identity is damaged is repaired after step 1: see `damaged`.
+
+mod damaged;
 
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
+pub use self::damaged::lacks_identity;
 use super::{Claimed, ServerError, claim};
 use crate::config::Config;
 use crate::domain::features::FeatureLevel;
@@ -46,6 +51,8 @@ pub struct RecoveryPlan {
     pub objections: Vec<Objection>,
     /// The note of a recovery that was begun and is not complete.
     pub begun: Option<RecoveryNote>,
+    /// What cannot be read of this node's data.
+    pub unread: Vec<String>,
 }
 
 /// A cluster that was recovered.
@@ -59,6 +66,8 @@ pub struct RecoveredCluster {
     pub previous: ClusterId,
     /// The id of the new one.
     pub cluster: ClusterId,
+    /// What could not be read of the survivor's data.
+    pub unread: Vec<String>,
 }
 
 /// The reason why a cluster was not recovered.
@@ -92,11 +101,15 @@ impl From<StoreError> for RecoverError {
 type StoppedNode = Claimed<Storage>;
 
 /// Surveys this node and the other members. The node may be running. If not, its storage is opened as for a
-/// start: the newest part of the log is rewritten unchanged, and committed entries are applied.
+/// start: the newest part of the log is rewritten unchanged, and committed entries are applied. A node that is too
+/// damaged to start is only read.
 ///
 /// # Errors
 /// [`ServerError`]: the node's data, key or certificate cannot be used.
 pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, ServerError> {
+    if let Some((plan, _)) = damaged::plan(config, allowed).await? {
+        return Ok(plan);
+    }
     match open_existing(config).await {
         Ok(node) => {
             let planned = make_plan(&node, config, allowed).await;
@@ -112,7 +125,7 @@ pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, Se
             };
             let survey = survey(config.node_id, local, true, &peers).await;
             let objections = survey.objections(allowed, live_ms(config));
-            Ok(RecoveryPlan { survey, objections, begun: None })
+            Ok(RecoveryPlan { survey, objections, begun: None, unread: Vec::new() })
         }
         Err(error) => Err(error),
     }
@@ -120,12 +133,13 @@ pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, Se
 
 /// Recovers the cluster from this node's data: see the module for the steps.
 pub async fn recover(config: &Config, order: &RecoveryOrder) -> Result<RecoveredCluster, RecoverError> {
+    let unread = Box::pin(damaged::repair(config, order)).await?;
     let node = open_existing(config).await?;
     match prepare(&node, config, order).await {
         Ok(note) => {
             let RecoveryNote { previous, cluster, lost, .. } = note;
             run_alone(node, cluster).await?;
-            Ok(RecoveredCluster { survivor: config.node_id, lost, previous, cluster })
+            Ok(RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread })
         }
         Err(error) => {
             // A clean close saves the next start from replaying the log.
@@ -160,12 +174,12 @@ async fn make_plan(
     if let Some(note) = begun(&node.directory, &node.storage)? {
         // The recovery continues: the other members no longer matter.
         let survey = Survey { node: config.node_id, running: false, local, asked: BTreeMap::new() };
-        return Ok(RecoveryPlan { survey, objections: Vec::new(), begun: Some(note) });
+        return Ok(RecoveryPlan { survey, objections: Vec::new(), begun: Some(note), unread: Vec::new() });
     }
     let peers = Peers::new(node.tls.clone(), std::sync::Arc::default());
     let survey = survey(config.node_id, local, false, &peers).await;
     let objections = survey.objections(allowed, live_ms(config));
-    Ok(RecoveryPlan { survey, objections, begun: None })
+    Ok(RecoveryPlan { survey, objections, begun: None, unread: Vec::new() })
 }
 
 /// Checks all that can be checked before anything is changed, then does steps 2 and 3.

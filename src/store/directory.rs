@@ -9,6 +9,7 @@
 //! <data>/log/           the Raft log (see `log`)
 //! <data>/base/          the base of the state, which can be rebuilt (see `base`)
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
+//! <data>/cut-off/       keys of entries that Raft has removed from the log (see `cut_off`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
 //! <data>/reports/       temporary files of reports (see `spool`); emptied at every start
 //! <data>/backups/       backups, unless the configuration names another folder (see `backup`)
@@ -19,6 +20,8 @@
 //! <data>/quarantine.json  why the node has taken itself out of service (see `quarantine`)
 //! <data>/recovery.json  an unfinished `recover-cluster` (see `recovery`)
 //! ```
+
+mod damaged;
 
 use std::fs::{self, File};
 use std::io::{self, Read};

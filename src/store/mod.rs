@@ -55,7 +55,7 @@
 //! - *a kill while a report was made:* Its temporary files have no names, so nothing is left.
 //! - *a torn record at the end of the log:* It was never acknowledged, and is cut off.
 //! - *other damage to the log:* The start fails with [`StoreError::Log`]. Acknowledged entries may be lost,
-//!   so the node must be replaced.
+//!   so the node must be replaced. The offline tools still read its [`remains`].
 //! - *a newer release:* The start fails with [`StoreError::Newer`] and changes nothing. The newer release has
 //!   to come back.
 //! - *a build before the first release:* The start fails with [`StoreError::Unreleased`] and changes nothing.
@@ -86,6 +86,8 @@
 //! | [`promises`] | how far the log went, and that it came back shorter |
 //! | [`journal`] | reveals without a quorum, until they are in the audit trail |
 //! | [`replaced`] | old states with keys that their replacement lacks |
+//! | [`cut_off`] | the keys of entries that Raft has removed from the log |
+//! | [`remains`] | reading whatever is left on a damaged disk |
 //! | [`recovery`] | an unfinished `recover-cluster` on this node's data |
 //! | [`staging`] | filling an empty data directory from a backup |
 
@@ -95,6 +97,7 @@ mod base_dir;
 mod base_writer;
 pub mod block;
 pub mod compaction;
+pub mod cut_off;
 pub mod digest;
 pub mod directory;
 pub mod export;
@@ -111,6 +114,7 @@ pub mod promises;
 pub mod quarantine;
 mod rebuild;
 pub mod recovery;
+pub mod remains;
 mod removal;
 pub mod replaced;
 pub mod scan;

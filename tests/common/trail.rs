@@ -84,6 +84,14 @@ pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> V
     records
 }
 
+/// As [`audit_after`], without the salvaged keys at its end. A node returns keys that were cut off its log some seconds
+/// after a change of the leader, so they may come while trails are compared.
+pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
+    let mut records = audit_after(test, node, head).await;
+    while records.pop_if(|last| matches!(last.event, AuditEvent::KeySalvaged { .. })).is_some() {}
+    records
+}
+
 /// How often each entry of a journal that showed a key, or denied it, is named by a record.
 pub fn named(records: &[AuditRecord]) -> BTreeMap<JournalPlace, usize> {
     let mut named = BTreeMap::new();

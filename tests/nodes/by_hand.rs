@@ -27,6 +27,7 @@ const PAGES: [&str; 21] = [
     "certificates",
     "monitoring",
     "recovery",
+    "disks",
     "backup",
     "troubleshooting",
     "kubernetes",

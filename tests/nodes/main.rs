@@ -22,6 +22,7 @@ mod demo;
 mod deployment;
 mod desk;
 mod dev;
+mod disks;
 mod documented;
 mod doubt;
 mod drain;

@@ -168,10 +168,8 @@ async fn a_node_takes_back_no_secret_that_the_cluster_never_had() {
     let mut test = one_node().await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let identity = strongroom::seal::NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
-    let copy = OfflineCopy::open(&data(&test, 1), identity.into()).await;
-    let copy = copy.expect("it opens");
-    let mark = copy.states().expect("listed").next().expect("one").expect("it opens").mark().to_vec();
-    copy.close().await.expect("closed");
+    let copy = OfflineCopy::open(&data(&test, 1), identity.into());
+    let mark = copy.expect("it opens").mark().to_vec();
     test.cluster.start(1).await.expect("it starts");
     test.cluster.wait_settled(&[1]).await.expect("it serves");
 

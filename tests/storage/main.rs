@@ -7,6 +7,7 @@
 mod base;
 mod compaction;
 mod crash;
+mod cut_off;
 #[path = "../nodes/nemesis/disks.rs"]
 #[allow(dead_code, reason = "each test binary uses its own part")]
 mod disks;

@@ -3,11 +3,9 @@
 use std::fs;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
-use strongroom::domain::lookup;
-use strongroom::domain::records::LogPosition;
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::StoreError;
-use strongroom::store::format::{self, Payload};
+use strongroom::store::format::Payload;
 use strongroom::store::quarantine::{Cause, Quarantine, Stage};
 use strongroom::store::snapshot::SnapshotFile;
 
@@ -86,26 +84,6 @@ async fn a_snapshot_ahead_of_the_state_or_behind_the_log_is_refused() {
     assert!(matches!(replace(&node, behind).await, Err(StoreError::Snapshot { .. })));
     let expected = node.expected.clone();
     assert_same(&node.storage, &expected);
-}
-
-/// Somebody may have been told that those at the end are committed.
-#[tokio::test(flavor = "multi_thread")]
-async fn all_entries_of_a_log_can_be_looked_at_without_applying_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::begin(dir.path(), manual()).await;
-    node.escrow(0, 10).await;
-    for number in 10..12 {
-        let command = sample::escrow(node.next, number);
-        let position = LogPosition { term: 1, index: node.next };
-        node.append(position, &[format::encode(&command)]).await;
-        node.next += 1;
-    }
-    let preview = node.storage.machine.preview(&node.storage.log).unwrap();
-    let last = lookup::key(&preview, sample::key_id(11)).unwrap().expect("it is in the log");
-    assert_eq!(last.position.index, node.next - 1);
-    assert_eq!(lookup::keys_after(&preview, None, 100).unwrap().len(), 12);
-    drop(preview);
-    node.assert_state();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -64,7 +64,9 @@ impl RestoreCommand {
         let config = self.node.load_unchecked()?;
         let identity = match &self.identity {
             Some(path) => Some(load_identity(path)?),
-            None => crate::server::identity::existing(&config).map_err(super::wrong_identity)?.map(Into::into),
+            None => {
+                crate::server::identity::existing(&config).map_err(super::wrong_identity)?.map(Into::into)
+            }
         };
         let contents =
             BackupContents::verify(self.origin.open_or_ask(&self.file, &config.tls.ca, global, printer)?)?;

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::cli::disk::Disk;
+use crate::cli::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 use crate::domain::ids::{KeyId, MachineId};
 use crate::domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
-use crate::domain::records::KeyRecord;
+use crate::domain::records::{KeyRecord, KeyState};
 use crate::seal::SealError;
 use crate::server::offline::{OfflineCopy, OpenedKey};
 
@@ -23,7 +23,8 @@ const NAMED_MAX: usize = 20;
 /// Open the data directory of a node with the offline identity alone, without any node.
 ///
 /// For the day when nothing else is left, and to check beforehand that it would work. The node must not run;
-/// a copy of its data directory works as well. Without more flags, every key is opened and none is shown.
+/// a copy of its data directory works as well. The directory may be damaged, and is not changed. Without more
+/// flags, every key is opened and none is shown.
 /// Nothing of this is recorded: the holder of the offline identity is trusted.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OpenCommand {
@@ -42,14 +43,13 @@ pub(in crate::cli) struct OpenCommand {
 
 impl OpenCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let copy = self.disk.open().await?;
-        let done = if self.key_id.is_some() || self.machine.is_some() {
+        let copy = self.disk.open()?;
+        warn_of_unread(&copy, printer);
+        if self.key_id.is_some() || self.machine.is_some() {
             self.show(&copy, printer.format())
         } else {
             self.all(&copy, printer)
-        };
-        copy.close().await?;
-        done
+        }
     }
 
     /// Prints the requested keys with their secrets.
@@ -58,6 +58,7 @@ impl OpenCommand {
             Query { key_id_prefix: self.key_id.clone(), machine: self.machine.clone(), ..Query::default() };
         let found = copy.find(&query)?;
         if found.keys.is_empty() {
+            check_all_read(copy)?;
             return Err(Failure::new(Exit::NotFound, "no such key is kept here"));
         }
         show_keys(&found, &|key| copy.open_key(key), format)
@@ -66,15 +67,13 @@ impl OpenCommand {
     /// Opens every key, and exports them if requested.
     fn all(&self, copy: &OfflineCopy, printer: Printer) -> Result<(), Failure> {
         let mut export = self.export.as_deref().map(Export::create).transpose()?;
-        let (mut opened, mut refused, mut after) = (0_u64, Vec::new(), None);
-        loop {
-            let page = copy.page(after)?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.id);
-            for key in &page {
+        let (mut opened, mut disputed, mut refused) = (0_u64, 0_u64, Vec::new());
+        for page in copy.pages() {
+            for key in &page? {
                 match copy.open_key(key) {
                     Ok(found) => {
                         opened += 1;
+                        disputed += u64::from(key.state == KeyState::Disputed);
                         if let Some(export) = &mut export {
                             export.write(&document(key, &found)?)?;
                         }
@@ -86,28 +85,36 @@ impl OpenCommand {
         export.map(Export::finish).transpose()?;
         let (cluster, position) = (copy.cluster(), copy.position());
         let report = json!({
-            "cluster": cluster.id,
-            "cluster_name": cluster.name,
+            "cluster": cluster.map(|cluster| cluster.id),
+            "cluster_name": cluster.map(|cluster| &cluster.name),
             "term": position.term,
             "index": position.index,
             "key_version": copy.key_version(),
             "opened": opened,
+            "disputed": disputed,
             "not_opened": refused,
+            "unread": copy.unread(),
         });
+        let doubts = if disputed > 0 { format!(", {disputed} of them disputed") } else { String::new() };
         printer.result(&report, || {
             facts(&[
-                ("cluster", format!("{} ({})", cluster.name, cluster.id)),
+                (
+                    "cluster",
+                    cluster.map_or("not readable".to_owned(), |cluster| {
+                        format!("{} ({})", cluster.name, cluster.id)
+                    }),
+                ),
                 ("up to", format!("entry {} of term {}", position.index, position.term)),
                 ("data key", copy.key_version().to_string()),
-                ("opened", format!("{opened} keys")),
+                ("opened", format!("{opened} keys{doubts}")),
             ])
         })?;
         if refused.is_empty() {
-            return Ok(());
+            return check_all_read(copy);
         }
         let named: Vec<String> = refused.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         let message = format!("{} keys cannot be opened, among them {}", refused.len(), named.join(", "));
-        Err(Failure::failed(message).with_hint("try the disk of another node"))
+        Err(Failure::failed(message).with_hint(KEEP_DISK))
     }
 }
 

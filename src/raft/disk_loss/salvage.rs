@@ -10,10 +10,14 @@
 //!
 //! Approvals, exemptions, policies and members of the lost history do not take effect again. Its reveals are
 //! recorded in the audit trail: see `reveals`.
+//!
+//! The keys of entries that Raft has removed from the log are returned too: see `cut_off`.
 
+mod cut_off;
 pub(in crate::raft) mod reveals;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -49,7 +53,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// The replaced states on the disk of this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Salvage {
-    /// How many there are.
+    /// How many there are. A file of cut-off keys counts as one if they could not be returned.
     pub states: usize,
     /// How many of their keys could not be returned. A state that cannot be read counts as one.
     pub left: u64,
@@ -70,6 +74,8 @@ struct SalvageAttempt {
 struct SalvageProgress {
     report: Salvage,
     attempts: BTreeMap<Replaced, SalvageAttempt>,
+    /// The files of keys that were cut off the log.
+    cut_off: BTreeMap<PathBuf, SalvageAttempt>,
 }
 
 /// Returns the keys in replaced states to the cluster. Clones share the progress.
@@ -98,7 +104,7 @@ struct ReplacedState<R> {
 impl SalvageProgress {
     /// Updates the report for the replaced `states` on the disk, and returns the first that may be tried now.
     fn next_due(&mut self, states: Vec<Replaced>, now: Instant) -> Option<Replaced> {
-        let Self { report, attempts } = self;
+        let Self { report, attempts, .. } = self;
         attempts.retain(|state, _| states.contains(state));
         report.states = states.len();
         report.left = attempts.values().map(|attempt| attempt.left).sum();
@@ -112,7 +118,7 @@ impl Salvager {
         let task = salvager.clone();
         consensus.spawn(async move {
             loop {
-                if let Err(error) = task.salvage_next().await {
+                if let Err(error) = task.salvage_next().await.and(task.salvage_cut_off().await) {
                     tracing::debug!(%error, "keys that the cluster has lost cannot be returned yet");
                 }
                 sleep(CHECK_EVERY).await;
@@ -123,7 +129,13 @@ impl Salvager {
 
     /// The replaced states on this node's disk, and how many keys were returned.
     pub fn report(&self) -> Salvage {
-        self.progress().report
+        let progress = self.progress();
+        let mut report = progress.report;
+        for attempt in progress.cut_off.values().filter(|attempt| attempt.left > 0) {
+            report.states += 1;
+            report.left += attempt.left;
+        }
+        report
     }
 
     fn progress(&self) -> MutexGuard<'_, SalvageProgress> {

@@ -9,6 +9,7 @@
 //!
 //! The node opens no port meanwhile, so no other node sees an intermediate state.
 
+mod damaged;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};

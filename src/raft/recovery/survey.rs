@@ -115,6 +115,13 @@ pub enum Objection {
         /// This node's last entry.
         own: LogPosition,
     },
+    /// The log of this node is damaged in entries that its state lacks.
+    Damaged {
+        /// This node.
+        node: NodeId,
+        /// The index up to which nothing is missing.
+        readable: u64,
+    },
     /// This node is a learner.
     Learner {
         /// A surviving voter, which should be used instead.
@@ -131,6 +138,8 @@ pub enum Objection {
     },
     /// This node belongs to no cluster, or is no longer a member.
     NoMember,
+    /// No whole state is left on this node, and its log does not make up for it.
+    NoState,
     /// These voters form a quorum, so the cluster can continue as it is.
     Quorum(BTreeSet<NodeId>),
     /// A new history was already started on another member.
@@ -257,6 +266,16 @@ impl fmt::Display for Objection {
                 "node {node} has more of the log (its last entry is {} of term {}, that of this node {} of term {}): \
                  recover there, or accept the loss with --allow-losing-entries-of {node}",
                 last.index, last.term, own.index, own.term
+            ),
+            Self::Damaged { node, readable } => write!(
+                f,
+                "the log of this node is damaged after entry {readable}: recover on another survivor; if there is \
+                 none, copy the data directory, accept the loss with --allow-losing-entries-of {node}, and then run \
+                 `strongroom salvage` on the copy"
+            ),
+            Self::NoState => f.write_str(
+                "no whole state is left on this node: recover on another survivor, or restore a backup; keep this \
+                 disk, because `strongroom salvage` and `strongroom keyring open` still read keys from it",
             ),
             Self::Learner { voter: Some(voter) } => {
                 write!(f, "this node is a learner, and node {voter}, a voter, survives: recover there")

@@ -13,6 +13,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{Entry, Membership, OptionalSend, Vote};
 
+use super::Storage;
 use crate::domain::ids::NodeId;
 use crate::domain::records::LogPosition;
 use crate::raft::types::{EncodedCommands, LogId, Member, TypeConfig};
@@ -26,12 +27,19 @@ pub const READ_MAX_BYTES: usize = 1024 * 1024;
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
+    /// Keeps the keys of entries that are removed.
+    storage: Option<Storage>,
 }
 
 impl LogStore {
-    /// Wraps an open log.
+    /// Wraps an open log alone. It keeps nothing of the entries that it removes.
     pub fn new(log: Log) -> Self {
-        Self { log }
+        Self { log, storage: None }
+    }
+
+    /// Wraps the log of `storage`.
+    pub(super) fn of(storage: &Storage) -> Self {
+        Self { log: storage.log.clone(), storage: Some(storage.clone()) }
     }
 
     /// The underlying log.
@@ -172,6 +180,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        if let Some(storage) = &self.storage {
+            storage.keep_from(last.map_or(0, |last| last.index + 1)).await?;
+        }
         self.log.truncate_after(last.as_ref().map(position)).await
     }
 

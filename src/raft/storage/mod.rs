@@ -13,7 +13,9 @@ use std::sync::atomic::AtomicBool;
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;
 use self::state_machine::StateMachine;
+use crate::domain::records::LogPosition;
 use crate::store::StoreError;
+use crate::store::cut_off::CutOff;
 use crate::store::directory::DataDir;
 use crate::store::format::{FormatError, Payload, VERSION};
 use crate::store::log::{Log, LogOptions};
@@ -50,6 +52,8 @@ pub struct Storage {
     pub quarantine: QuarantineNote,
     /// Whether the log has lost entries that this node had acknowledged.
     pub doubt: DoubtNote,
+    /// Where the keys of removed entries are kept.
+    cut_off: CutOff,
     /// Whether a snapshot was written that openraft does not know of.
     pub(super) has_unreported_snapshot: Arc<AtomicBool>,
 }
@@ -89,6 +93,7 @@ impl Storage {
         let paths = (data.log(), data.snapshots(), data.base());
         let (promises, members) = (data.promises(), data.members());
         let notes = (data.quarantine(), data.doubt());
+        let cut_off = CutOff::of(data);
         let open = move || {
             let (log_dir, snapshots_dir, base_dir) = paths;
             // Checked before anything is opened for writing, so that the data of a
@@ -111,6 +116,7 @@ impl Storage {
                 policy,
                 quarantine,
                 doubt,
+                cut_off,
                 has_unreported_snapshot: Arc::default(),
             })
         };
@@ -131,6 +137,7 @@ impl Storage {
                 if self.machine.snapshots().newest().and_then(|file| file.position()) < Some(applied) {
                     self.machine.snapshot().await?;
                 }
+                self.keep_before_snapshot(applied).await?;
                 self.log.purge(applied).await.map_err(StoreError::Log)?;
                 self.log.sync().await.map_err(StoreError::Log)
             }
@@ -140,9 +147,27 @@ impl Storage {
         }
     }
 
+    /// Keeps the keys of the entries from the index `from` on, before they are removed. They may have been
+    /// acknowledged by a majority that has forgotten them.
+    async fn keep_from(&self, from: u64) -> Result<(), StoreError> {
+        let Self { cut_off, log, machine, .. } = self.clone();
+        let kept = spawn_blocking(move || cut_off.keep(&log, &machine, from)).await;
+        kept.map_err(|panic| StoreError::Stopped(panic.to_string()))?
+    }
+
+    /// Keeps the keys of the entries that are not known to be committed, if a snapshot at `position` is about to
+    /// replace the whole log.
+    async fn keep_before_snapshot(&self, position: LogPosition) -> Result<(), StoreError> {
+        if self.log.holds(position).map_err(StoreError::Log)? {
+            return Ok(());
+        }
+        let state = self.log.state().map_err(StoreError::Log)?;
+        self.keep_from(state.committed.max(state.purged).map_or(0, |last| last.index + 1)).await
+    }
+
     /// The log, for openraft.
     pub fn log_store(&self) -> LogStore {
-        LogStore::new(self.log.clone())
+        LogStore::of(self)
     }
 
     /// The state, for openraft.

@@ -1,8 +1,7 @@
 //! Implements openraft's state machine on [`store::machine`](crate::store::machine).
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -13,7 +12,7 @@ use openraft::{OptionalSend, Snapshot, SnapshotMeta, StoredMembership};
 use tokio::time::{Instant, sleep};
 
 use super::Storage;
-use super::blocking::{BlockingPolicy, run_blocking};
+use super::blocking::run_blocking;
 use super::log_store::{decode_membership, encode_membership, log_id, position};
 use crate::raft::types::{LogId, Replies, TypeConfig};
 use crate::store::StoreError;
@@ -38,25 +37,27 @@ const INSTALL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The replicated state, as openraft uses it.
 #[derive(Clone)]
 pub struct StateMachine {
-    machine: Machine,
-    blocking_policy: BlockingPolicy,
-    quarantine: QuarantineNote,
-    has_unreported_snapshot: Arc<AtomicBool>,
+    storage: Storage,
 }
 
 impl StateMachine {
     /// Wraps the machine of `storage`.
     pub(super) fn new(storage: &Storage) -> Self {
-        let Storage { machine, blocking, quarantine, has_unreported_snapshot, .. } = storage.clone();
-        Self { machine, blocking_policy: blocking, quarantine, has_unreported_snapshot }
+        Self { storage: storage.clone() }
     }
 
     fn snapshot_builder(&self) -> SnapshotBuilder {
         SnapshotBuilder {
-            machine: self.machine.clone(),
-            quarantine: self.quarantine.clone(),
-            takes_newest: self.has_unreported_snapshot.swap(false, Ordering::Relaxed),
+            machine: self.storage.machine.clone(),
+            quarantine: self.storage.quarantine.clone(),
+            takes_newest: self.storage.has_unreported_snapshot.swap(false, Ordering::Relaxed),
         }
+    }
+
+    async fn install(&self, snapshot: SnapshotFile) -> Result<(), StoreError> {
+        // Now, and not when the log is purged: the keyring of the old state opens the keys in it.
+        self.storage.keep_before_snapshot(snapshot.position().unwrap_or_default()).await?;
+        self.storage.machine.install(snapshot).await.map(drop)
     }
 }
 
@@ -65,7 +66,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<TypeConfig>)> {
-        let applied = self.machine.applied();
+        let applied = self.storage.machine.applied();
         Ok((applied.position.map(log_id), stored_membership(&applied)?))
     }
 
@@ -78,11 +79,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(batch) = batches.next().await {
             let batch = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
             let bytes = batch.iter().map(|(entry, _)| command_bytes(entry)).sum::<usize>();
-            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.machine.applies_at_once();
-            let machine = self.machine.clone();
+            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.storage.machine.applies_at_once();
+            let machine = self.storage.machine.clone();
             let apply =
                 move || batch.into_iter().try_for_each(|(entry, caller)| apply_one(&machine, &entry, caller));
-            if is_short { self.blocking_policy.run(apply).await?? } else { run_blocking(apply).await?? }
+            if is_short { self.storage.blocking.run(apply).await?? } else { run_blocking(apply).await?? }
         }
         Ok(())
     }
@@ -111,18 +112,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // long, the node stops after all.
         let deadline = Instant::now() + INSTALL_TIMEOUT;
         loop {
-            match self.machine.install(snapshot.clone()).await {
+            match self.install(snapshot.clone()).await {
                 Err(error @ StoreError::Io { .. }) if Instant::now() < deadline => {
                     tracing::error!(%error, "a snapshot cannot be installed; trying again");
                     sleep(INSTALL_RETRY_INTERVAL).await;
                 }
-                installed => return Ok(installed.map(drop)?),
+                installed => return Ok(installed?),
             }
         }
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>> {
-        self.machine.snapshots().newest().map(snapshot_of).transpose()
+        self.storage.machine.snapshots().newest().map(snapshot_of).transpose()
     }
 }
 

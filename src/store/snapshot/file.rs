@@ -93,7 +93,7 @@ impl SnapshotFile {
     }
 
     /// Opens the file at `path` and reads its header and its end, but not its rows.
-    pub(super) fn open(path: &Path) -> Result<Self, StoreError> {
+    pub(in crate::store) fn open(path: &Path) -> Result<Self, StoreError> {
         Self::within(File::open(path).map_err(StoreError::io("reading", path))?, path, 0)
     }
 

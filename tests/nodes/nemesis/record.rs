@@ -156,8 +156,10 @@ impl Record {
             assert_eq!(fingerprints.len(), 1, "key {key} is two secrets: {fingerprints:?}");
         }
         let begun: BTreeMap<KeyId, Instant> = self.begun.iter().map(|(n, at)| (key(*n), *at)).collect();
+        // A key that was there before may have been returned after Raft cut it off. It keeps the index of that entry.
+        let stored = self.kept.iter().filter(|(_, receipt)| !receipt.already_escrowed);
         let index: BTreeMap<KeyId, u64> =
-            self.kept.iter().map(|(_, receipt)| (receipt.key_id, receipt.index)).collect();
+            stored.map(|(_, receipt)| (receipt.key_id, receipt.index)).collect();
         for read in &self.locals {
             self.check_local(read, begun.get(&read.key), index.get(&read.key));
         }

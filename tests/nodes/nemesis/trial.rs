@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::common::network::Network;
-use crate::common::trail::{self, all_on_record, audit_after, shown};
+use crate::common::trail::{self, all_on_record, settled_audit_after, shown};
 use crate::common::*;
 use crate::nemesis::changes;
 use crate::nemesis::clients::{At, Clients};
@@ -241,7 +241,7 @@ impl Trial {
     async fn check_trail(&mut self, seed: u64, clients: &Clients) {
         let mut trails = Vec::new();
         for node in &self.members {
-            trails.push(audit_after(&self.test, *node, self.head).await);
+            trails.push(settled_audit_after(&self.test, *node, self.head).await);
         }
         let _judging = Judging;
         let records = trails.pop().expect("members");

@@ -7,7 +7,7 @@ use strongroom::domain::ids::{Identity, KeyId, NodeId};
 use strongroom::domain::records::{AuditEvent, AuditRecord};
 use strongroom::proto::FindRequest;
 
-use crate::common::trail::{audit_after, named};
+use crate::common::trail::{named, settled_audit_after};
 use crate::common::*;
 use crate::partition::asked::{Asked, Attempt, Outcome};
 
@@ -26,9 +26,9 @@ struct Record {
 /// trail stands now.
 pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainHead {
     let trails = [
-        audit_after(test, 1, head).await,
-        audit_after(test, 2, head).await,
-        audit_after(test, 3, head).await,
+        settled_audit_after(test, 1, head).await,
+        settled_audit_after(test, 2, head).await,
+        settled_audit_after(test, 3, head).await,
     ];
     assert!(trails.iter().all(|trail| *trail == trails[0]), "{BROKEN}: the nodes have different trails");
     let [records, ..] = trails;

@@ -1,0 +1,189 @@
+//! Keys in log entries that were never applied in their place: Raft cut them off, or entries before them are lost.
+//!
+//! Such a key may have been acknowledged, so it must not be lost. It may also have been refused, so it must not count
+//! as a key of its machine unless that is certain. Every key that is in doubt is offered as disputed.
+
+use serde::{Deserialize, Serialize};
+
+use super::apply::{missing, package_bytes};
+use super::command::{Action, Command, Escrow, SalvagedKey};
+use super::features::FeatureLevel;
+use super::filing::Filing;
+use super::ids::UserName;
+use super::lookup;
+use super::names::speaks_for;
+use super::policy::Operation;
+use super::records::{KeyRecord, KeyState, KeyringRecord, LogPosition};
+use super::sources::SecretRecord;
+use super::state::{Rows, StateError};
+
+/// The keys of some commands, and the keyrings that may open them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unapplied {
+    /// The oldest first.
+    pub keyrings: Vec<KeyringRecord>,
+    /// In the order of the log.
+    pub keys: Vec<UnappliedKey>,
+}
+
+/// A key of a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnappliedKey {
+    /// The key as the command would have stored it.
+    pub key: KeyRecord,
+    /// The user that came with it.
+    user: Option<UserName>,
+    /// The cluster has accepted it before.
+    is_salvaged: bool,
+}
+
+impl Unapplied {
+    /// Adds the keys and the keyring of the command at `position`.
+    pub fn add(&mut self, position: LogPosition, command: &Command) {
+        self.add_keyring(command);
+        let offered = |escrow: &Escrow, state| {
+            let key = KeyRecord {
+                id: escrow.key_id,
+                machine: escrow.machine.clone(),
+                volume: escrow.volume.clone(),
+                kind: escrow.kind,
+                sealed: escrow.sealed.clone(),
+                sealed_package: escrow.sealed_package.clone(),
+                fingerprint: escrow.fingerprint,
+                // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
+                state: if command.source.device().is_some() { KeyState::Disputed } else { state },
+                escrowed_at: command.at,
+                escrowed_by: command.by.clone(),
+                position,
+            };
+            UnappliedKey { key, user: escrow.user.clone(), is_salvaged: false }
+        };
+        // The import may be wrong, and undoing it would not reach a salvaged key.
+        let imported = |escrow| offered(escrow, KeyState::Disputed);
+        match &command.action {
+            Action::Escrow(escrow) => self.keys.push(offered(escrow, KeyState::Active)),
+            Action::EscrowPending(escrow) => self.keys.push(offered(escrow, KeyState::Pending)),
+            Action::Filing(Filing::Escrow(escrow, state), _) => self.keys.push(offered(escrow, *state)),
+            Action::EscrowMany(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
+            Action::ImportKeys(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
+            Action::Filing(Filing::ImportKeys(keys), _) => {
+                self.keys.extend(keys.iter().map(|(key, _)| imported(&key.escrow)));
+            }
+            Action::Salvage(keys) => self.keys.extend(keys.iter().map(|found| UnappliedKey {
+                key: found.key.clone(),
+                user: None,
+                is_salvaged: true,
+            })),
+            _ => {}
+        }
+    }
+
+    /// Adds the keyring of a command, if it has one.
+    pub fn add_keyring(&mut self, command: &Command) {
+        let keyring = match &command.action {
+            Action::Initialize(first) => &first.keyring,
+            Action::AdmitNode(admit) => &admit.keyring,
+            Action::RemoveNode(remove) => &remove.keyring,
+            Action::RecoverCluster(recover) => &recover.keyring,
+            Action::RotateKeyring(keyring)
+            | Action::DropDataKeys(keyring)
+            | Action::ChangeRecipients(_, Some(keyring)) => keyring,
+            _ => return,
+        };
+        self.keyrings.push(keyring.clone());
+    }
+
+    /// Marks all keys as disputed: the state that would have judged them is not known.
+    pub fn dispute(&mut self) {
+        self.keys.iter_mut().for_each(|offered| offered.key.state = disputed(offered.key.state));
+    }
+}
+
+impl UnappliedKey {
+    /// The key as it is to be salvaged into `rows`. `None` if they have it, if it was purged, or if its sender may not
+    /// escrow for its machine.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn judged<R: Rows>(&self, rows: &R) -> Result<Option<SalvagedKey>, StateError> {
+        let Self { key, user, is_salvaged } = self;
+        let Some(id) = missing(rows, key.id, &key.fingerprint, package_bytes(&key.sealed_package))? else {
+            return Ok(None);
+        };
+        let is_allowed = *is_salvaged || speaks_for(rows, &key.escrowed_by, Operation::Escrow, &key.machine)?;
+        // Rows below this level cannot tell which names mean one machine.
+        if !is_allowed && lookup::feature_level(rows)? >= FeatureLevel::MACHINES {
+            return Ok(None);
+        }
+        let secret = SecretRecord::read(rows, key.fingerprint)?;
+        if secret.is_purged() {
+            return Ok(None);
+        }
+        let mut is_contested = !is_allowed || id != key.id;
+        for copy in &secret.keys {
+            let Some(copy) = lookup::key(rows, *copy)? else { continue };
+            if copy.machine == key.machine && key.id.is_derived() && key.sealed_package.is_none() {
+                // An escrow without an id is answered from that copy.
+                return Ok(None);
+            }
+            is_contested |= copy.machine != key.machine;
+        }
+        let state = if is_contested { disputed(key.state) } else { key.state };
+        // What the cluster knows about the users of a machine is newer.
+        let names_user = !state.is_aside() && lookup::machine(rows, &key.machine)?.is_none();
+        let seen = user.iter().filter(|_| names_user).map(|user| (user.clone(), key.escrowed_at)).collect();
+        Ok(Some(SalvagedKey {
+            key: KeyRecord { state, ..key.clone() },
+            history: None,
+            seen,
+            instead_of: None,
+        }))
+    }
+}
+
+/// The state of a key that is in doubt. A withdrawn key stays withdrawn.
+pub fn disputed(state: KeyState) -> KeyState {
+    if state.is_aside() { state } else { KeyState::Disputed }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::domain::command::BatchedEscrow;
+    use crate::domain::filing::Correction;
+    use crate::domain::ids::{KeyId, RequestId, Role};
+    use crate::domain::records::Fingerprint;
+    use crate::domain::tests::replica::{TestReplica, command, escrow};
+
+    /// The state in which the key of a command is offered to `replica`.
+    fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
+        let mut found = Unapplied::default();
+        found.add(LogPosition::default(), &command(99, role, action));
+        found.keys[0].judged(&replica.state).unwrap().map(|found| found.key.state)
+    }
+
+    #[test]
+    fn a_key_counts_for_its_machine_only_if_nothing_speaks_against_it() {
+        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+        replica.apply(Role::Importer, Action::Escrow(escrow(1)));
+        let direct = |replica: &TestReplica, escrow| offered(replica, Role::Importer, Action::Escrow(escrow));
+        assert_eq!(direct(&replica, escrow(1)), None, "it is stored");
+        assert_eq!(direct(&replica, escrow(2)), Some(KeyState::Active));
+        assert_eq!(offered(&replica, Role::Agent, Action::Escrow(escrow(2))), None, "it is another device");
+
+        let other_secret = Escrow { fingerprint: Fingerprint([9; 32]), ..escrow(1) };
+        let machine = "PC-0002".parse().unwrap();
+        let other_machine = Escrow { key_id: KeyId(Uuid::max()), machine, ..escrow(1) };
+        for contested in [other_secret, other_machine] {
+            assert_eq!(direct(&replica, contested), Some(KeyState::Disputed));
+        }
+        let import = vec![BatchedEscrow { request: RequestId(Uuid::max()), escrow: escrow(2) }];
+        assert_eq!(offered(&replica, Role::Importer, Action::EscrowMany(import)), Some(KeyState::Disputed));
+
+        let moved = Correction::MoveKey { key_id: escrow(1).key_id, to: "PC-0003".parse().unwrap() };
+        replica.apply(Role::Officer, Action::Filing(Filing::Correct(moved), Vec::new()));
+        assert_eq!(direct(&replica, escrow(1)), None, "it stays where it was moved");
+    }
+}

@@ -1,0 +1,37 @@
+//! Describes a node whose storage cannot be opened.
+
+use super::{KnownMembership, Survivor, known_membership};
+use crate::domain::ids::NodeId;
+use crate::domain::lookup;
+use crate::raft::error::NodeError;
+use crate::raft::storage::log_store::decode_membership;
+use crate::store::StoreError;
+use crate::store::quarantine::QuarantineNote;
+use crate::store::remains::Remains;
+
+impl Survivor {
+    /// Describes what is readable of the node `id`. It is in doubt: it cannot start, so it is part of no quorum.
+    ///
+    /// # Errors
+    /// [`NodeError::Store`], [`NodeError::State`] if that cannot be read.
+    pub fn of_remains(remains: &Remains, id: NodeId) -> Result<Self, NodeError> {
+        let membership = match &remains.membership {
+            Some(bytes) => known_membership(&decode_membership(bytes).map_err(StoreError::Log)?),
+            None => KnownMembership::default(),
+        };
+        let directory = remains.directory();
+        let quarantine = QuarantineNote::open(&directory.quarantine())?.current();
+        Ok(Self {
+            storage: membership.members.get(&id).map(|member| member.storage).unwrap_or_default(),
+            cluster: lookup::cluster(&remains.state)?.map(|cluster| cluster.id),
+            last: remains.position.unwrap_or_default(),
+            committed: remains.committed(),
+            applied: remains.committed(),
+            leader: None,
+            quorum_age_ms: None,
+            unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),
+            in_doubt: true,
+            membership,
+        })
+    }
+}

@@ -1,0 +1,74 @@
+//! All keyrings on a disk. The newest may be in one file only, and may lack data keys that older keys need.
+
+use std::cell::OnceCell;
+use std::cmp::Reverse;
+
+use super::{OpenedKey, open_key};
+use crate::domain::records::{KeyRecord, KeyringRecord};
+use crate::seal::{Keyring, OfflineIdentity, SealError};
+
+/// The keyrings of a disk. Each is opened when a key first needs it: the identity may ask its holder each time.
+pub(super) struct Keyrings {
+    /// The first that opens.
+    first: Keyring,
+    others: Vec<(KeyringRecord, OnceCell<Option<Keyring>>)>,
+    identity: OfflineIdentity,
+}
+
+impl Keyrings {
+    /// Opens the `current` keyring, or else the newest of `others` that opens. `None` if there is no keyring.
+    ///
+    /// # Errors
+    /// That of the first keyring, if none opens, or if it `is_final`.
+    pub fn open(
+        current: Option<KeyringRecord>,
+        mut others: Vec<KeyringRecord>,
+        identity: OfflineIdentity,
+        is_final: bool,
+    ) -> Result<Option<Self>, SealError> {
+        others.sort_by_key(|record| (Reverse(record.generation), record.age_file.clone()));
+        others.dedup();
+        others.retain(|other| Some(other) != current.as_ref());
+        let (mut records, mut refusal) = (current.into_iter().chain(others), None);
+        while let Some(record) = records.next() {
+            match Keyring::open(&record.age_file, &identity) {
+                Ok(first) => {
+                    let others = records.map(|record| (record, OnceCell::new())).collect();
+                    return Ok(Some(Self { first, others, identity }));
+                }
+                Err(error) if is_final => return Err(error),
+                Err(error) => refusal = refusal.or(Some(error)),
+            }
+        }
+        refusal.map_or(Ok(None), Err)
+    }
+
+    /// The newest keyring that opens.
+    pub fn newest(&self) -> &Keyring {
+        &self.first
+    }
+
+    /// Opens `key`, and returns the keyring that did it.
+    pub fn open_key(&self, key: &KeyRecord) -> Result<(OpenedKey, &Keyring), SealError> {
+        open_key(&self.first, key).map(|opened| (opened, &self.first)).or_else(|error| {
+            let fitting =
+                self.others.iter().filter(|(record, _)| record.current_key_version >= key.sealed.key_version);
+            let mut keyrings = fitting.filter_map(|(record, keyring)| {
+                keyring.get_or_init(|| Keyring::open(&record.age_file, &self.identity).ok()).as_ref()
+            });
+            keyrings.find_map(|keyring| Some((open_key(keyring, key).ok()?, keyring))).ok_or(error)
+        })
+    }
+
+    /// What is intact of a key from damaged bytes; `None` if its secret does not open.
+    pub fn intact(&self, mut key: KeyRecord) -> Option<KeyRecord> {
+        let (opened, keyring) = self
+            .open_key(&key)
+            .or_else(|_| {
+                key.sealed_package = None;
+                self.open_key(&key)
+            })
+            .ok()?;
+        Some(KeyRecord { fingerprint: keyring.fingerprint(&opened.secret), ..key })
+    }
+}

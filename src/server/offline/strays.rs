@@ -1,0 +1,161 @@
+//! The keys of a disk that its newest state lacks, or cannot vouch for.
+//!
+//! A key may be in several files, in several versions. Where it is not certain which machine it belongs to, or that
+//! the cluster accepted it, it is disputed: it is not lost, and no user gets it before an officer has decided.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use super::keyrings::Keyrings;
+use super::pages;
+use crate::domain::apply::{missing, package_bytes, salvaged};
+use crate::domain::command::SalvagedKey;
+use crate::domain::ids::KeyId;
+use crate::domain::records::{Fingerprint, KeyRecord};
+use crate::domain::rows::MachineKey;
+use crate::domain::sources::KeySources;
+use crate::domain::state::{State as _, StateError};
+use crate::domain::unapplied::disputed;
+use crate::store::remains::Remains;
+
+/// Where a key was found. A later source knows more than an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Origin {
+    /// A command, which may have been refused.
+    Log,
+    /// A stored row, which may be outdated.
+    Row,
+    /// A whole state.
+    State,
+}
+
+/// Keys by id and secret.
+#[derive(Default)]
+pub(super) struct Strays(BTreeMap<(KeyId, Fingerprint), (Origin, SalvagedKey)>);
+
+impl Strays {
+    /// Collects them, and takes those out of the state of `remains` that it cannot vouch for.
+    pub fn collect(remains: &mut Remains, keyrings: &Keyrings) -> Result<Self, StateError> {
+        let mut strays = Self::default();
+        for (origin, key) in doubtful(remains)? {
+            remains.state.delete::<KeyRecord>(&key.id.row_key());
+            remains.state.delete::<MachineKey>(&MachineKey::row_key(&key.machine, key.id));
+            strays.add(origin, alone(key));
+        }
+        let rows = std::mem::take(&mut remains.fragments.keys);
+        let state = &remains.state;
+        let is_missing = |key: &KeyRecord| {
+            missing(state, key.id, &key.fingerprint, package_bytes(&key.sealed_package))
+                .map(|id| id.is_some())
+        };
+        for other in remains.other_states() {
+            for page in pages(other) {
+                for key in page? {
+                    if is_missing(&key)? {
+                        strays.add(Origin::State, salvaged(other, key)?);
+                    }
+                }
+            }
+        }
+        for key in rows.into_values().flatten() {
+            if is_missing(&key)?
+                && let Some(key) = keyrings.intact(key)
+                && is_missing(&key)?
+            {
+                strays.add(Origin::Row, alone(key));
+            }
+        }
+        for offered in &remains.unapplied.keys {
+            offered.judged(state)?.into_iter().for_each(|found| strays.add(Origin::Log, found));
+        }
+        for mut offered in remains.damaged.keys.iter().cloned() {
+            let Some(key) = keyrings.intact(offered.key) else { continue };
+            offered.key = key;
+            offered.judged(state)?.into_iter().for_each(|found| strays.add(Origin::Log, found));
+        }
+        let fragments = &remains.fragments;
+        strays.0.retain(|place, (origin, SalvagedKey { key, seen, .. })| {
+            if *origin == Origin::State || !fragments.former.contains(place) {
+                return true;
+            }
+            // A device may have sent it again after the purge.
+            let is_later = fragments.refiled_at.get(&key.id).is_some_and(|at| key.position.index > *at);
+            key.state = disputed(key.state);
+            seen.clear();
+            is_later || !fragments.purged.contains(place)
+        });
+        Ok(strays)
+    }
+
+    /// The keys, in the order of ids.
+    pub fn keys(&self) -> impl Iterator<Item = &KeyRecord> {
+        self.0.values().map(|(_, found)| &found.key)
+    }
+
+    /// `key` with what is known of it, if it is one of these.
+    pub fn found(&self, key: &KeyRecord) -> Option<&SalvagedKey> {
+        self.0.get(&(key.id, key.fingerprint)).map(|(_, found)| found).filter(|found| found.key == *key)
+    }
+
+    fn add(&mut self, origin: Origin, found: SalvagedKey) {
+        let kept = match self.0.entry((found.key.id, found.key.fingerprint)) {
+            Entry::Vacant(place) => {
+                place.insert((origin, found));
+                return;
+            }
+            Entry::Occupied(place) => place.into_mut(),
+        };
+        let rank = |(origin, found): &(Origin, SalvagedKey)| (*origin, found.key.sealed_package.is_some());
+        let mut other = (origin, found);
+        if rank(&other) > rank(kept) {
+            std::mem::swap(kept, &mut other);
+        }
+        let ((origin, kept), (other_origin, other)) = (kept, other);
+        if *origin == Origin::State {
+            return;
+        }
+        // Nothing says which version is the newer one, so the one that gives fewer rights counts.
+        if *origin == other_origin {
+            kept.key.state = kept.key.state.max(other.key.state);
+        }
+        if kept.key.machine != other.key.machine {
+            kept.key.state = disputed(kept.key.state);
+        }
+        if kept.key.state.is_aside() {
+            kept.seen.clear();
+        }
+    }
+}
+
+/// The keys of the state that entries behind a gap have stored, or that other files know more about.
+fn doubtful(remains: &Remains) -> Result<Vec<(Origin, KeyRecord)>, StateError> {
+    let Remains { state, fragments, lacks_entries, .. } = remains;
+    let (exact, mut keys) = (remains.position.map(|position| position.index), Vec::new());
+    if !lacks_entries && fragments.refiled_at.is_empty() {
+        return Ok(keys);
+    }
+    for page in pages(state) {
+        for key in page? {
+            let was_refiled = match fragments.refiled_at.get(&key.id).filter(|at| Some(**at) > exact) {
+                Some(at) => *at > KeySources::read(state, key.id)?.refiled_at,
+                None => false,
+            };
+            let mut versions = fragments.keys.get(&key.id).into_iter().flatten();
+            let was_aside =
+                *lacks_entries && versions.any(|other| other.state.is_aside() && other.state > key.state);
+            if *lacks_entries && Some(key.position.index) > exact {
+                keys.push((Origin::Log, KeyRecord { state: disputed(key.state), ..key }));
+            } else if was_refiled {
+                keys.push((Origin::Row, KeyRecord { state: disputed(key.state), ..key }));
+            } else if was_aside {
+                keys.push((Origin::Row, key));
+            }
+        }
+    }
+    Ok(keys)
+}
+
+/// A key without history and users.
+fn alone(key: KeyRecord) -> SalvagedKey {
+    SalvagedKey { key, history: None, seen: Vec::new(), instead_of: None }
+}

@@ -1,0 +1,200 @@
+//! Reads whatever is left on the disk of a node, and changes nothing on it. The disk may be failing, or read-only.
+//!
+//! Databases, snapshots and the log are read each by itself. The log is then applied, in memory, to the newest whole
+//! state. That includes entries that are not known to be committed: they may have been acknowledged. Entries before
+//! that state are never looked at, so they bring back nothing that was refused, moved or purged.
+//!
+//! Behind a gap in the log, entries are applied all the same, so that their purges and corrections count. But the
+//! state may judge an escrow there otherwise than the cluster did.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `states` | whole databases and snapshots |
+//! | `fragments` | single rows of those that are not whole |
+//! | `sectors` | reading past errors of the disk |
+//! | `repair` | a new log for `recover-cluster`: the only part that writes |
+
+mod fragments;
+mod repair;
+pub(super) mod sectors;
+mod states;
+
+use std::path::Path;
+
+pub use self::fragments::Fragments;
+use self::states::States;
+use super::StoreError;
+use super::cut_off::{CutOff, commands_in};
+use super::directory::DataDir;
+use super::format::{self, Payload};
+use super::log::scan::{ScannedEntry, ScannedLog};
+use super::view::{Transaction, View};
+use crate::domain::apply::apply;
+use crate::domain::records::LogPosition;
+use crate::domain::unapplied::Unapplied;
+
+/// Everything that is readable on a disk.
+pub struct Remains {
+    /// The newest whole state, with every readable entry behind it.
+    pub state: Transaction,
+    /// The entry up to which `state` is exactly what the cluster had.
+    pub position: Option<LogPosition>,
+    /// The last membership up to there; only the raft room decodes it.
+    pub membership: Option<Vec<u8>>,
+    /// The log had entries behind `position`, or may have had.
+    pub lacks_entries: bool,
+    /// The keys of entries that were cut off, or are behind `position`.
+    pub unapplied: Unapplied,
+    /// The same of entries that are damaged. Those that open are intact.
+    pub damaged: Unapplied,
+    /// Rows of files that are not whole.
+    pub fragments: Fragments,
+    /// What could not be read, and why.
+    pub unread: Vec<String>,
+    /// Some of that may hold keys that no other file has.
+    pub may_hide_keys: bool,
+    log: ScannedLog,
+    states: States,
+    directory: DataDir,
+}
+
+impl Remains {
+    /// Reads the data directory of a stopped node, or a copy of one. It takes about as much room in the folder for
+    /// temporary files as the databases take. Blocks.
+    ///
+    /// # Errors
+    /// As [`DataDir::open_to_read`]; [`StoreError::Io`] if this user may not read the log, or cannot make temporary
+    /// files. Damage is no error.
+    pub fn read(path: &Path) -> Result<Self, StoreError> {
+        let directory = DataDir::open_to_read(path)?;
+        let log = ScannedLog::read(&directory.log())?;
+        let identity = directory.identity_fault().unwrap_or_else(|error| Some(error.to_string()));
+        let mut unread: Vec<String> = identity.into_iter().chain(log.faults.iter().cloned()).collect();
+        let states = States::read(&directory, &mut unread)?;
+        let applied = &states.newest.applied;
+        let mut remains = Self {
+            state: Transaction::over(states.newest.view.clone()),
+            position: applied.position,
+            membership: applied.membership.clone().map(|(_, bytes)| bytes),
+            lacks_entries: false,
+            unapplied: Unapplied::default(),
+            damaged: Unapplied::default(),
+            fragments: Fragments::default(),
+            unread,
+            may_hide_keys: states.has_lost_keys,
+            log,
+            states,
+            directory,
+        };
+        remains.apply_log();
+        remains.read_cut_off();
+        // A log that ends before the state has lost its end, so it does not tell how far the node was.
+        let is_short = remains.log.last.is_none() || remains.log.last < remains.position;
+        if remains.lacks_entries {
+            let next = remains.position.map_or(0, |position| position.index + 1);
+            remains.unread.push(format!("entries of the log from {next} on are missing, or may be"));
+            remains.unapplied.dispute();
+        } else if remains.log.last.is_none() && remains.position.is_some() {
+            remains.unread.push(format!("{} has no entries", remains.directory.log().display()));
+        }
+        remains.may_hide_keys |= remains.lacks_entries || (is_short && remains.states.has_damage);
+        remains.fragments = remains.states.search(!remains.lacks_entries && !is_short, &mut remains.unread);
+        Ok(remains)
+    }
+
+    /// Whole states beside the newest one. They may have keys that the cluster lost.
+    pub fn other_states(&self) -> impl Iterator<Item = &View> {
+        self.states.others.iter().map(|state| &state.view)
+    }
+
+    /// The directory, open for reading.
+    pub fn directory(&self) -> &DataDir {
+        &self.directory
+    }
+
+    /// The index up to which `state` is known to be committed.
+    pub fn committed(&self) -> u64 {
+        let index = |position: Option<LogPosition>| position.map_or(0, |position| position.index);
+        index(self.log.committed).min(index(self.position)).max(self.states.newest.applied.index())
+    }
+
+    fn apply_log(&mut self) {
+        let entries = std::mem::take(&mut self.log.entries);
+        let start = self.position;
+        let is_applied = |position: &LogPosition| start.is_some_and(|start| position.index <= start.index);
+        let behind = entries.partition_point(|entry| is_applied(&entry.position));
+        // After a snapshot of another history was installed, the log is cut last.
+        let is_stale = |entry: &ScannedEntry| {
+            start.is_some_and(|start| match entry.position.index.cmp(&start.index) {
+                std::cmp::Ordering::Less => false,
+                std::cmp::Ordering::Equal => entry.position != start,
+                std::cmp::Ordering::Greater => entry.position.term < start.term,
+            })
+        };
+        if entries.iter().any(is_stale) {
+            let committed = self.log.committed.map(|committed| committed.index);
+            let open = entries.iter().filter(|entry| Some(entry.position.index) > committed);
+            self.log.cut_off.extend(open.map(|entry| (entry.position, entry.record.clone())));
+            self.lacks_entries = self.log.is_damaged();
+            return;
+        }
+        for entry in &entries[behind..] {
+            let is_next = entry.position.index == self.position.map_or(0, |last| last.index + 1);
+            self.lacks_entries |= !is_next || (entry.follows_loss && self.position != start);
+            if let Err(why) = self.apply_entry(entry)
+                && !std::mem::replace(&mut self.lacks_entries, true)
+            {
+                self.unread.push(format!("entry {} cannot be applied: {why}", entry.position.index));
+            }
+            if self.lacks_entries {
+                commands_in(&entry.record)
+                    .iter()
+                    .for_each(|command| self.unapplied.add(entry.position, command));
+                continue;
+            }
+            self.position = Some(entry.position);
+            if let Ok(Payload::Membership(bytes)) = Payload::decode(&entry.record) {
+                self.membership = Some(bytes.to_vec());
+            }
+        }
+        let index = |position: Option<LogPosition>| position.map(|position| position.index);
+        self.lacks_entries |= self.log.has_lost_end || index(self.log.last) > index(self.position);
+        for (position, record) in self.log.damaged.iter().filter(|(position, _)| !is_applied(position)) {
+            commands_in(record).iter().for_each(|command| self.damaged.add(*position, command));
+        }
+        self.damaged.dispute();
+        self.log.entries = entries;
+    }
+
+    fn apply_entry(&mut self, entry: &ScannedEntry) -> Result<(), Box<dyn std::error::Error>> {
+        if let Payload::Commands(commands) = Payload::decode(&entry.record)? {
+            for command in commands {
+                apply(&mut self.state, entry.position, &format::decode(command)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the keys that were cut off: those that the node has kept, and those that are still in the files of its log.
+    fn read_cut_off(&mut self) {
+        for (position, record) in &self.log.cut_off {
+            commands_in(record).iter().for_each(|command| self.unapplied.add(*position, command));
+        }
+        let files = match CutOff::of(&self.directory).files() {
+            Ok(files) => files.iter().map(|file| CutOff::read(file)).collect(),
+            Err(error) => vec![Err(error)],
+        };
+        for file in files {
+            match file {
+                Ok(Unapplied { keyrings, keys }) => {
+                    self.unapplied.keyrings.extend(keyrings);
+                    self.unapplied.keys.extend(keys);
+                }
+                Err(error) => {
+                    self.unread.push(error.to_string());
+                    self.may_hide_keys = true;
+                }
+            }
+        }
+    }
+}

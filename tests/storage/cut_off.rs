@@ -1,0 +1,114 @@
+//! The keys of entries that are removed from the log.
+
+use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use strongroom::domain::ids::KeyId;
+use strongroom::domain::lookup;
+use strongroom::domain::records::LogPosition;
+use strongroom::raft::storage::log_store::log_id;
+use strongroom::raft::storage::state_machine::snapshot_of;
+use strongroom::store::cut_off::{CutOff, FILES_MAX};
+use strongroom::store::directory::DataDir;
+use strongroom::store::format;
+use strongroom::store::remains::Remains;
+
+use super::sample;
+use super::support::{Node, crash_copy, small};
+
+/// Appends the escrow of key `number` behind the applied entries, and does not commit it.
+async fn append(node: &Node, term: u64, number: u64) {
+    let index = node.storage.log.state().unwrap().last.unwrap().index + 1;
+    node.append(LogPosition { term, index }, &[format::encode(&sample::escrow(index, number))]).await;
+}
+
+/// The keys in `cut-off/` after a crash at this moment.
+fn kept(dir: &std::path::Path) -> Vec<KeyId> {
+    let copy = crash_copy(dir);
+    let files = CutOff::of(&DataDir::open_to_read(copy.path()).unwrap()).files().unwrap();
+    let files: Vec<_> = files.iter().map(|file| CutOff::read(file).unwrap()).collect();
+    assert!(files.iter().all(|file| !file.keyrings.is_empty()));
+    files.into_iter().flat_map(|file| file.keys).map(|offered| offered.key.id).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_kept_before_their_entries_are_cut_off_and_a_disk_that_takes_none_keeps_the_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), small()).await;
+    node.escrow(0, 3).await;
+    for number in 3..6 {
+        append(&node, 1, number).await;
+    }
+    let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
+    assert_eq!(lookup::keys_after(&remains.state, None, 9).unwrap().len(), 6, "committed or not");
+
+    let (last, end) = (LogPosition { term: 1, index: node.next }, node.storage.log.state().unwrap().last);
+    std::fs::write(dir.path().join("cut-off"), "no folder").unwrap();
+    node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap_err();
+    assert_eq!(node.storage.log.state().unwrap().last, end);
+    std::fs::remove_file(dir.path().join("cut-off")).unwrap();
+    node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();
+    assert_eq!(kept(dir.path()), [4, 5].map(sample::key_id));
+
+    let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
+    assert_eq!((remains.position, remains.unread.len()), (Some(last), 0));
+    assert!(remains.unapplied.keys.iter().any(|offered| offered.key.id == sample::key_id(5)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_kept_before_a_snapshot_replaces_their_log() {
+    let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut leader = Node::begin(dirs.0.path(), small()).await;
+    leader.escrow(0, 9).await;
+    let file = leader.storage.machine.snapshot().await.unwrap();
+    let mut node = Node::begin(dirs.1.path(), small()).await;
+    node.escrow(0, 3).await;
+    append(&node, 1, 77).await;
+    let mut receiver = node.storage.machine.snapshots().receive(file.bytes(), file.sha256()).await.unwrap();
+    receiver.write(&file.chunk(0, usize::MAX).await.unwrap()).await.unwrap();
+    let snapshot = snapshot_of(receiver.finish().await.unwrap()).unwrap();
+    node.storage.state_machine().install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
+    assert_eq!(kept(dirs.1.path()), [sample::key_id(77)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_oldest_file_gives_way_at_the_bound() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::begin(dir.path(), small()).await;
+    let (first, folder) = (node.storage.log.state().unwrap().last.map(log_id), dir.path().join("cut-off"));
+    append(&node, 2, 0).await;
+    node.storage.log_store().truncate_after(first).await.unwrap();
+    let oldest = std::fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
+    for number in 1..FILES_MAX {
+        std::fs::copy(&oldest, oldest.with_extension(format!("z{number}.keys"))).unwrap();
+    }
+    append(&node, 3, 1).await;
+    node.storage.log_store().truncate_after(first).await.unwrap();
+    let kept = kept(dir.path());
+    assert!(!oldest.exists() && kept.len() == FILES_MAX && kept.contains(&sample::key_id(1)));
+}
+
+/// A missing, emptied or damaged file of the log hides no entry of the others.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_is_read_past_each_of_its_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), small()).await;
+    node.escrow(0, 90).await;
+    node.storage.log.sync().await.unwrap();
+    let mut chunks: Vec<_> =
+        std::fs::read_dir(dir.path().join("log")).unwrap().map(|file| file.unwrap().file_name()).collect();
+    chunks.retain(|name| name.to_str().unwrap().ends_with(".wal"));
+    chunks.sort();
+    assert!(chunks.len() > 2, "{chunks:?}");
+    for content in [None, Some(&b""[..]), Some(&[7; 999])] {
+        let copy = crash_copy(dir.path());
+        std::fs::remove_dir_all(copy.path().join("base")).unwrap();
+        let second = copy.path().join("log").join(&chunks[1]);
+        content
+            .map_or_else(|| std::fs::remove_file(&second), |content| std::fs::write(&second, content))
+            .unwrap();
+        let remains = Remains::read(copy.path()).unwrap();
+        assert!(remains.lacks_entries && remains.may_hide_keys && remains.unread[0].contains(".wal"));
+        for number in [0, 89] {
+            assert!(lookup::key(&remains.state, sample::key_id(number)).unwrap().is_some());
+        }
+    }
+}
