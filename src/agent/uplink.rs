@@ -156,7 +156,7 @@ impl<'a> Uplink<'a> {
         }
         let client = self.client(tls.clone())?;
         // Not in every round, which would cost a connection to each node. Later rounds begin at a random endpoint, and so
-        // come to the successor too.
+        // come to the successor too. A client with a zone compares by itself.
         if is_first_round {
             client.compare_clusters().await;
         }

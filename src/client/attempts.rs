@@ -292,7 +292,8 @@ impl Pool {
                 let connection = self.connection(endpoint).await.ok()?;
                 self.clusters.ask(endpoint.address(), &connection, budget).await.ok()
             };
-            join_all(self.endpoints.iter().map(|endpoint| timeout(time, ask(endpoint)))).await;
+            let answers = join_all(self.endpoints.iter().map(|endpoint| timeout(time, ask(endpoint)))).await;
+            self.clusters.forget_unless_among(answers.into_iter().flatten().flatten());
         };
         Box::pin(async move {
             if self.endpoints.len() < 2 {

@@ -61,6 +61,14 @@ impl Clusters {
         Ok(answer)
     }
 
+    /// Forgets the successor unless it is among these answers of all endpoints: an operator may have ended it for good.
+    pub(super) fn forget_unless_among(&self, mut answers: impl Iterator<Item = Allegiance>) {
+        lock(&self.successor).take_if(|successor| {
+            !answers
+                .any(|answer| matches!(answer, Allegiance::To(origin) if origin.cluster == successor.cluster))
+        });
+    }
+
     /// Checks that the node behind a connection may be used.
     ///
     /// # Errors

@@ -41,9 +41,6 @@ pub struct RestorePlan {
     pub machines_owing: Vec<MachineId>,
     /// The reasons why this node cannot restore the backup.
     pub objections: Vec<String>,
-    /// The reasons why the restored cluster must not replace the old one. They do not hold for a copy.
-    #[serde(skip)]
-    pub rivals: Vec<String>,
 }
 
 /// A member of the old cluster that still answers.
@@ -60,6 +57,15 @@ pub struct OldMember {
 /// # Errors
 /// [`ServerError`] if the node's certificate cannot be used, or the backup cannot be read.
 pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestorePlan, ServerError> {
+    plan_as(config, contents, false).await
+}
+
+/// As [`plan`]. If it `is_copy`, other clusters may run.
+pub(crate) async fn plan_as(
+    config: &Config,
+    contents: &BackupContents,
+    is_copy: bool,
+) -> Result<RestorePlan, ServerError> {
     let peers = Peers::new(load_tls(config)?, Arc::default());
     let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
     let ask = async |member: &NodeRecord| {
@@ -68,6 +74,7 @@ pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestoreP
     let forks = Lineage::read(&contents.rows).map_err(BackupError::from)?.forks();
     let backed_up =
         Origin { cluster: contents.cluster.id, forks, has_several_voters: false, has_ended: false };
+    let mut rivals = Vec::new();
     for (member, found) in members.iter().zip(join_all(members.iter().map(ask)).await) {
         let Some(DescribeResponse { status: Some(status), cluster, leader, origin, .. }) = found else {
             continue;
@@ -80,21 +87,20 @@ pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestoreP
         if cluster == backed_up.cluster.to_string() {
             let entries_ahead = status.committed.saturating_sub(contents.backup.manifest.index);
             plan.survivors.push(OldMember { node, entries_ahead });
-            plan.rivals.extend(leader.map(|_| format!(
+            rivals.extend(leader.map(|_| format!(
                 "the cluster of the backup still has a quorum (node {node} at {address}), and a restore would end it: \
                  stop its nodes first, or give --copy for a test"
             )));
-        } else if origin.is_some_and(|origin| {
-            backed_up.parted_at(&origin).is_some() && backed_up.fork_from(origin.cluster).is_none()
-        }) {
-            plan.rivals.push(format!(
-                "node {node} at {address} already serves cluster {cluster}, which was restored or recovered from the same \
-                 cluster: join that one; start this node empty, and run `strongroom member add {}` there",
+        } else if cluster.parse().is_ok_and(|other| backed_up.fork_from(ClusterId(other)).is_none()) {
+            // Whatever its origin: a restore by a released version has none.
+            rivals.push(format!(
+                "node {node} at {address} already serves cluster {cluster}: if it was restored, join that one (start this \
+                 node empty, and run `strongroom member add {}` there); otherwise stop it",
                 config.advertise.peer
             ));
         }
     }
-    plan.rivals.truncate(1);
+    plan.objections.extend(rivals.into_iter().next().filter(|_| !is_copy));
     Ok(plan)
 }
 

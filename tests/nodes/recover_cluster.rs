@@ -231,7 +231,7 @@ async fn a_lone_survivor_of_three_goes_on_as_a_new_cluster_and_the_dead_cannot_r
     // The dead come back, one alone and then both, who are a quorum of a cluster that has ended.
     for node in [2, 3] {
         test.cluster.start(node).await.expect("the process runs");
-        test.logs(node, "was removed from the cluster").await;
+        test.logs(node, "this node serves no clients").await;
         test.cluster.kill(node).await.expect("killed");
     }
     for node in [2, 3] {

@@ -152,13 +152,17 @@ async fn of_three_restores_that_could_not_see_each_other_one_goes_on_with_every_
 
     // A restored cluster ends like any other when its own backup is restored.
     done(&test, "backup create saved --replace");
-    test.cluster.stop_all().await.expect("stopped");
+    for node in [1, 2] {
+        test.cluster.kill(node).await.expect("killed");
+    }
     let newest = restore(&test, 1);
     for node in [1, 2] {
         test.cluster.start(node).await.expect("started");
     }
     test.logs(2, &format!("its cluster was replaced by cluster {newest}")).await;
-    warned(&test, 1, HANDED_OVER, 1).await;
+    warned(&test, 1, HANDED_OVER, 2).await;
+    // Node 3 ran all the while, and hands over again.
+    test.logs(3, &format!(r#""successor":"{newest}""#)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

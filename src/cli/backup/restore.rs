@@ -70,10 +70,8 @@ impl RestoreCommand {
         };
         let contents =
             BackupContents::verify(self.origin.open_or_ask(&self.file, &config.tls.ca, global, printer)?)?;
-        let mut report = RestoreReport::new(&config, &contents, restore::plan(&config, &contents).await?);
-        if !self.copy {
-            report.plan.objections.append(&mut report.plan.rivals);
-        }
+        let mut report =
+            RestoreReport::new(&config, &contents, restore::plan_as(&config, &contents, self.copy).await?);
         if printer.format() == OutputFormat::Table {
             line(&report.plan_text())?;
         }

@@ -22,7 +22,8 @@ use crate::domain::ids::{ClusterName, Invalid};
 use crate::domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
-use crate::domain::records::{Approval, AuditEvent, ReconciledEntry};
+use crate::domain::records::{Approval, AuditEvent, AuditRecord, ReconciledEntry};
+use crate::domain::rows::number_key;
 use crate::domain::sources::KeySources;
 use crate::domain::state::{State, StateError};
 
@@ -47,10 +48,7 @@ fn put_on_record<S: State>(
     }
     let place = entry.place;
     let audit_sequence = match &entry.what {
-        JournalEvent::Reveal(reveal) => {
-            let is_of_member = is_own && !lookup::has_departed(turn.state, reveal.source.node)?;
-            apply_reveal(turn, place, reveal, is_of_member)?
-        }
+        JournalEvent::Reveal(reveal) => apply_reveal(turn, place, reveal, is_own)?,
         JournalEvent::ApprovalAsked(ask) => {
             Some(turn.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
         }
@@ -69,7 +67,7 @@ fn apply_reveal<S: State>(
     turn: &mut Turn<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
-    is_of_member: bool,
+    is_own: bool,
 ) -> Result<Option<u64>, StateError> {
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
@@ -85,6 +83,15 @@ fn apply_reveal<S: State>(
         }
         other => other,
     };
+    // One old node has it in its journal, another in its audit trail, and so it comes in two places.
+    if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
+        && !is_own
+        && let Some(AuditRecord { event: AuditEvent::RevealReconciled { reveal: known, .. }, .. }) =
+            turn.state.row(&number_key(sequence))?
+        && *known == *reveal
+    {
+        return Ok(Some(sequence));
+    }
     let audit_sequence = match remembered {
         Some(Reply::Refused(_)) if !reveal.was_shown() => return Ok(None),
         Some(Reply::Revealed(shown)) if reveal.was_shown() => turn.audit(AuditEvent::RevealRepeated {
@@ -94,7 +101,7 @@ fn apply_reveal<S: State>(
             at,
             audit_sequence: shown.audit_sequence,
         }),
-        _ => record(turn, place, reveal, &same, is_of_member)?,
+        _ => record(turn, place, reveal, &same, is_own)?,
     };
     if reveal.was_shown() {
         approval::note_degraded_use(turn, reveal, audit_sequence)?;
@@ -107,7 +114,7 @@ fn record<S: State>(
     place: JournalPlace,
     reveal: &DegradedReveal,
     same: &Command,
-    is_of_member: bool,
+    is_own: bool,
 ) -> Result<u64, StateError> {
     let limit = reveal.repeat_limit(turn.state, None)?;
     if let Some(id) = reveal.approval {
@@ -130,10 +137,13 @@ fn record<S: State>(
         for id in [reveal.key_id].into_iter().chain(sources.rivals.into_iter().filter(|_| is_refiled)) {
             lookup::key(turn.state, id)?.map(|key| copies::disclose(turn, &key, shown_at)).transpose()?;
         }
-        reveal::count(turn, &reveal.by, shown_at)?;
+        // Otherwise an old node could use up the limits, and keep everybody from their keys.
+        if is_own {
+            reveal::count(turn, &reveal.by, shown_at)?;
+        }
         // A node that left may still have a certificate, but no current data key. Its reveals go on record
         // and get nobody a key: if the same request comes again, it is decided anew.
-        if is_of_member && !is_refiled {
+        if is_own && !lookup::has_departed(turn.state, reveal.source.node)? && !is_refiled {
             let (key_id, at, position) = (reveal.key_id, turn.at, turn.position);
             let limit = RepeatLimit { shown_at, ..limit };
             reply = reveal::to_remember(turn, Revealed { key_id, audit_sequence, at, position }, limit)?;

@@ -57,8 +57,8 @@ pub struct Successor {
 pub struct Succession {
     note: PathBuf,
     successor: Mutex<Option<Successor>>,
-    /// Once everything is handed over: how many keys and reveals were not taken.
-    left: Mutex<Option<u64>>,
+    /// Once everything is handed over: to which cluster, and how many keys and reveals it did not take.
+    left: Mutex<Option<(ClusterId, u64)>>,
     /// The members of related clusters, as their nodes name them: some may have joined after the backup.
     learned: Mutex<BTreeSet<String>>,
 }
@@ -90,8 +90,14 @@ impl Succession {
     }
 
     /// Notes how many keys and reveals the successor did not take; `None` while some wait.
-    pub(in crate::raft) fn set_left(&self, left: Option<u64>) {
-        *lock(&self.left) = left;
+    pub(in crate::raft) fn set_left(&self, successor: ClusterId, left: Option<u64>) {
+        *lock(&self.left) = left.map(|left| (successor, left));
+    }
+
+    /// That number, if it is of the present successor.
+    fn left(&self) -> Option<u64> {
+        let present = self.successor()?.cluster;
+        lock(&self.left).filter(|(successor, _)| *successor == present).map(|(_, left)| left)
     }
 }
 
@@ -137,7 +143,7 @@ impl Consensus {
             proofs: tokens.into_iter().take(origin.forks.len().max(1)).map(prove).collect(),
             origin: Some(origin.into()),
             addresses: [own.member.peer_address.clone()].into_iter().chain(others).collect(),
-            left: *lock(&self.succession().left),
+            left: self.succession().left(),
         })
     }
 

@@ -367,7 +367,8 @@ impl Consensus {
     /// As [`Consensus::propose`]; [`NodeError::Keyring`] if the keyring is not sealed to this node or has no
     /// room for another data key; [`NodeError::Refused`].
     pub async fn recover_cluster(&self, cluster: ClusterId) -> Result<(), NodeError> {
-        let needed = FeatureLevel(2);
+        // As high as this node goes: below level 12, the new cluster would not remember the old one.
+        let needed = self.options().feature_level.max(FeatureLevel::DEPARTURES);
         if self.feature_level()? < needed {
             feature_level::raise(self, needed).await?;
         }

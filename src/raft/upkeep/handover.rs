@@ -21,14 +21,14 @@ use crate::domain::apply::{
 };
 use crate::domain::backup::BackupAction;
 use crate::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use crate::domain::ids::{Invalid, KeyId, NodeId};
+use crate::domain::ids::{ClusterId, Invalid, KeyId, NodeId};
 use crate::domain::journal::JournalEntry;
 use crate::domain::lookup;
 use crate::domain::names::sealed_for;
 use crate::domain::records::{AuditRecord, KeyRecord, KeyringRecord};
 use crate::error::chain;
 use crate::proto::peer::{HandOverRequest, HandOverResponse};
-use crate::raft::admission::succession::Kin;
+use crate::raft::admission::succession::{Kin, Successor};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::disk_loss::salvage::reveals::{is_reveal, unknown_reveal};
 use crate::raft::error::NodeError;
@@ -52,6 +52,8 @@ const NO_NODE: NodeId = 0;
 /// What the successor has received.
 #[derive(Default)]
 struct Sent {
+    /// The successor. If another takes its place, everything is sent again.
+    to: Option<ClusterId>,
     /// The applied index of the state whose keys and audit trail were sent, and how many of them were not taken.
     state: Option<(u64, u64)>,
     /// The hashes of the journal entries that were sent, and how many were not taken.
@@ -75,6 +77,9 @@ pub(super) async fn watch(consensus: Consensus, journal: Journal) {
 
 async fn hand_over(consensus: &Consensus, journal: &Journal, sent: &mut Sent) -> Result<(), NodeError> {
     let Some(successor) = consensus.succession().successor() else { return Ok(()) };
+    if sent.to != Some(successor.cluster) {
+        *sent = Sent { to: Some(successor.cluster), ..Sent::default() };
+    }
     consensus.apply_whole_log().await?;
     let mut entries = journal.own();
     entries.extend(journal.told());
@@ -84,8 +89,8 @@ async fn hand_over(consensus: &Consensus, journal: &Journal, sent: &mut Sent) ->
     if state_left.is_some() && entries.is_empty() {
         return Ok(());
     }
-    consensus.succession().set_left(None);
-    let mut heir = Heir::find(consensus, &successor.addresses).await?;
+    consensus.succession().set_left(successor.cluster, None);
+    let mut heir = Heir::find(consensus, &successor).await?;
     // Keys first: a reveal marks its key as disclosed.
     let state_left = match state_left {
         Some(left) => left,
@@ -102,7 +107,7 @@ async fn hand_over(consensus: &Consensus, journal: &Journal, sent: &mut Sent) ->
         sent.entries.extend(entries.iter().map(JournalEntry::hash));
     }
     let left = state_left + sent.entries_left;
-    consensus.succession().set_left(Some(left));
+    consensus.succession().set_left(successor.cluster, Some(left));
     tracing::warn!(successor = %successor.cluster, left, "the keys and reveals of this node are handed over");
     Ok(())
 }
@@ -116,13 +121,14 @@ struct Heir<'a> {
 }
 
 impl<'a> Heir<'a> {
-    /// Any node at `addresses` that is still fit to take over. Each attempt begins at another one.
-    async fn find(consensus: &'a Consensus, addresses: &BTreeSet<String>) -> Result<Self, NodeError> {
+    /// Any node of `successor` that is still fit to take over. Each attempt begins at another one.
+    async fn find(consensus: &'a Consensus, successor: &Successor) -> Result<Self, NodeError> {
         let own = consensus.origin()?.ok_or(NodeError::NoCluster)?;
-        let mut addresses = Vec::from_iter(addresses);
+        let mut addresses = Vec::from_iter(&successor.addresses);
+        let is_heir = |kin: &Kin| kin.origin.cluster == successor.cluster && own.yields_to(&kin.origin);
         addresses.sort_by_cached_key(|_| uuid::Uuid::new_v4());
         for address in addresses {
-            if let Some(kin) = consensus.look_at(address).await.filter(|kin| own.yields_to(&kin.origin)) {
+            if let Some(kin) = consensus.look_at(address).await.filter(is_heir) {
                 return Ok(Self { consensus, parted_at: own.parted_at(&kin.origin).unwrap_or(0), kin });
             }
         }

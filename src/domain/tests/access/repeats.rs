@@ -134,10 +134,15 @@ fn a_reveal_of_a_replaced_cluster_is_recorded_once_and_gets_nobody_a_key() {
     let what = decide_reveal(&fleet.replica.state, &none, &alone, &asked).unwrap().unwrap();
     let entry =
         JournalEntry { place: JournalPlace { journal: Uuid::nil(), sequence: 1 }, previous: [0; 32], what };
-    let inherit = Action::Backup(BackupAction::Inherit(entry.into()));
+    let inherit = Action::Backup(BackupAction::Inherit(entry.clone().into()));
     assert!(matches!(fleet.try_to(&caller(Role::Officer, "olga"), inherit.clone()), Reply::Refused(_)));
     let recorded = fleet.run(&caller(Role::Node, "1"), inherit.clone());
     assert_eq!(fleet.run(&caller(Role::Node, "2"), inherit), recorded);
+    let elsewhere = JournalEntry { place: JournalPlace { journal: Uuid::max(), sequence: 9 }, ..entry };
+    assert_eq!(
+        fleet.run(&caller(Role::Node, "2"), Action::Backup(BackupAction::Inherit(elsewhere.into()))),
+        recorded
+    );
     assert_eq!(fleet.state_of(1), KeyState::Disclosed);
     // The same request is decided anew, with a record of its own.
     let (Reply::Reconciled { audit_sequence }, Reply::Revealed(shown)) = (recorded, fleet.repeat(&command))
