@@ -177,11 +177,13 @@ impl Context {
         }
         self.check_opens(&caller.identity, &reveal, wants_package).await?;
         let command = caller.command(request, Action::Reveal(reveal.clone()));
+        // Then the others are surveyed during the wait. After it, a survey may cost the client its patience.
+        let is_surveyed = self.has_no_leader();
         let committed = match self.commit_reveal(&command, hop).await? {
             Ok(committed) => committed,
             Err(no_quorum) => {
                 if hop == Hop::First
-                    && self.would_deny(&caller.identity, &reveal).await?
+                    && (is_surveyed || self.would_deny(&caller.identity, &reveal).await?)
                     && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, began.elapsed())).await
                 {
                     return answer;
@@ -202,6 +204,10 @@ impl Context {
                 && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, Duration::ZERO)).await
             {
                 return answer;
+            }
+            // A denial would contradict the record of the quorum.
+            if self.would_deny(&caller.identity, &reveal).await? {
+                return Err(behind.into());
             }
             return self.reveal_without_quorum(&command, wants_package, behind).await;
         }

@@ -85,10 +85,11 @@ async fn without_a_quorum_a_stale_node_answers_with_what_another_survivor_has_an
     let (at_stale, at_fresh) = (test.client("helpdesk", &[stale]), test.client("helpdesk", &[fresh]));
     let advanced = test.client("helpdesk-advanced", &[stale, fresh]);
     let (former, owner) = (deposit(1).user, deposit(2).user);
-    let (shown, wrong_user, ended, unknown) = tokio::join!(
+    let (shown, wrong_user, ended, ended_at_stale, unknown) = tokio::join!(
         at_stale.recover_with(key(2), "by gRPC", owner.as_ref(), true),
         at_stale.recover(key(2), "wrong user", former.as_ref()),
         at_fresh.recover(key(1), "right has ended", former.as_ref()),
+        at_stale.recover(key(1), "right has ended elsewhere", former.as_ref()),
         advanced.recover(key(9), "unknown", None),
     );
     let shown = shown.expect("shown");
@@ -96,6 +97,7 @@ async fn without_a_quorum_a_stale_node_answers_with_what_another_survivor_has_an
     assert_eq!(consistency(&shown), "degraded");
     assert!(matches!(wrong_user, Err(ClientError::Denied(_))), "{wrong_user:?}");
     assert!(matches!(ended, Err(ClientError::Denied(_))), "{ended:?}");
+    assert!(matches!(ended_at_stale, Err(ClientError::Denied(_))), "{ended_at_stale:?}");
     let unknown = unknown.expect_err("nobody has it");
     assert!(
         matches!(unknown, ClientError::NotFound(_)) && unknown.to_string().contains(INCOMPLETE),

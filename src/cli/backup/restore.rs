@@ -99,6 +99,16 @@ impl RestoreCommand {
             let effect = "its recipient opens no new backup, and no member can be added";
             printer.note(&format!("warning: until this node has {plugin} on its PATH, {effect}"));
         }
+        if let Ok(keyring) = &keyring
+            && missing_plugins(&contents.recipients).is_empty()
+            && let Ok((_, failures)) = keyring.seal_despite_plugins(&contents.recipients)
+        {
+            for failure in failures {
+                printer.note(&format!(
+                    "warning: a recipient opens no new backup until its plugin works: {failure}"
+                ));
+            }
+        }
         // A plan can be made before the identity is fetched from the safe.
         if self.plan && (keyring.is_ok() || self.identity.is_none()) {
             let identity = if keyring.is_ok() { "" } else { ", and with --identity FILE" };
@@ -113,10 +123,10 @@ impl RestoreCommand {
     fn next_steps(&self) -> Vec<String> {
         let start = format!("strongroom server --config {}", shell_word(&self.node.config));
         let rest = [
+            "repeat the revocations and changes of policy and recipients since the backup",
             "start old nodes whose disks are whole; stop each when `status` says that it has handed over",
             "strongroom member add HOST:PORT, for each other node, started empty",
             "strongroom salvage --data DIR --identity FILE, for each old disk",
-            "repeat the revocations and changes of policy and recipients since the backup",
             "wipe the old nodes; revoke the certificates of machines that are gone",
         ];
         [start].into_iter().chain(rest.map(str::to_owned).into_iter().filter(|_| !self.copy)).collect()

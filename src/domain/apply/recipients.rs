@@ -98,6 +98,15 @@ fn remove<S: State>(
             return Err(Refusal::NotFound(why).into());
         }
     }
+    for node in lookup::nodes(turn.state)? {
+        if recipients.contains(&node.recipient) && !lookup::has_departed(turn.state, node.id)? {
+            let why = format!(
+                "node {0} has that identity as its own: run `strongroom member replace {0}` first",
+                node.id
+            );
+            return Err(Refusal::Conflict(why).into());
+        }
+    }
     let (removed, left): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|one| recipients.contains(&one.recipient));
     let is_in_use = |one: &OfflineRecipient| one.waits_until().is_none();

@@ -82,10 +82,17 @@ pub fn decide_reveal<R: Rows>(
     circumstances: &Circumstances<'_>,
     asked: &RevealRequest<'_>,
 ) -> Result<Result<JournalEvent, DegradedOutcome>, StateError> {
+    // A client takes a denial without a quorum to the next node, which may have the key.
+    let is_denied_by_one_behind = |reveal: &DegradedReveal| {
+        reveal.denied.is_some()
+            && reveal.source.node != circumstances.source.node
+            && reveal.knowledge.position.index < circumstances.position.index
+    };
     let before = match pending.of(circumstances.request) {
         // The reveals of a node that left go on record, and get nobody a key here.
         Some(entry) if lookup::has_departed(rows, entry.what.source().node)? => None,
         Some(entry) if is_outdated(rows, pending, entry, asked)? => None,
+        Some(entry) if entry.what.reveal().is_some_and(is_denied_by_one_behind) => None,
         before => before,
     };
     let elsewhere = before.and_then(|before| before.what.asked_elsewhere(circumstances));

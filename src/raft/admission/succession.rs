@@ -32,6 +32,7 @@ use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::{PeerClient, describe};
 use crate::raft::now;
+use crate::seal::is_recipient;
 use crate::store::directory::DataDir;
 
 /// Longest that one call takes. Two of them may delay the start of a node.
@@ -231,7 +232,8 @@ impl Consensus {
         let (mut client, node) = self.peer_clients().whoever_is_at(address);
         let described = describe(&mut client, CALL_TIMEOUT).await.ok()?;
         let (node, cluster) = (node()?, ClusterId(described.cluster.parse().ok()?));
-        if cluster == own.cluster {
+        // No other kind of recipient: sealing to it would run a plugin that the other node has chosen.
+        if cluster == own.cluster || !is_recipient(&described.recipient) {
             return None;
         }
         let answer = timeout(CALL_TIMEOUT, client.meet(self.introduction().ok()?)).await.ok()?;

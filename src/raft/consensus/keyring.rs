@@ -88,6 +88,7 @@ impl Consensus {
         };
         let opened = self.core.keyring.open(&current)?;
         nodes.retain(|node| departed.iter().all(|departed| departed.id != node.id));
+        let mut replaces_last = false;
         let keyring = match change {
             KeyringChange::Joins(joins) => {
                 // If a node joins again with a new key, the old key is left out.
@@ -100,6 +101,11 @@ impl Consensus {
                 Arc::new(opened.rotated()?)
             }
             KeyringChange::Offline(RecipientChange::Add(added)) => {
+                // The only recipient cannot be removed first, so its broken plugin must not keep another one out.
+                replaces_last = offline.len() == 1;
+                if replaces_last {
+                    opened.seal_to(std::slice::from_ref(added))?;
+                }
                 offline.push(added.clone());
                 opened
             }
@@ -114,7 +120,11 @@ impl Consensus {
         Ok(KeyringRecord {
             generation: current.generation + 1,
             current_key_version: keyring.current_version(),
-            age_file: keyring.seal_to(&recipients)?,
+            age_file: if replaces_last {
+                keyring.seal_despite_plugins(&recipients)?.0
+            } else {
+                keyring.seal_to(&recipients)?
+            },
         })
     }
 }
