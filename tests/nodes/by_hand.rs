@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::common::{program, without_settings};
 
 /// Pages under `docs/`, in the order in which their commands are run: later ones use the nodes and files of earlier ones.
-const PAGES: [&str; 21] = [
+const PAGES: [&str; 22] = [
     "install",
     "identity",
     "settings",
