@@ -160,7 +160,7 @@ async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
         status.nodes.iter().filter(|node| node.id != away).all(|node| node.purged > had)
     };
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != away).collect();
-    let purged = test.cluster.wait_for("the purge", Duration::from_secs(90), &others, purged_past).await;
+    let purged = test.cluster.wait_for("the purge", 3 * SOON, &others, purged_past).await;
     let (acknowledged, failed) = load.finish().await;
     purged.expect("the log is purged past what the absent node has");
     assert_eq!(failed, Failed::NONE, "a snapshot and a purge fail no request");
