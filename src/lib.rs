@@ -15,8 +15,9 @@
 //! | [`client`] | the caller's library: endpoints, nearest node, failover, retries |
 //! | [`server`] | builds a node from its configuration, serves it, drains it |
 //! | [`http`] | the admin port: `/metrics`, `/livez`, `/readyz` |
-//! | [`web`] | the web port: the portal, the JSON API, signing in; it calls the operations of [`rpc`] |
-//! | [`rpc`] | the gRPC services, [`rpc::wire`] (protobuf to domain) and [`rpc::guard`] (identity to role) |
+//! | [`web`] | the web port: the portal, the JSON API, signing in; it calls the operations of [`service`] |
+//! | [`grpc`] | the gRPC adapters of the operations, errors as gRPC statuses, and the service for other nodes |
+//! | [`service`] | the operations, [`service::authz`] (identity to role), [`service::wire`] (protobuf to domain) and their one error |
 //! | [`backup`] | the backup file: write, verify, restore, drill, and the schedule of a node |
 //! | [`raft`] | the only room that names openraft: propose, read, membership, peer network, upkeep |
 //! | [`store`] | the only room that names sled and raft-log: log, machine, snapshots, formats |
@@ -32,10 +33,10 @@
 //!
 //! | | way |
 //! |---|---|
-//! | a write | `rpc/escrow.rs` → `raft/consensus/leader.rs` → `store/log` → `store/machine.rs` → [`domain::apply`]; the reply comes back the same way |
-//! | a reveal without a quorum | `rpc/recovery.rs` → [`raft::upkeep::degraded_reveals`] → [`domain::journal::degraded`] → [`store::journal`]; it is recorded later by `domain/apply/reconcile.rs` |
-//! | a report | `rpc/report` → [`store::export`] → [`store::spool`] → [`domain::reports`] → `cli/report` |
-//! | an import | [`import`] → `client/escrow_many.rs` → `rpc/escrow_many.rs`, then as one write for many keys; machines go by `client/machines.rs` → `rpc/machines.rs` |
+//! | a write | `service/escrow.rs` → `raft/consensus/leader.rs` → `store/log` → `store/machine.rs` → [`domain::apply`]; the reply comes back the same way |
+//! | a reveal without a quorum | `service/recovery.rs` → [`raft::upkeep::degraded_reveals`] → [`domain::journal::degraded`] → [`store::journal`]; it is recorded later by `domain/apply/reconcile.rs` |
+//! | a report | `service/report` → [`store::export`] → [`store::spool`] → [`domain::reports`] → `cli/report` |
+//! | an import | [`import`] → `client/escrow_many.rs` → `service/escrow_many.rs`, then as one write for many keys; machines go by `client/machines.rs` → `service/machines.rs` |
 
 pub mod agent;
 pub mod backup;
@@ -44,6 +45,7 @@ pub mod client;
 pub mod config;
 pub mod domain;
 pub mod error;
+pub mod grpc;
 pub mod http;
 pub mod import;
 pub mod install;
@@ -55,10 +57,10 @@ pub mod mutex;
 pub mod private_file;
 pub mod proto;
 pub mod raft;
-pub mod rpc;
 pub mod seal;
 pub mod secret;
 pub mod server;
+pub mod service;
 pub mod store;
 pub mod task;
 pub mod telemetry;

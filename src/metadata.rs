@@ -24,7 +24,7 @@ pub const HINT_KEY: &str = "strongroom-hint";
 pub const NOT_BEGUN_KEY: &str = "strongroom-not-begun";
 /// Metadata key that tells a node that it was removed.
 pub const REMOVED_KEY: &str = "strongroom-removed";
-/// How this program names itself to servers. Nodes rely on it: see `rpc/audit/released.rs`.
+/// How this program names itself to servers. Nodes rely on it: see `grpc/audit_reader.rs`.
 pub const USER_AGENT: &str = concat!("strongroom/", env!("CARGO_PKG_VERSION"));
 /// Longest trace id. Clients choose it, and it goes into every log line of the request.
 pub const REQUEST_ID_MAX_BYTES: usize = 64;

@@ -2,7 +2,7 @@
 
 use super::{Failure, Global, Printer};
 use crate::local_cluster::LocalCluster;
-use crate::rpc::sessions::LINK_LIFETIME_MS;
+use crate::service::sessions::LINK_LIFETIME_MS;
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
     let link = global.client()?.sign_in_link().await?;

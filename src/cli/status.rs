@@ -7,7 +7,7 @@ use super::{Failure, Global, Printer, keyring};
 use crate::domain::ids::Timestamp;
 use crate::proto::json::known;
 use crate::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
-use crate::rpc::remedy::advice;
+use crate::service::remedy::advice;
 
 /// Digits of a digest in the table: enough to see a difference.
 const DIGEST_SHOWN: usize = 12;

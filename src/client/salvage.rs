@@ -11,8 +11,8 @@ use crate::domain::records::KeyRecord;
 use crate::metadata::TraceId;
 use crate::proto::salvage_answer::Answer as SalvageResult;
 use crate::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
-use crate::rpc::API_MESSAGE_MAX_BYTES;
 use crate::server::offline::LostKey;
+use crate::service::API_MESSAGE_MAX_BYTES;
 
 /// Most bytes of the keys in one message, with room for the rest of it.
 const KEYS_MAX_BYTES: usize = API_MESSAGE_MAX_BYTES - 1_024;

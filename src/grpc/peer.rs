@@ -24,32 +24,33 @@ use crate::raft::disk_loss::doubt::Trust;
 use crate::raft::leader::Forwarded;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError, error, wire};
 use crate::store::format;
 
-use super::guard::{Caller, PeerCaller};
-use super::serving::ResponseStream;
-use super::{Context, status, wire};
+use super::peer_authz::PeerCaller;
+use super::{StatusStream, streamed};
 
 #[tonic::async_trait]
-impl PeerService for Context {
+impl PeerService for Service {
     async fn describe(
         &self,
         request: Request<DescribeRequest>,
     ) -> Result<Response<DescribeResponse>, Status> {
-        self.admit_stranger(&request)?;
-        self.describe_self().map(Response::new)
+        self.authorize_stranger(&request)?;
+        Ok(Response::new(self.describe_self()?))
     }
 
     async fn call_back(
         &self,
         request: Request<CallBackRequest>,
     ) -> Result<Response<CallBackResponse>, Status> {
-        let call = Self::member_call(&request, self.admit_member(&request)?.id)?;
+        let call = Self::member_call(&request, self.authorize_member(&request)?.id)?;
         Ok(Response::new(self.node.call_back(&call).await))
     }
 
     async fn meet(&self, request: Request<Introduction>) -> Result<Response<Introduction>, Status> {
-        let caller = self.admit_stranger(&request)?.id;
+        let caller = self.authorize_stranger(&request)?.id;
         Ok(Response::new(self.node.meet(caller, request.into_inner())?))
     }
 
@@ -57,18 +58,18 @@ impl PeerService for Context {
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        let caller = self.admit_stranger(&request)?.id;
+        let caller = self.authorize_stranger(&request)?.id;
         self.check_serves()?;
         Ok(Response::new(self.node.take_over(caller, request.into_inner()).await?))
     }
 
-    type AppendStream = ResponseStream<Envelope>;
+    type AppendStream = StatusStream<Envelope>;
 
     async fn append(
         &self,
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let caller = self.admit_peer(&request)?;
+        let caller = self.authorize_peer(&request)?;
         // An error at once: if the stream merely ended, the leader would open another, and another.
         if self.node.trust() == Trust::None {
             return Err(NodeError::from(PeerError::InDoubt).into());
@@ -76,23 +77,23 @@ impl PeerService for Context {
         let id = caller.id;
         // Only the credentials are cloned: a stream that ends late must not keep the node alive.
         let tls = self.tls.clone();
-        let frames = while_admitted(request.into_inner(), move || caller.check(&tls));
+        let frames = while_authorized(request.into_inner(), move || Ok(caller.check(&tls)?));
         Ok(Response::new(self.node.append(id, frames).map(|answer| answer.map_err(Status::from)).boxed()))
     }
 
     async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let caller = self.admit_peer(&request)?.id;
+        let caller = self.authorize_peer(&request)?.id;
         self.node.check_candidate(&Self::member_call(&request, caller)?).await?;
         Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await?))
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let caller = self.admit_peer(&request)?.id;
+        let caller = self.authorize_peer(&request)?.id;
         Ok(Response::new(self.node.pre_vote(caller, &request.into_inner().body).await?))
     }
 
     async fn transfer_leader(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let caller = self.admit_peer(&request)?.id;
+        let caller = self.authorize_peer(&request)?.id;
         if self.is_draining() {
             // At once, so that a leader that is stopping too does not wait for this node.
             return Err(Status::failed_precondition("this node is stopping and takes no leadership over"));
@@ -110,7 +111,7 @@ impl PeerService for Context {
         &self,
         request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Envelope>, Status> {
-        let caller = self.admit_peer(&request)?.id;
+        let caller = self.authorize_peer(&request)?.id;
         Ok(Response::new(self.node.install_snapshot(caller, request.into_inner()).await?))
     }
 
@@ -118,7 +119,7 @@ impl PeerService for Context {
         &self,
         request: Request<ProposeManyRequest>,
     ) -> Result<Response<ProposeManyResponse>, Status> {
-        let caller = self.admit_member(&request)?;
+        let caller = self.authorize_member(&request)?;
         let request = request.into_inner();
         forwarding::check_size(&request)?;
         let outcomes = request.commands.into_iter().map(|ForwardedCommand { body, request_id }| {
@@ -129,7 +130,7 @@ impl PeerService for Context {
     }
 
     async fn propose(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
-        let caller = self.admit_member(&request)?;
+        let caller = self.authorize_member(&request)?;
         let committed = self.commit_for(&caller, request.into_inner().body).await?;
         Ok(Response::new(Envelope { body: format::encode(&committed).into(), ..Envelope::default() }))
     }
@@ -138,49 +139,48 @@ impl PeerService for Context {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        self.admit_member(&request)?;
-        let index = self.node.read_index_as_leader().await.map_err(status::shared)?;
+        self.authorize_member(&request)?;
+        let index = self.node.read_index_as_leader().await.map_err(error::shared)?;
         Ok(Response::new(ReadIndexResponse { index }))
     }
 
-    type ChangeMembershipStream = ResponseStream<MemberProgress>;
+    type ChangeMembershipStream = StatusStream<MemberProgress>;
 
     async fn change_membership(
         &self,
         request: Request<ForwardedChange>,
     ) -> Result<Response<Self::ChangeMembershipStream>, Status> {
-        let caller = self.admit_member(&request)?;
+        let caller = self.authorize_member(&request)?;
         let request = request.into_inner();
         check_source(&caller, request.source_node)?;
         if self.node.leader() != Some(self.node.options().id) {
             return Err(NodeError::NotLeader(self.node.leader()).into());
         }
-        let change = wire::membership_change(&request.change.unwrap_or_default())?;
-        let caller = Caller {
-            identity: request.by.parse()?,
-            source: Source { node: request.source_node, address: request.source_address },
-        };
-        Ok(Response::new(self.change_membership_here(change, caller)))
+        let change =
+            wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
+        let source = Source { node: request.source_node, address: request.source_address };
+        let caller = Caller::new(request.by.parse().map_err(ServiceError::from)?, source);
+        Ok(streamed(self.change_membership_here(change, caller)))
     }
 
     async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
-        self.admit_member(&request)?;
+        self.authorize_member(&request)?;
         Ok(Response::new(self.node.upkeep.divergence.digests(&request.into_inner())))
     }
 
     async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
-        let caller = self.admit_member(&request)?.id;
+        let caller = self.authorize_member(&request)?.id;
         let entry = self.node.readmit(caller).await?;
         Ok(Response::new(ReadmitResponse { term: entry.term, index: entry.index }))
     }
 
-    type FetchSnapshotStream = ResponseStream<SnapshotChunk>;
+    type FetchSnapshotStream = StatusStream<SnapshotChunk>;
 
     async fn fetch_snapshot(
         &self,
         request: Request<FetchSnapshotRequest>,
     ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
-        let caller = self.admit_member(&request)?.id;
+        let caller = self.authorize_member(&request)?.id;
         let chunks = self.node.upkeep.snapshots.offer(caller, request.into_inner().min_index).await?;
         Ok(Response::new(chunks.map(Ok).boxed()))
     }
@@ -189,38 +189,39 @@ impl PeerService for Context {
         &self,
         request: Request<KeepJournalRequest>,
     ) -> Result<Response<KeepJournalResponse>, Status> {
-        let caller = self.admit_reporter(&request)?;
+        let caller = self.authorize_reporter(&request)?;
         self.node.upkeep.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
         Ok(Response::new(KeepJournalResponse {}))
     }
 
     async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
-        self.answer_relayed(request).await.map(Response::new)
+        self.authorize_member(&request)?;
+        Ok(Response::new(self.answer_relayed(request.into_inner()).await?))
     }
 
     async fn prove_custody(
         &self,
         request: Request<ProveCustodyRequest>,
     ) -> Result<Response<ProveCustodyResponse>, Status> {
-        self.admit_member(&request)?;
+        self.authorize_member(&request)?;
         self.refuse_in_quarantine()?;
         let ProveCustodyRequest { key_id, nonce, min_index } = request.into_inner();
         // A node that cannot catch up in time answers for what it has.
         drop(self.node.wait_applied(min_index).await);
-        Ok(Response::new(self.prove(key_id.parse()?, &nonce).await))
+        Ok(Response::new(self.prove(key_id.parse().map_err(ServiceError::from)?, &nonce).await))
     }
 
     async fn audit_checkpoint(
         &self,
         request: Request<AuditCheckpointRequest>,
     ) -> Result<Response<AuditCheckpointResponse>, Status> {
-        self.admit_member(&request)?;
+        self.authorize_member(&request)?;
         self.refuse_in_quarantine()?;
         Ok(Response::new(AuditCheckpointResponse { checkpoint: self.checkpoint().await?.render() }))
     }
 }
 
-impl Context {
+impl Service {
     /// Commits an encoded command that `caller` forwards.
     async fn commit_for(&self, caller: &PeerCaller, body: Bytes) -> Result<Committed, Status> {
         let command = Forwarded::decode(body)?;
@@ -250,10 +251,10 @@ fn check_source(caller: &PeerCaller, source: NodeId) -> Result<(), Status> {
     Err(Status::permission_denied(format!("node {} may not speak for node {source}", caller.id)))
 }
 
-/// The frames of a stream, until it breaks or `admitted` refuses. A stream lasts as long as a leadership, so
+/// The frames of a stream, until it breaks or `authorized` refuses. A stream lasts as long as a leadership, so
 /// the sender's certificate may expire or be revoked meanwhile. The sender notices the end and opens another
 /// stream, which is checked anew.
-fn while_admitted<S, A>(frames: S, admitted: A) -> impl Stream<Item = Envelope> + Send + 'static
+fn while_authorized<S, A>(frames: S, authorized: A) -> impl Stream<Item = Envelope> + Send + 'static
 where
     S: Stream<Item = Result<Envelope, Status>> + Send + 'static,
     A: Fn() -> Result<(), Status> + Send + 'static,
@@ -261,7 +262,7 @@ where
     frames
         .map(move |frame| {
             let frame = frame.ok()?;
-            match admitted() {
+            match authorized() {
                 Ok(()) => Some(frame),
                 Err(status) => {
                     tracing::warn!(%status, "an append stream is ended");
@@ -315,7 +316,7 @@ mod tests {
 
         let (sender, frames) = mpsc::channel(1);
         let judge = node.clone();
-        let mut taken = Box::pin(while_admitted(ReceiverStream::new(frames), move || {
+        let mut taken = Box::pin(while_authorized(ReceiverStream::new(frames), move || {
             judge.check(&certificate).map_err(|error| Status::permission_denied(error.to_string()))
         }));
         sender.send(Ok(Envelope::default())).await.unwrap();

@@ -10,8 +10,8 @@ use crate::http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::raft::upkeep::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
-use crate::rpc::health::DISK_FULL_BYTES;
-use crate::rpc::{Context, now, wire};
+use crate::service::health::DISK_FULL_BYTES;
+use crate::service::{Service, now, wire};
 use crate::store::journal::{JournalStats, OWN_ENTRIES_MAX};
 use crate::tls::CertificateKind;
 
@@ -24,24 +24,24 @@ const AGREEMENTS: [Agreement; 3] = [Agreement::Agrees, Agreement::Differs, Agree
 /// The node behind the admin port.
 #[derive(Clone)]
 pub(super) struct AdminView {
-    context: Context,
+    service: Service,
     /// Seconds since the Unix epoch.
     started_at: f64,
 }
 
 impl AdminView {
     /// The view of a node that starts to serve now.
-    pub(super) fn new(context: Context) -> Self {
+    pub(super) fn new(service: Service) -> Self {
         let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        Self { context, started_at }
+        Self { service, started_at }
     }
 }
 
 impl Admin for AdminView {
     fn ready(&self) -> Result<(), Vec<String>> {
         let mut reasons = Vec::new();
-        let node = &self.context.node;
-        if self.context.is_draining() {
+        let node = &self.service.node;
+        if self.service.is_draining() {
             reasons.push("stopping".to_owned());
         }
         if let Some(why) = node.removal().reason() {
@@ -76,7 +76,7 @@ impl Admin for AdminView {
     }
 
     fn metrics(&self) -> Vec<Metric> {
-        let node = &self.context.node;
+        let node = &self.service.node;
         let vitals = node.vitals();
         let usage = node.upkeep.disk_usage.last().as_ref().map(usage).unwrap_or_default();
         let journal = journal(&node.upkeep.degraded_reveals.journal_stats());
@@ -180,12 +180,12 @@ fn key_check(opening: &Opening) -> Vec<Metric> {
 
 impl AdminView {
     fn identity(&self) -> Vec<Metric> {
-        let options = self.context.node.options();
+        let options = self.service.node.options();
         let build = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
         let node = vec![
             ("node", options.id.to_string()),
             ("zone", options.member.zone.clone()),
-            ("cluster", self.context.tls.identity().cluster.to_string()),
+            ("cluster", self.service.tls.identity().cluster.to_string()),
         ];
         metric_list! {
             /// The release that runs.
@@ -197,12 +197,12 @@ impl AdminView {
             /// 1 if the node accepts requests, as /readyz says.
             strongroom_ready = self.ready().is_ok();
             /// 1 while the node is stopping.
-            strongroom_draining = self.context.is_draining();
+            strongroom_draining = self.service.is_draining();
         }
     }
 
     fn health(&self, vitals: &Vitals) -> Vec<Metric> {
-        let node = &self.context.node;
+        let node = &self.service.node;
         let (agreement, salvage) = (node.upkeep.divergence.agreement(), node.upkeep.salvage.report());
         let agreements = AGREEMENTS.map(|one| (one, f64::from(one == agreement)));
         let held_log = node.held_log().map_or(0.0, |held| held.bytes as f64 / held.max_bytes as f64);
@@ -241,7 +241,7 @@ impl AdminView {
 
     /// Metrics with one value for each other member.
     fn peers(&self) -> Vec<Metric> {
-        let peers = self.context.node.peers();
+        let peers = self.service.node.peers();
         let lags = peers.iter().filter_map(|peer| Some((peer.id, peer.lag? as f64)));
         let contacts = peers.iter().filter_map(|peer| Some((peer.id, peer.last_contact?.as_secs_f64())));
         metric_list! {
@@ -253,7 +253,7 @@ impl AdminView {
     }
 
     fn certificates(&self) -> Vec<Metric> {
-        let tls = &self.context.tls;
+        let tls = &self.service.tls;
         // Certificates of the same CA count as one: the last to expire.
         let mut authorities = BTreeMap::new();
         for ca in tls.expiries().into_iter().filter(|one| one.kind == CertificateKind::Authority) {
@@ -277,7 +277,7 @@ impl AdminView {
 
     fn backups(&self) -> Vec<Metric> {
         let (keeper, (backup, failed_drills)) =
-            (&self.context.backups, self.context.backup_status().unwrap_or_default());
+            (&self.service.backups, self.service.backup_status().unwrap_or_default());
         let seconds = |ms| Duration::from_millis(ms).as_secs_f64();
         metric_list! {
             /// When the newest verified backup of any member began, in seconds since the Unix epoch; 0 if there is
@@ -298,7 +298,7 @@ impl AdminView {
 
     /// Metrics from the replicated state; none if it cannot be read, which other metrics report.
     fn state(&self) -> Vec<Metric> {
-        let Ok(view) = self.context.node.view() else { return Vec::new() };
+        let Ok(view) = self.service.node.view() else { return Vec::new() };
         let keyring = wire::keyring_status(&view).ok().flatten();
         let keyring = keyring.as_ref();
         metric_list! {

@@ -21,23 +21,23 @@ use crate::proto::policy_service_server::PolicyServiceServer;
 use crate::proto::portal_service_server::PortalServiceServer;
 use crate::proto::recovery_service_server::RecoveryServiceServer;
 use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
-use crate::rpc::{API_MESSAGE_MAX_BYTES, Context};
+use crate::service::{API_MESSAGE_MAX_BYTES, Service};
 
 /// The services that gRPC health reports on. The empty name is the node as a whole.
 const HEALTH_NAMES: [&str; 13] = [
     "",
-    <AccessServiceServer<Context> as NamedService>::NAME,
-    <AuditServiceServer<Context> as NamedService>::NAME,
-    <BackupServiceServer<Context> as NamedService>::NAME,
-    <ClusterServiceServer<Context> as NamedService>::NAME,
-    <ComplianceServiceServer<Context> as NamedService>::NAME,
-    <CorrectionServiceServer<Context> as NamedService>::NAME,
-    <EnrolmentServiceServer<Context> as NamedService>::NAME,
-    <EscrowServiceServer<Context> as NamedService>::NAME,
-    <KeyringServiceServer<Context> as NamedService>::NAME,
-    <PolicyServiceServer<Context> as NamedService>::NAME,
-    <PortalServiceServer<Context> as NamedService>::NAME,
-    <RecoveryServiceServer<Context> as NamedService>::NAME,
+    <AccessServiceServer<Service> as NamedService>::NAME,
+    <AuditServiceServer<Service> as NamedService>::NAME,
+    <BackupServiceServer<Service> as NamedService>::NAME,
+    <ClusterServiceServer<Service> as NamedService>::NAME,
+    <ComplianceServiceServer<Service> as NamedService>::NAME,
+    <CorrectionServiceServer<Service> as NamedService>::NAME,
+    <EnrolmentServiceServer<Service> as NamedService>::NAME,
+    <EscrowServiceServer<Service> as NamedService>::NAME,
+    <KeyringServiceServer<Service> as NamedService>::NAME,
+    <PolicyServiceServer<Service> as NamedService>::NAME,
+    <PortalServiceServer<Service> as NamedService>::NAME,
+    <RecoveryServiceServer<Service> as NamedService>::NAME,
 ];
 
 /// The gRPC health of the node.
@@ -65,7 +65,7 @@ impl Health {
 }
 
 /// The services for clients, limited to `in_flight` concurrent requests, and the health they report.
-pub(super) async fn api(context: &Context, in_flight: usize) -> (GrpcServices, Health) {
+pub(super) async fn api(service: &Service, in_flight: usize) -> (GrpcServices, Health) {
     let (reporter, health_service) = tonic_health::server::health_reporter();
     let health = Health(reporter);
     health.report(ServingStatus::Serving).await;
@@ -76,10 +76,10 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (GrpcServices, H
         .expect("the descriptors were made by this build");
     macro_rules! service {
         ($server:ident) => {
-            $server::new(context.clone()).max_decoding_message_size(API_MESSAGE_MAX_BYTES)
+            $server::new(service.clone()).max_decoding_message_size(API_MESSAGE_MAX_BYTES)
         };
     }
-    let services = GrpcServices::new(CallerKind::Client, &context.node.options().metrics.requests)
+    let services = GrpcServices::new(CallerKind::Client, &service.node.options().metrics.requests)
         .limited(in_flight)
         .with(service!(AccessServiceServer))
         .with(service!(CorrectionServiceServer))
@@ -99,9 +99,9 @@ pub(super) async fn api(context: &Context, in_flight: usize) -> (GrpcServices, H
 }
 
 /// The service for other nodes.
-pub(super) fn peer(context: &Context) -> GrpcServices {
-    let service = PeerServiceServer::new(context.clone())
+pub(super) fn peer(service: &Service) -> GrpcServices {
+    let peer = PeerServiceServer::new(service.clone())
         .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
         .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES);
-    GrpcServices::new(CallerKind::Node, &context.node.options().metrics.requests).with(service)
+    GrpcServices::new(CallerKind::Node, &service.node.options().metrics.requests).with(peer)
 }

@@ -16,8 +16,8 @@ use super::observe::{CallerKind, Observer};
 use super::port::RequestHandler;
 use super::slots::{NoSlot, PoolSlot, SlotPool};
 use crate::domain::ids::Role;
+use crate::grpc::CallerConnection;
 use crate::metrics::RequestMetrics;
-use crate::rpc::guard::CallerConnection;
 
 /// Concurrent requests of one machine, which has a few volumes. Without this limit, one stolen certificate
 /// could block all other clients by leaving its requests unfinished.

@@ -41,11 +41,11 @@ use crate::raft::network::PeerError;
 use crate::raft::storage::StorageOptions;
 use crate::raft::types::Member;
 use crate::raft::{Node, NodeError, NodeOptions, open_storage};
-use crate::rpc::custody::Guesses;
-use crate::rpc::report::census::Censuses;
-use crate::rpc::sessions::Sessions;
-use crate::rpc::{Context, NodeStreams, now};
 use crate::seal::{Keyring, NodeKey, SealError};
+use crate::service::custody::Guesses;
+use crate::service::report::census::Censuses;
+use crate::service::sessions::Sessions;
+use crate::service::{NodeStreams, Service, now};
 use crate::store::StoreError;
 use crate::store::directory::{DataDir, Owner};
 use crate::store::log::LogOptions;
@@ -246,7 +246,7 @@ pub struct StopSignals {
 
 /// A node with its ports.
 pub struct Server {
-    context: Context,
+    service: Service,
     api: TcpListener,
     peer: TcpListener,
     admin: TcpListener,
@@ -272,7 +272,7 @@ impl Server {
         let starting = notify::starting(&config.data_dir);
         let (node, tls) = assemble(config).await?;
         drop(starting);
-        let context = Context {
+        let service = Service {
             group_signer: Default::default(),
             backups: BackupKeeper::new(&node, &tls, config),
             censuses: Censuses::default(),
@@ -289,13 +289,13 @@ impl Server {
             last_survey: Default::default(),
             plain_identity: identity::plain_file(config).map(Arc::from),
         };
-        Ok(Self { context, api, peer, admin, web, limits: config.limits.clone() })
+        Ok(Self { service, api, peer, admin, web, limits: config.limits.clone() })
     }
 
     /// The node, for tests that reach behind the ports.
     #[cfg(test)]
     pub(crate) fn node(&self) -> &Node {
-        &self.context.node
+        &self.service.node
     }
 
     /// Serves until it is to `stop`. When this returns, the node's directory and ports are free.
@@ -303,67 +303,67 @@ impl Server {
     /// # Errors
     /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed.
     pub async fn run(self, stop: StopSignals) -> Result<(), ServerError> {
-        let Self { context, api, peer, admin, web, limits } = self;
+        let Self { service, api, peer, admin, web, limits } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();
-        let tls = context.tls.clone();
-        let metrics = &context.node.options().metrics.connections;
+        let tls = service.tls.clone();
+        let metrics = &service.node.options().metrics.connections;
         // The peer port first: nodes that start together need each other before they can serve clients.
         let peers = PortLimits::of(PEER_CONNECTIONS_MAX);
-        let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&context));
-        let pages = http::admin(AdminView::new(context.clone()));
+        let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&service));
+        let pages = http::admin(AdminView::new(service.clone()));
         let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
-        tokio::join!(removed::ask_whether_removed(&context.node), succession::look_around(&context.node));
-        spawn(context.draining.clone().run_until_cancelled_owned(context.clone().accept_devices()));
-        spawn(context.draining.clone().run_until_cancelled_owned(Box::pin(context.backups.clone().run())));
-        let (services, health) = api::api(&context, bound(limits.max_in_flight)).await;
+        tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
+        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
+        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
+        let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits::of(bound(limits.max_connections));
         let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, services);
-        let web = web.map(|(listener, setup)| serve_web(listener, setup, &context, clients));
+        let web = web.map(|(listener, setup)| serve_web(listener, setup, &service, clients));
         let ports = OpenPorts { api, peer, admin, web, health };
         let watching = CancellationToken::new();
         let _ends_with_this = watching.clone().drop_guard();
         spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
-        let feeding = notify::feed_watchdog(context.node.clone());
-        tracing::info!(node = context.node.options().id, "serving");
-        notify::serving(context.node.options().id);
+        let feeding = notify::feed_watchdog(service.node.clone());
+        tracing::info!(node = service.node.options().id, "serving");
+        notify::serving(service.node.options().id);
 
         let failed = tokio::select! {
             () = stop.gently.cancelled() => None,
-            error = context.node.stopped() => Some(error),
-            never = ports.report_removal(&context) => match never {},
+            error = service.node.stopped() => Some(error),
+            never = ports.report_removal(&service) => match never {},
         };
         tracing::info!("stopping");
         notify::stopping(drain + STOP_TIMEOUT);
         // If the node failed, openraft may be the one to log why, so its errors stay visible.
         let quiet = failed.is_none().then(telemetry::orderly_stop);
-        ports.stop(&context, failed.is_some(), drain, &stop.now).await;
+        ports.stop(&service, failed.is_some(), drain, &stop.now).await;
         // They hold the node, and consensus has stopped.
-        drop((feeding, context.backups));
-        release(context.node).await;
+        drop((feeding, service.backups));
+        release(service.node).await;
         drop(quiet);
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 
 /// Serves the portal and the JSON API. Their background tasks end when the node begins to stop.
-fn serve_web(listener: TcpListener, setup: WebSetup, context: &Context, limits: PortLimits) -> Port {
+fn serve_web(listener: TcpListener, setup: WebSetup, service: &Service, limits: PortLimits) -> Port {
     let tls = WebTls {
-        node: context.tls.clone(),
+        node: service.tls.clone(),
         certificate: setup.certificate.clone(),
         device_ca: setup.device_ca.clone(),
     };
     if let Some(device_ca) = setup.device_ca.clone() {
-        spawn(context.draining.clone().run_until_cancelled_owned(device_ca.watch(CERTIFICATE_POLL)));
+        spawn(service.draining.clone().run_until_cancelled_owned(device_ca.watch(CERTIFICATE_POLL)));
     }
     if let Some(certificate) = setup.certificate.clone() {
-        spawn(context.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
+        spawn(service.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
     }
-    spawn(context.draining.clone().run_until_cancelled_owned(context.clone().retry_sign_outs()));
-    spawn(context.draining.clone().run_until_cancelled_owned(context.clone().keep_figures()));
-    let metrics = &context.node.options().metrics.connections;
-    Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(context.clone(), setup))
+    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().retry_sign_outs()));
+    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_figures()));
+    let metrics = &service.node.options().metrics.connections;
+    Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(service.clone(), setup))
 }
 
 /// The ports of a serving node.
@@ -378,8 +378,8 @@ struct OpenPorts {
 impl OpenPorts {
     /// Reports the node as not serving once it is removed. Until it is stopped, it refuses requests with the
     /// reason.
-    async fn report_removal(&self, context: &Context) -> Infallible {
-        context.node.removal().noticed().await;
+    async fn report_removal(&self, service: &Service) -> Infallible {
+        service.node.removal().noticed().await;
         self.health.not_serving().await;
         std::future::pending().await
     }
@@ -388,14 +388,14 @@ impl OpenPorts {
     /// elsewhere. Then it hands over the leadership. Then it finishes current requests, through the new
     /// leader if need be, for at most `drain` or until `now`. The peer port stays open until the node has
     /// stopped: until then it is a voter, and a follower that forwards those requests.
-    async fn stop(self, context: &Context, failed: bool, drain: Duration, now: &CancellationToken) {
+    async fn stop(self, service: &Service, failed: bool, drain: Duration, now: &CancellationToken) {
         let Self { api, peer, admin, web, health } = self;
-        context.draining.cancel();
+        service.draining.cancel();
         health.not_serving().await;
         let clients = || web.iter().chain([&api]);
         let gently = async {
             if !failed {
-                context.node.membership.hand_over().await;
+                service.node.membership.hand_over().await;
             }
             health.end().await;
             join_all(clients().map(|port| port.finish(drain))).await;
@@ -404,7 +404,7 @@ impl OpenPorts {
             tracing::warn!("told to stop again: current requests are cancelled");
             join_all(clients().map(Port::cut)).await;
         }
-        context.node.stop().await;
+        service.node.stop().await;
         // A leader's append stream never ends by itself.
         peer.cut().await;
         admin.cut().await;

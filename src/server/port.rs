@@ -28,8 +28,8 @@ use tower::ServiceExt as _;
 
 use super::slots::{NoSlot, PoolSlot, SlotPool};
 use crate::domain::ids::{Identity, Role};
+use crate::grpc::CallerConnection;
 use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
-use crate::rpc::guard::CallerConnection;
 use crate::tls::{ForeignDevice, PeerCertificate, Tls, WebTls};
 use crate::web::{LongAnswer, WebConnection};
 

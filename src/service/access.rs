@@ -2,12 +2,10 @@
 
 pub(super) mod facts;
 
-use tonic::{Request, Response, Status};
-
+use super::authz::Caller;
 use super::corrections::CORRECTIONS;
-use super::guard::Caller;
-use super::status::unexpected;
-use super::{Context, machines, now, wire};
+use super::error::unexpected;
+use super::{Service, ServiceError, machines, now, wire};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::changes::{AccessAction, MachineChange};
 use crate::domain::apply::PEOPLE_PER_ENTRY_MAX;
@@ -19,7 +17,6 @@ use crate::domain::lookup;
 use crate::domain::names::find_by_name;
 use crate::domain::people::Person;
 use crate::domain::policy::Operation;
-use crate::proto::access_service_server::AccessService;
 use crate::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
@@ -30,28 +27,30 @@ use crate::raft::NodeError;
 /// Fewest characters by which a device is named.
 const DEVICE_ID_MIN_CHARS: usize = 8;
 
-#[tonic::async_trait]
-impl AccessService for Context {
-    async fn show_machine(
+impl Service {
+    /// Returns a machine with its users and keys.
+    pub async fn show_machine(
         &self,
-        request: Request<ShowMachineRequest>,
-    ) -> Result<Response<MachineFacts>, Status> {
-        self.admit(&request, Operation::ReadAssignments)?;
+        caller: &Caller,
+        request: ShowMachineRequest,
+    ) -> Result<MachineFacts, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
         self.catch_up().await;
-        let id = self.meant_machine(&request.get_ref().machine)?;
+        let id = self.meant_machine(&request.machine)?;
         let facts = self.machine_facts(id.clone()).await?;
-        facts.map(Response::new).ok_or_else(|| Status::not_found(format!("no machine {id} is known")))
+        facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")))
     }
 
-    async fn change_machine(
+    /// Changes the users of a machine, or corrects the machine. Returns it as it is afterwards.
+    pub async fn change_machine(
         &self,
-        request: Request<ChangeMachineRequest>,
-    ) -> Result<Response<MachineFacts>, Status> {
-        let is_correction = CORRECTIONS.contains(&request.get_ref().change.as_str());
+        caller: &Caller,
+        request: ChangeMachineRequest,
+    ) -> Result<MachineFacts, ServiceError> {
+        let is_correction = CORRECTIONS.contains(&request.change.as_str());
         let operation = if is_correction { Operation::Correct } else { Operation::ChangeAssignments };
-        let caller = self.admit_change(&request, operation).await?;
-        let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run } =
-            request.into_inner();
+        self.authorize_change(caller, operation).await?;
+        let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run } = request;
         // What cannot be taken back needs a name of the machine, and not only something that a search finds.
         let is_final = matches!(change.as_str(), "merge" | "purge");
         let mut id = if is_final { self.known_machine(&machine)? } else { self.meant_machine(&machine)? };
@@ -64,7 +63,7 @@ impl AccessService for Context {
                 if machine == result
                     && let Some(facts) = self.machine_facts(id.clone()).await?
                 {
-                    return Ok(Response::new(facts));
+                    return Ok(facts);
                 }
                 id = result.clone();
             }
@@ -77,85 +76,95 @@ impl AccessService for Context {
             let gone = || MachineFacts { machine: id.to_string(), is_gone: true, ..MachineFacts::default() };
             Ok(facts::machine(state, &id, now())?.unwrap_or_else(gone))
         });
-        read.await.map(Response::new)
+        read.await
     }
 
-    async fn list_lapsed(
+    /// Returns one page of the users who have lost keys by the rules of assignments.
+    pub async fn list_lapsed(
         &self,
-        request: Request<ListLapsedRequest>,
-    ) -> Result<Response<ListLapsedResponse>, Status> {
-        self.admit(&request, Operation::ReadAssignments)?;
-        let after = request.into_inner().after;
+        caller: &Caller,
+        request: ListLapsedRequest,
+    ) -> Result<ListLapsedResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
+        let after = request.after;
         if after.is_empty() {
             self.catch_up().await;
         }
-        Ok(Response::new(self.read_state(move |view| Ok(facts::lapsed(view, &after, now())?)).await?))
+        Ok(self.read_state(move |view| Ok(facts::lapsed(view, &after, now())?)).await?)
     }
 
-    async fn show_person(
+    /// Returns the names and machines of a person.
+    pub async fn show_person(
         &self,
-        request: Request<ShowPersonRequest>,
-    ) -> Result<Response<PersonFacts>, Status> {
-        self.admit(&request, Operation::ReadAssignments)?;
+        caller: &Caller,
+        request: ShowPersonRequest,
+    ) -> Result<PersonFacts, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
         self.catch_up().await;
-        let facts = self.person_facts(self.meant_person(&request.get_ref().name)?).await?;
+        let facts = self.person_facts(self.meant_person(&request.name)?).await?;
         if facts.assignments.is_empty()
             && facts.names.iter().all(|name| ["", "policy"].contains(&name.source.as_str()))
         {
-            return Err(Status::not_found(format!(
+            return Err(ServiceError::not_found(format!(
                 "nobody holds the name {}, and it has no machine",
                 facts.name
             )));
         }
-        Ok(Response::new(facts))
+        Ok(facts)
     }
 
-    async fn release_person(
+    /// Releases a name, so that another account can have it.
+    pub async fn release_person(
         &self,
-        request: Request<ReleasePersonRequest>,
-    ) -> Result<Response<PersonFacts>, Status> {
-        let caller = self.admit_change(&request, Operation::ChangeAssignments).await?;
-        let ReleasePersonRequest { request_id, name, keep_machines } = request.into_inner();
+        caller: &Caller,
+        request: ReleasePersonRequest,
+    ) -> Result<PersonFacts, ServiceError> {
+        self.authorize_change(caller, Operation::ChangeAssignments).await?;
+        let ReleasePersonRequest { request_id, name, keep_machines } = request;
         let (request, name) = (wire::request_id(&request_id)?, self.meant_person(&name)?);
         let action = AccessAction::ReleasePerson { name: name.clone(), keeps_machines: keep_machines };
         let command = caller.command(request, Action::Access(action));
         while self.commit_and_wait(&command).await? == Reply::Unfinished {}
-        Ok(Response::new(self.person_facts(name).await?))
+        Ok(self.person_facts(name).await?)
     }
 
-    async fn import_people(
+    /// Stores which names belong to one person. Each person is answered separately.
+    pub async fn import_people(
         &self,
-        request: Request<ImportPeopleRequest>,
-    ) -> Result<Response<ImportPeopleResponse>, Status> {
-        let caller = self.admit(&request, Operation::EscrowMany)?;
+        caller: &Caller,
+        request: ImportPeopleRequest,
+    ) -> Result<ImportPeopleResponse, ServiceError> {
+        self.authorize(caller, Operation::EscrowMany)?;
         self.require_level(FeatureLevel::VERSION_0_2)?;
-        let people = request.into_inner().people;
+        let people = request.people;
         wire::check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
         let people = people.iter().map(|person| person.names.iter().map(|name| name.parse()).collect());
         let action = Action::Access(AccessAction::ImportPeople(people.collect::<Result<_, Invalid>>()?));
         match self.commit(&caller.bulk_command(action)).await?.reply {
-            Reply::PeopleImported(outcomes) => Ok(Response::new(ImportPeopleResponse {
-                answers: outcomes.into_iter().map(machines::answer).collect(),
-            })),
+            Reply::PeopleImported(outcomes) => {
+                Ok(ImportPeopleResponse { answers: outcomes.into_iter().map(machines::answer).collect() })
+            }
             other => Err(unexpected(&other)),
         }
     }
-}
 
-impl Context {
-    /// Admits a change, and brings this replica up to date: names are looked up here.
-    pub(super) async fn admit_change<T>(
+    /// Authorises a change, and brings this replica up to date: names are looked up here.
+    pub(super) async fn authorize_change(
         &self,
-        request: &Request<T>,
+        caller: &Caller,
         operation: Operation,
-    ) -> Result<Caller, Status> {
-        let caller = self.admit(request, operation)?;
+    ) -> Result<(), ServiceError> {
+        self.authorize(caller, operation)?;
         self.fresh(Consistency::Quorum.into()).await?;
-        self.require_level(FeatureLevel::VERSION_0_2)?;
-        Ok(caller)
+        self.require_level(FeatureLevel::VERSION_0_2)
     }
 
-    fn change_of(&self, machine: &MachineId, change: &str, target: &str) -> Result<MachineChange, Status> {
+    fn change_of(
+        &self,
+        machine: &MachineId,
+        change: &str,
+        target: &str,
+    ) -> Result<MachineChange, ServiceError> {
         Ok(match change {
             "add-user" => MachineChange::AddUser(target.parse()?),
             "remove-user" => MachineChange::RemoveUser(target.parse()?),
@@ -170,14 +179,14 @@ impl Context {
     }
 
     /// Commits `command`, and waits until this replica has it.
-    pub(super) async fn commit_and_wait(&self, command: &Command) -> Result<Reply, Status> {
+    pub(super) async fn commit_and_wait(&self, command: &Command) -> Result<Reply, ServiceError> {
         let committed = self.unless_removed(self.commit(command)).await?;
         self.node.wait_applied(committed.position.index).await?;
         Ok(committed.reply)
     }
 
     /// The machine of this name, or else the only one that a search for it finds.
-    pub(super) fn meant_machine(&self, name: &str) -> Result<MachineId, Status> {
+    pub(super) fn meant_machine(&self, name: &str) -> Result<MachineId, ServiceError> {
         let (id, view) = (self.known_machine(name)?, self.node.view()?);
         if lookup::machine(&view, &id)?.is_some() {
             return Ok(id);
@@ -189,7 +198,7 @@ impl Context {
         }
     }
 
-    fn meant_device(&self, machine: &MachineId, typed: &str) -> Result<DeviceId, Status> {
+    fn meant_device(&self, machine: &MachineId, typed: &str) -> Result<DeviceId, ServiceError> {
         let (typed, view) = (typed.trim().to_ascii_lowercase(), self.node.view()?);
         if typed.len() < DEVICE_ID_MIN_CHARS {
             return Err(Invalid::new(
@@ -202,7 +211,7 @@ impl Context {
         let access = known.map(|known| MachineAccess::read(&view, &known, now())).transpose()?;
         let ids = access.iter().flat_map(|access| &access.devices).map(|device| device.id);
         match ids.filter(|id| id.to_string().starts_with(&typed)).collect::<Vec<_>>().as_slice() {
-            [] => Err(Status::not_found(format!(
+            [] => Err(ServiceError::not_found(format!(
                 "no such device has called as {machine}: `strongroom machine show {machine}` lists those that have"
             ))),
             [only] => Ok(*only),
@@ -211,7 +220,7 @@ impl Context {
     }
 
     /// A user name. One without a domain is that of the only person who has it, as staff are named.
-    pub(super) fn meant_person(&self, typed: &str) -> Result<UserName, Status> {
+    pub(super) fn meant_person(&self, typed: &str) -> Result<UserName, ServiceError> {
         let Err(invalid) = typed.parse::<UserName>() else { return Ok(typed.parse()?) };
         let account = UserName::typed(typed, Some(LOCAL_DOMAIN)).map_err(|_| invalid.clone())?;
         let view = self.node.view()?;
@@ -235,7 +244,7 @@ impl Context {
     }
 }
 
-pub(super) fn one_of(field: &str, candidates: &[impl ToString]) -> Status {
+pub(super) fn one_of(field: &str, candidates: &[impl ToString]) -> ServiceError {
     let candidates: Vec<String> = candidates.iter().map(ToString::to_string).collect();
     Invalid::new(field, format!("one of {}", candidates.join(", "))).into()
 }

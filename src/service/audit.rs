@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use tonic::{Request, Response, Status};
 
 use crate::domain::audit::ChainHead;
 use crate::domain::audit::line::render;
@@ -22,7 +21,6 @@ use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::records::AuditRecord;
 use crate::proto::audit_part::Part;
-use crate::proto::audit_service_server::AuditService;
 use crate::proto::peer::AuditCheckpointRequest;
 use crate::proto::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,
@@ -32,8 +30,9 @@ use crate::raft::NodeError;
 use crate::seal::checkpoint::Checkpoint;
 use crate::store::view::View;
 
+use super::authz::Caller;
 use super::serving::{ResponseStream, Serving, spawn};
-use super::{Context, now};
+use super::{Service, ServiceError, now};
 
 /// Most readers of the trail at once: more would slow the disk down for people who wait for a key.
 pub const AUDIT_READERS_MAX: usize = 4;
@@ -44,13 +43,16 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest actor to filter by: a whole identity.
 const ACTOR_MAX_BYTES: usize = 256;
 
-#[tonic::async_trait]
-impl AuditService for Context {
-    type ReadStream = ResponseStream<AuditPart>;
-
-    async fn read(&self, request: Request<ReadAuditRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let caller = self.admit(&request, Operation::ReadAudit)?;
-        let filter = match request.get_ref().filter.as_ref() {
+impl Service {
+    /// Streams audit records. `program` is the release that will check them.
+    pub async fn read_audit(
+        &self,
+        caller: &Caller,
+        request: ReadAuditRequest,
+        program: Reader,
+    ) -> Result<ResponseStream<AuditPart>, ServiceError> {
+        self.authorize(caller, Operation::ReadAudit)?;
+        let filter = match request.filter.as_ref() {
             None => Filter::default(),
             Some(message) => {
                 let named = message.machine.as_str();
@@ -59,9 +61,7 @@ impl AuditService for Context {
             }
         };
         let (serving, answers) =
-            Serving::begin(self, &request, self.streams.audit_readers.take()?, PAGES_AHEAD);
-        let program = released::reader_of(&request);
-        let request = request.into_inner();
+            Serving::begin(self, caller, self.streams.audit_readers.take()?, PAGES_AHEAD);
         self.node.wait_applied(request.min_index).await?;
         // Before the rows are read, so that they are at least as fresh.
         let freshness = self.fresh(request.consistency).await?;
@@ -77,7 +77,7 @@ impl AuditService for Context {
         let (window, filter, expired_now) = self.read_state(read).await?;
         if expired_now != expired {
             // The answer would not begin where it says. Nothing was sent yet, so the client tries again.
-            return Err(Status::unavailable("old audit records are expiring"));
+            return Err(ServiceError::unavailable("old audit records are expiring"));
         }
         tracing::info!(by = %caller.identity, after = window.after, to = window.to, "the audit trail is read");
 
@@ -89,7 +89,7 @@ impl AuditService for Context {
             expired_hash: expired.hash.to_vec(),
         };
         let reader = AuditReader {
-            context: self.clone(),
+            service: self.clone(),
             window,
             end,
             filter,
@@ -98,23 +98,25 @@ impl AuditService for Context {
             program,
         };
         spawn(reader.serve(serving, begin));
-        Ok(Response::new(answers))
+        Ok(answers)
     }
 
-    async fn checkpoints(
+    /// Returns the signed head of the audit trail of every member.
+    pub async fn checkpoints(
         &self,
-        request: Request<CheckpointsRequest>,
-    ) -> Result<Response<CheckpointsResponse>, Status> {
-        self.admit(&request, Operation::ReadAudit)?;
+        caller: &Caller,
+        _request: CheckpointsRequest,
+    ) -> Result<CheckpointsResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadAudit)?;
         let members = self.node.members();
         let checkpoints = members.keys().map(|id| self.checkpoint_of(*id));
-        Ok(Response::new(CheckpointsResponse { nodes: join_all(checkpoints).await }))
+        Ok(CheckpointsResponse { nodes: join_all(checkpoints).await })
     }
 }
 
 /// A reading of the trail in progress.
 struct AuditReader {
-    context: Context,
+    service: Service,
     window: Window,
     /// Where the reading ends. The last page names it, so that a client can tell a complete trail from one
     /// cut off.
@@ -134,7 +136,7 @@ impl AuditReader {
         }
     }
 
-    async fn send(&mut self, serving: &Serving<AuditPart>, begin: AuditBegin) -> Result<(), Status> {
+    async fn send(&mut self, serving: &Serving<AuditPart>, begin: AuditBegin) -> Result<(), ServiceError> {
         serving.send(AuditPart { part: Some(Part::Begin(begin)) }).await?;
         loop {
             serving.check()?;
@@ -147,7 +149,7 @@ impl AuditReader {
         }
     }
 
-    async fn next_page(&mut self) -> Result<AuditPage, Status> {
+    async fn next_page(&mut self) -> Result<AuditPage, ServiceError> {
         let (filter, newest_first, mut window) = (self.filter.clone(), self.newest_first, self.window);
         let read = move |view: &View| {
             // Read from the newest one on, the trail only ends earlier.
@@ -156,7 +158,7 @@ impl AuditReader {
                 if window.is_empty() { Vec::new() } else { window.next_page(view, &filter, newest_first)? };
             Ok((records, window, is_overtaken))
         };
-        let (mut records, mut window, is_overtaken) = self.context.read_state(read).await?;
+        let (mut records, mut window, is_overtaken) = self.service.read_state(read).await?;
         if is_overtaken {
             return Err(overtaken());
         }
@@ -189,25 +191,27 @@ impl AuditReader {
 }
 
 /// The error of a reader that would otherwise skip records without notice.
-pub(super) fn overtaken() -> Status {
-    Status::failed_precondition("the oldest audit records expired while they were read: repeat the command")
+pub(super) fn overtaken() -> ServiceError {
+    ServiceError::failed_precondition(
+        "the oldest audit records expired while they were read: repeat the command",
+    )
 }
 
 fn line(record: &AuditRecord) -> AuditLine {
     AuditLine { seq: record.sequence, line: render(record) }
 }
 
-impl Context {
+impl Service {
     /// A signed checkpoint of this node's trail.
     ///
     /// # Errors
     /// `UNAVAILABLE` if the node belongs to no cluster, `INTERNAL` if it cannot read or sign.
-    pub(super) async fn checkpoint(&self) -> Result<Checkpoint, Status> {
+    pub(crate) async fn checkpoint(&self) -> Result<Checkpoint, ServiceError> {
         Ok(self.ends_of_trail().await?.1)
     }
 
     /// The last expired record, and a checkpoint.
-    async fn ends_of_trail(&self) -> Result<(ChainHead, Checkpoint), Status> {
+    async fn ends_of_trail(&self) -> Result<(ChainHead, Checkpoint), ServiceError> {
         // One view for all, so that they belong to the same entry.
         let read = |view: &View| {
             let cluster = lookup::cluster(view)?.ok_or(NodeError::NoCluster)?;
@@ -217,14 +221,14 @@ impl Context {
         let (cluster, position, expired, head) = self.read_state(read).await?;
         Checkpoint::sign(head, position, cluster, now(), &self.tls)
             .map(|checkpoint| (expired, checkpoint))
-            .map_err(|error| Status::internal(crate::error::chain(&error)))
+            .map_err(|error| ServiceError::internal(crate::error::chain(&error)))
     }
 
     /// The checkpoint of a member, or the reason why there is none.
     async fn checkpoint_of(&self, id: NodeId) -> NodeCheckpoint {
         let answer = if id == self.node.options().id {
             let own = self.checkpoint().await.map(|checkpoint| checkpoint.render());
-            own.map_err(|status| crate::error::status(&status))
+            own.map_err(|error| error.to_string())
         } else {
             self.request_checkpoint(id).await
         };

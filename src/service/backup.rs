@@ -1,22 +1,20 @@
-//! The backup service, and what the status says about backups.
+//! Backups, drills and freezes, and what the status says about backups.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, stream};
 use tokio::time::{Instant, timeout_at};
-use tonic::{Request, Response, Status};
 
-use super::guard::{Caller, stopping};
+use super::authz::{Caller, stopping};
 use super::serving::{ResponseStream, Serving, spawn};
-use super::{Context, now};
+use super::{Service, ServiceError, now};
 use crate::backup::{Backup, BackupError};
 use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, backup_records};
 use crate::domain::command::Action;
 use crate::domain::features::FeatureLevel;
 use crate::domain::policy::Operation;
 use crate::error::chain;
-use crate::proto::backup_service_server::BackupService;
 use crate::proto::{
     BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
     FreezeResponse, ThawRequest, ThawResponse,
@@ -32,56 +30,63 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const CHUNKS_AHEAD: usize = 2;
 const FREEZE_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
-#[tonic::async_trait]
-impl BackupService for Context {
-    type CreateStream = ResponseStream<BackupChunk>;
-    type DrillStream = ResponseStream<DrillResponse>;
-    type FreezeStream = ResponseStream<FreezeResponse>;
-
-    async fn create(
+impl Service {
+    /// Streams a new backup.
+    pub async fn create_backup(
         &self,
-        request: Request<CreateBackupRequest>,
-    ) -> Result<Response<Self::CreateStream>, Status> {
-        let caller = self.admit(&request, Operation::BackUp)?;
-        let (serving, chunks) = Serving::begin(self, &request, self.streams.backups.take()?, CHUNKS_AHEAD);
-        let context = self.clone();
+        caller: &Caller,
+        _request: CreateBackupRequest,
+    ) -> Result<ResponseStream<BackupChunk>, ServiceError> {
+        self.authorize(caller, Operation::BackUp)?;
+        let (serving, chunks) = Serving::begin(self, caller, self.streams.backups.take()?, CHUNKS_AHEAD);
+        let (service, caller) = (self.clone(), caller.clone());
         spawn(async move {
-            if let Err(why) = context.send_backup(&caller, &serving).await {
+            if let Err(why) = service.send_backup(&caller, &serving).await {
                 serving.end(why);
             }
         });
-        Ok(Response::new(chunks))
+        Ok(chunks)
     }
 
-    async fn drill(&self, request: Request<DrillRequest>) -> Result<Response<Self::DrillStream>, Status> {
-        let caller = self.admit(&request, Operation::BackUp)?;
+    /// Tests whether the newest backup of this node can be restored.
+    pub async fn drill(
+        &self,
+        caller: &Caller,
+        _request: DrillRequest,
+    ) -> Result<ResponseStream<DrillResponse>, ServiceError> {
+        self.authorize(caller, Operation::BackUp)?;
         self.require_level(FeatureLevel::BACKUPS)?;
         let cluster_index = self.fresh(Consistency::Quorum.into()).await?.applied;
         let (backups, node) = (self.backups.clone(), self.node.options().id);
+        let caller = caller.clone();
         let answer = self.finish_anyway(async move {
             let (path, DrillOutcome { backup_index, keys_opened, fault }) =
                 backups.drill(&|action| caller.bulk_command(action)).await?;
             let (file, fault) = (path.display().to_string(), fault.unwrap_or_default());
             Ok(DrillResponse { node, file, backup_index, cluster_index, keys_opened, fault })
         });
-        Ok(Response::new(Box::pin(stream::once(answer))))
+        Ok(Box::pin(stream::once(answer)))
     }
 
-    async fn freeze(&self, request: Request<FreezeRequest>) -> Result<Response<Self::FreezeStream>, Status> {
-        self.admit_self(&request)?;
-        let deadline = Instant::now() + Duration::from_millis(request.get_ref().wait_ms).min(FREEZE_WAIT_MAX);
-        Ok(Response::new(Box::pin(stream::once(self.clone().freeze_by(deadline)))))
+    /// Prepares this node for a snapshot of its disk. Only the node's own identity may ask.
+    pub async fn freeze(
+        &self,
+        caller: &Caller,
+        request: FreezeRequest,
+    ) -> Result<ResponseStream<FreezeResponse>, ServiceError> {
+        self.authorize_self(caller)?;
+        let deadline = Instant::now() + Duration::from_millis(request.wait_ms).min(FREEZE_WAIT_MAX);
+        Ok(Box::pin(stream::once(self.clone().freeze_by(deadline))))
     }
 
-    async fn thaw(&self, request: Request<ThawRequest>) -> Result<Response<ThawResponse>, Status> {
-        self.admit_self(&request)?;
+    /// Ends a [freeze](Self::freeze).
+    pub async fn thaw(&self, caller: &Caller, _request: ThawRequest) -> Result<ThawResponse, ServiceError> {
+        self.authorize_self(caller)?;
         self.backups.thaw();
         tracing::info!("thawed");
-        Ok(Response::new(ThawResponse {}))
+        Ok(ThawResponse {})
     }
-}
 
-impl Context {
     /// The newest verified backup of any member, and a warning for each member whose last drill failed.
     ///
     /// # Errors
@@ -110,7 +115,7 @@ impl Context {
 
     /// A backup shows no secret, and is needed most without a quorum or before the end of an upgrade. Then only the
     /// log tells of it.
-    async fn send_backup(&self, caller: &Caller, serving: &Serving<BackupChunk>) -> Result<(), Status> {
+    async fn send_backup(&self, caller: &Caller, serving: &Serving<BackupChunk>) -> Result<(), ServiceError> {
         let backup = Backup::take(&self.node, &self.tls).await?;
         let audited = self.require_level(FeatureLevel::BACKUPS).is_ok()
             && (backup.manifest.quorum || self.node.leader_in_contact().is_some());
@@ -122,7 +127,8 @@ impl Context {
         for offset in (0..backup.snapshot.bytes()).step_by(CHUNK_BYTES) {
             serving.check()?;
             let data = backup.snapshot.chunk(offset, CHUNK_BYTES).await;
-            let data = data.map_err(|error| Status::internal(format!("reading the snapshot: {error}")))?;
+            let data =
+                data.map_err(|error| ServiceError::internal(format!("reading the snapshot: {error}")))?;
             serving
                 .send(BackupChunk { last: offset + data.len() as u64 == backup.snapshot.bytes(), data })
                 .await?;
@@ -132,7 +138,7 @@ impl Context {
 
     /// Only a backup that fails is a fault, which some backup software takes as a veto. A node that cannot make
     /// one, or not in time, must not prevent the image: that is as good as its disk after a power loss.
-    async fn freeze_by(self, deadline: Instant) -> Result<FreezeResponse, Status> {
+    async fn freeze_by(self, deadline: Instant) -> Result<FreezeResponse, ServiceError> {
         let mut frozen = FreezeResponse::default();
         match self.check_serves().and_then(|()| self.streams.freezes.take()) {
             Ok(slot) => {
@@ -165,12 +171,12 @@ impl Context {
     /// Starts `work`, which goes on if the client leaves, and ends when the node stops.
     fn finish_anyway<T: Send + 'static>(
         &self,
-        work: impl Future<Output = Result<T, Status>> + Send + 'static,
-    ) -> BoxFuture<'static, Result<T, Status>> {
+        work: impl Future<Output = Result<T, ServiceError>> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, ServiceError>> {
         let task = spawn(self.draining.clone().run_until_cancelled_owned(work.boxed()));
         async {
             task.await
-                .map_err(|panic| Status::internal(panic.to_string()))?
+                .map_err(|panic| ServiceError::internal(panic.to_string()))?
                 .unwrap_or_else(|| Err(stopping()))
         }
         .boxed()

@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
-use super::guard::Caller;
-use super::{Context, now};
+use super::authz::Caller;
+use super::{Service, ServiceError, now};
 use crate::domain::access::changes::AccessAction;
 use crate::domain::command::{Action, Refusal, Reply};
 use crate::domain::credential::Subject;
@@ -37,12 +36,16 @@ pub struct SignIn {
 #[derive(Clone, Default)]
 pub struct WaitingBindings(Arc<Mutex<BTreeMap<String, (Caller, SignIn)>>>);
 
-impl Context {
+impl Service {
     /// Binds the account of `sign_in`, and returns the name under which it acts.
     ///
     /// # Errors
     /// The inner one if the name belongs to another account.
-    pub async fn bind(&self, caller: Caller, sign_in: &SignIn) -> Result<Result<UserName, Refusal>, Status> {
+    pub async fn bind(
+        &self,
+        caller: Caller,
+        sign_in: &SignIn,
+    ) -> Result<Result<UserName, Refusal>, ServiceError> {
         let SignIn { subject, name, claimed } = sign_in;
         if self.has_assignments() {
             let changes = Person::after_sign_in(&self.node.view()?, (subject, name, claimed), now())?;

@@ -6,15 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use tonic::{Request, Status};
 use utoipa::ToSchema;
 
-use super::Context;
+use super::authz::Caller;
+use super::{Service, ServiceError};
 use crate::domain::audit::{self, BrokenChain, ChainHead};
 use crate::domain::lookup;
 use crate::mutex::lock;
 use crate::proto::CheckpointsRequest;
-use crate::proto::audit_service_server::AuditService as _;
 use crate::seal::checkpoint::Checkpoint;
 use crate::store::view::View;
 
@@ -43,14 +42,17 @@ pub struct ChainState {
     pub unknown: Vec<u64>,
 }
 
-impl Context {
+impl Service {
     /// Follows the chain, and compares it with what each member signs.
     ///
     /// # Errors
-    /// As [`Context::admit`].
-    pub async fn chain_state(&self, request: Request<CheckpointsRequest>) -> Result<ChainState, Status> {
-        let (members, mut state) =
-            (self.checkpoints(request).await?.into_inner().nodes, ChainState::default());
+    /// As [`Service::authorize`].
+    pub async fn chain_state(
+        &self,
+        caller: &Caller,
+        request: CheckpointsRequest,
+    ) -> Result<ChainState, ServiceError> {
+        let (members, mut state) = (self.checkpoints(caller, request).await?.nodes, ChainState::default());
         self.catch_up().await;
         for member in members {
             let signed = Checkpoint::parse(&member.checkpoint)
@@ -83,7 +85,7 @@ impl Context {
     }
 
     /// Follows the whole chain again. If a record cannot be read, nothing counts as checked any more.
-    pub(super) async fn follow_whole_chain(&self) -> Result<(), Status> {
+    pub(super) async fn follow_whole_chain(&self) -> Result<(), ServiceError> {
         let followed = self.follow_chain(ChainHead::default(), Duration::MAX).await;
         *lock(&self.followed_chain) = followed.clone().unwrap_or_default();
         followed.map(drop)
@@ -93,7 +95,7 @@ impl Context {
         &self,
         mut head: ChainHead,
         limit: Duration,
-    ) -> Result<(ChainHead, Option<BrokenChain>), Status> {
+    ) -> Result<(ChainHead, Option<BrokenChain>), ServiceError> {
         let began = Instant::now();
         while began.elapsed() < limit {
             match self.read_state(move |view: &View| Ok(audit::follow_stored(view, head)?)).await? {

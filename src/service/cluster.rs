@@ -1,15 +1,13 @@
-//! The cluster service for operators: status, rotation of the data key, membership changes.
+//! The operations on the cluster: status, rotation of the data key, membership changes.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tonic::{Request, Response, Status};
 
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::NodeId;
 use crate::domain::lineage::Lineage;
 use crate::domain::policy::Operation;
-use crate::proto::cluster_service_server::ClusterService;
 use crate::proto::peer::DescribeResponse;
 use crate::proto::{
     ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
@@ -20,58 +18,69 @@ use crate::raft::network::peers::{describe, process};
 use crate::raft::types::Member;
 use crate::raft::{NodeError, RotationOrder};
 
-use super::guard::Caller;
+use super::authz::Caller;
 use super::remedy::{Concern, Remedy};
 use super::serving::ResponseStream;
-use super::{Context, health, now, wire};
+use super::{Service, ServiceError, health, now, wire};
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[tonic::async_trait]
-impl ClusterService for Context {
-    async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        Ok(Response::new(self.status_with_concerns(request).await?.0))
-    }
-
-    async fn origin(&self, request: Request<OriginRequest>) -> Result<Response<ClusterOrigin>, Status> {
-        self.admit(&request, Operation::Status)?;
-        Ok(Response::new(self.node.origin()?.map(Into::into).unwrap_or_default()))
-    }
-
-    async fn rotate_keyring(
+impl Service {
+    /// Returns the status of the cluster.
+    pub async fn status(
         &self,
-        request: Request<RotateKeyringRequest>,
-    ) -> Result<Response<RotateKeyringResponse>, Status> {
-        let Caller { identity: by, source } = self.admit(&request, Operation::RotateKeyring)?;
-        let request = wire::request_id(&request.into_inner().request_id)?;
+        caller: &Caller,
+        request: StatusRequest,
+    ) -> Result<StatusResponse, ServiceError> {
+        Ok(self.status_with_concerns(caller, request).await?.0)
+    }
+
+    /// Returns the id of the cluster and its predecessors.
+    pub async fn origin(
+        &self,
+        caller: &Caller,
+        _request: OriginRequest,
+    ) -> Result<ClusterOrigin, ServiceError> {
+        self.authorize(caller, Operation::Status)?;
+        Ok(self.node.origin()?.map(Into::into).unwrap_or_default())
+    }
+
+    /// Replaces the data key.
+    pub async fn rotate_keyring(
+        &self,
+        caller: &Caller,
+        request: RotateKeyringRequest,
+    ) -> Result<RotateKeyringResponse, ServiceError> {
+        self.authorize(caller, Operation::RotateKeyring)?;
+        let Caller { identity: by, source, .. } = caller.clone();
+        let request = wire::request_id(&request.request_id)?;
         let order = RotationOrder { request, by: by.clone(), source };
         let key_version = self.node.upkeep.resealing.rotate_data_key(order).await?;
         tracing::info!(%by, key_version, "the data key is rotated");
-        Ok(Response::new(RotateKeyringResponse { key_version }))
+        Ok(RotateKeyringResponse { key_version })
     }
 
-    type ChangeMembershipStream = ResponseStream<MemberProgress>;
-
-    async fn change_membership(
+    /// Starts a membership change, and streams its progress.
+    pub async fn change_membership(
         &self,
-        request: Request<MembershipChange>,
-    ) -> Result<Response<Self::ChangeMembershipStream>, Status> {
-        let caller = self.admit(&request, Operation::ChangeMembership)?;
-        Ok(Response::new(self.request_membership_change(request.into_inner(), caller)?))
+        caller: &Caller,
+        request: MembershipChange,
+    ) -> Result<ResponseStream<MemberProgress>, ServiceError> {
+        self.authorize(caller, Operation::ChangeMembership)?;
+        self.request_membership_change(request, caller.clone())
     }
-}
 
-impl Context {
     /// The status of the cluster, and what to do about each of its warnings.
     ///
     /// # Errors
-    /// As [`Context::admit`].
+    /// As [`Service::authorize`].
     pub async fn status_with_concerns(
         &self,
-        request: Request<StatusRequest>,
-    ) -> Result<(StatusResponse, Vec<Concern>), Status> {
-        self.admit(&request, Operation::Status)?;
+        caller: &Caller,
+        _request: StatusRequest,
+    ) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
+        self.authorize(caller, Operation::Status)?;
         let cluster = self.node.cluster()?;
         let vitals = self.node.vitals();
         let mut members = self.node.members();
@@ -117,7 +126,7 @@ impl Context {
     }
 
     /// This node's own status.
-    pub(super) fn describe_self(&self) -> Result<DescribeResponse, Status> {
+    pub(crate) fn describe_self(&self) -> Result<DescribeResponse, ServiceError> {
         let (options, vitals) = (self.node.options(), self.node.vitals());
         // `None` if the node has just started or its disk does not answer; shown as zeros.
         let usage = self.node.upkeep.disk_usage.last();

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use tonic::Status;
 
 use crate::domain::ids::{KeyId, NodeId};
 use crate::domain::secrets;
@@ -20,9 +19,9 @@ use crate::proto::peer::{ProveCustodyRequest, ProveCustodyResponse};
 use crate::proto::{CustodyAnswer, CustodyRequest, CustodyResponse};
 use crate::secret::Secret;
 
-use super::Context;
-use super::guard::Caller;
+use super::authz::Caller;
 use super::recovery::SealedKey;
+use super::{Service, ServiceError};
 
 pub use guesses::Guesses;
 
@@ -42,13 +41,13 @@ struct Reference {
     origin: String,
 }
 
-impl Context {
+impl Service {
     /// Challenges every member to prove that it holds the key and can open it.
     pub(super) async fn prove_everywhere(
         &self,
         caller: &Caller,
         request: CustodyRequest,
-    ) -> Result<CustodyResponse, Status> {
+    ) -> Result<CustodyResponse, ServiceError> {
         let CustodyRequest { key_id, secret } = request;
         let given = Some(Secret::new(secret)).filter(|given| !given.expose().is_empty());
         let key_id: KeyId = key_id.parse()?;
@@ -67,7 +66,7 @@ impl Context {
             self.guesses.take(&person)?;
         }
         let mut nonce = [0; NONCE_BYTES];
-        aws_lc_rs::rand::fill(&mut nonce).map_err(|_| Status::internal("no randomness"))?;
+        aws_lc_rs::rand::fill(&mut nonce).map_err(|_| ServiceError::internal("no randomness"))?;
         let challenge =
             ProveCustodyRequest { key_id: key_id.to_string(), nonce: nonce.to_vec().into(), min_index };
         let members = self.node.members();
@@ -84,7 +83,11 @@ impl Context {
     /// The secret to check proofs with: the one given, otherwise this node's. `None` if this node does not
     /// hold the key, or was given no secret and cannot open its own. It then reports its own fault and does
     /// not judge other proofs.
-    async fn reference(&self, key_id: KeyId, given: Option<Secret>) -> Result<Option<Reference>, Status> {
+    async fn reference(
+        &self,
+        key_id: KeyId,
+        given: Option<Secret>,
+    ) -> Result<Option<Reference>, ServiceError> {
         let Some(sealed) = self.sealed_key(key_id).await? else { return Ok(None) };
         let (secret, origin) = match given {
             Some(given) => (secrets::canonical(sealed.key.kind, &given)?, "that was given".to_owned()),
@@ -97,7 +100,7 @@ impl Context {
     }
 
     /// This node's answer to a challenge.
-    pub(super) async fn prove(&self, key_id: KeyId, nonce: &[u8]) -> ProveCustodyResponse {
+    pub(crate) async fn prove(&self, key_id: KeyId, nonce: &[u8]) -> ProveCustodyResponse {
         let opened = match self.sealed_key(key_id).await {
             Ok(Some(sealed)) => sealed.open_all().map(|secret| Some((secret, sealed.keyring))),
             Ok(None) => Ok(None),

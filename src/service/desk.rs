@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tonic::{Request, Status};
 
-use super::{Context, now};
+use super::authz::Caller;
+use super::{Service, ServiceError, now};
 use crate::domain::disclosure::assigned_since;
 use crate::domain::ids::{Identity, Role, VolumeId};
 use crate::domain::key_requests::{self, KeyRequest, RequestState};
@@ -31,7 +31,7 @@ pub struct ListedRequest {
     pub shown_today: u64,
 }
 
-impl Context {
+impl Service {
     /// Brings this replica up to date if a quorum answers soon. Returns whether one did. A person's next step
     /// may reach another node, which must know of the step before.
     pub async fn catch_up(&self) -> bool {
@@ -43,9 +43,10 @@ impl Context {
     /// The caller's own recent requests, the newest first.
     ///
     /// # Errors
-    /// As [`Context::admit`], for [`Operation::Recover`].
-    pub async fn own_requests(&self, request: Request<()>) -> Result<Vec<ListedRequest>, Status> {
-        let own = self.admit(&request, Operation::Recover)?.identity;
+    /// As [`Service::authorize`], for [`Operation::Recover`].
+    pub async fn own_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
+        self.authorize(caller, Operation::Recover)?;
+        let own = caller.identity.clone();
         let mut listed = self.list_requests(Some(own.clone())).await?;
         for ListedRequest { request, volume, .. } in &mut listed {
             // An end user must not learn whether somebody else's key exists.
@@ -59,14 +60,14 @@ impl Context {
     /// Everybody's recent requests that needed a second person, the newest first.
     ///
     /// # Errors
-    /// As [`Context::admit`], for [`Operation::Approve`].
-    pub async fn approval_requests(&self, request: Request<()>) -> Result<Vec<ListedRequest>, Status> {
-        self.admit(&request, Operation::Approve)?;
+    /// As [`Service::authorize`], for [`Operation::Approve`].
+    pub async fn approval_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
+        self.authorize(caller, Operation::Approve)?;
         self.list_requests(None).await
     }
 
     /// The requests of one identity, or else all with an approval.
-    async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, Status> {
+    async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, ServiceError> {
         let journal = self.node.upkeep.degraded_reveals.own_entries();
         let listed = self.read_state(move |view| {
             let (at, policy) = (now(), lookup::policy(view)?);

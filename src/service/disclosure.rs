@@ -1,8 +1,6 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
-use tonic::Status;
-
 use crate::domain::access::MachineAccess;
 use crate::domain::command::Reveal;
 use crate::domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
@@ -16,7 +14,7 @@ use crate::raft::{Consensus, NodeError};
 use crate::seal::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord};
 
 use super::recovery::SealedKey;
-use super::{Context, now};
+use super::{Service, ServiceError, now};
 
 /// A reveal that was allowed and is recorded.
 #[derive(Debug, Clone)]
@@ -32,7 +30,7 @@ pub(super) struct AllowedReveal {
     pub on_record: OnRecord,
 }
 
-impl Context {
+impl Service {
     /// Checks that this replica can open the key of a reveal, and its package if that is wanted. It is
     /// checked before the reveal is audited: the record would say that a key was shown which nobody has seen.
     /// A reveal that will be denied, as far as this node knows, passes the check, so that the denial is
@@ -80,7 +78,7 @@ impl Context {
         sealed: SealedKey,
         allowed: AllowedReveal,
         freshness: Freshness,
-    ) -> Result<RecoverResponse, Status> {
+    ) -> Result<RecoverResponse, ServiceError> {
         let (secret, package) = (sealed.open()?, sealed.package_if(allowed.wants_package)?);
         let key = sealed.key;
         let (shown, own, has_assignments) = (key.clone(), allowed.by.user(), self.has_assignments());
@@ -124,7 +122,11 @@ impl Context {
         })
     }
 
-    fn sign_disclosure(&self, key: KeyRecord, allowed: AllowedReveal) -> Result<DisclosureReceipt, Status> {
+    fn sign_disclosure(
+        &self,
+        key: KeyRecord,
+        allowed: AllowedReveal,
+    ) -> Result<DisclosureReceipt, ServiceError> {
         let cluster = self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         let AllowedReveal { by, reveal: Reveal { user, reason, .. }, at, position, on_record, .. } = allowed;
         let (audit_sequence, journal) = match on_record {
@@ -152,7 +154,7 @@ impl Context {
             node,
         };
         DisclosureReceipt::new(statement, &self.tls).map_err(|error| {
-            Status::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
+            ServiceError::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
         })
     }
 }

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use tonic::{Request, Response, Status};
-
-use super::guard::Caller;
+use super::authz::Caller;
 use super::refusals::{DeviceAttempt, DeviceRequest};
-use super::{Context, now, status, wire};
+use super::{Service, ServiceError, error, now, wire};
 use crate::domain::command::{Action, Refusal};
 use crate::domain::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
@@ -16,7 +14,6 @@ use crate::domain::ids::{EnrolmentKeyId, Identity, Invalid, MachineId, Role};
 use crate::domain::policy::Operation;
 use crate::domain::records::Source;
 use crate::domain::state::Rows as _;
-use crate::proto::enrolment_service_server::EnrolmentService;
 use crate::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
@@ -33,40 +30,45 @@ const PAGE_ROWS_MAX: usize = 1_000;
 /// How often a node that waits to be added looks for the keyring.
 const KEYRING_POLL: Duration = Duration::from_millis(100);
 
-#[tonic::async_trait]
-impl EnrolmentService for Context {
-    async fn create_enrolment_key(
+impl Service {
+    /// Creates a key with which devices can enrol.
+    pub async fn create_enrolment_key(
         &self,
-        request: Request<CreateEnrolmentKeyRequest>,
-    ) -> Result<Response<CreateEnrolmentKeyResponse>, Status> {
-        let caller = self.admit(&request, Operation::ManageEnrolment)?;
-        let CreateEnrolmentKeyRequest { id, request, devices, days, known_machines, machine } =
-            request.into_inner();
+        caller: &Caller,
+        request: CreateEnrolmentKeyRequest,
+    ) -> Result<CreateEnrolmentKeyResponse, ServiceError> {
+        self.authorize(caller, Operation::ManageEnrolment)?;
+        let CreateEnrolmentKeyRequest { id, request, devices, days, known_machines, machine } = request;
         let (id, key) = (EnrolmentKeyId(wire::uuid("id", &id)?), RequestedKey::parse(&request)?);
         let scope = match (machine.as_str(), known_machines) {
             ("", false) => EnrolmentScope::NewMachines,
             ("", true) => EnrolmentScope::KnownMachines,
             (machine, _) => EnrolmentScope::Machine(self.device_name(machine)?.0),
         };
-        self.change_enrolment(&caller, EnrolmentAction::CreateKey { id, scope, devices, days }).await?;
-        Ok(Response::new(CreateEnrolmentKeyResponse {
+        self.change_enrolment(caller, EnrolmentAction::CreateKey { id, scope, devices, days }).await?;
+        Ok(CreateEnrolmentKeyResponse {
             key: self.enrolment_key(id)?.map(key_facts),
-            certificate: Some(self.certify(id.holder(caller.identity.cluster), &key)?),
-        }))
+            certificate: Some(self.certify(id.holder(caller.identity.cluster.clone()), &key)?),
+        })
     }
 
-    async fn enrol(&self, request: Request<EnrolRequest>) -> Result<Response<DeviceCertificate>, Status> {
-        // Every caller of this port has shown a certificate.
-        let source = self.source(&request)?;
-        self.enrol_or_record(source, request.into_inner(), true).await.map(Response::new)
-    }
-
-    async fn revoke_enrolment(
+    /// Enrols a device that has shown a certificate. Only the enrolment key in the request authorises that.
+    pub async fn enrol(
         &self,
-        request: Request<RevokeEnrolmentRequest>,
-    ) -> Result<Response<RevokeEnrolmentResponse>, Status> {
-        let caller = self.admit(&request, Operation::ManageEnrolment)?;
-        let RevokeEnrolmentRequest { key, machine, with_devices } = request.into_inner();
+        source: Source,
+        request: EnrolRequest,
+    ) -> Result<DeviceCertificate, ServiceError> {
+        self.enrol_or_record(source, request, true).await
+    }
+
+    /// Revokes an enrolment key or a device.
+    pub async fn revoke_enrolment(
+        &self,
+        caller: &Caller,
+        request: RevokeEnrolmentRequest,
+    ) -> Result<RevokeEnrolmentResponse, ServiceError> {
+        self.authorize(caller, Operation::ManageEnrolment)?;
+        let RevokeEnrolmentRequest { key, machine, with_devices } = request;
         let action = match (key.as_str(), machine.as_str()) {
             (key, "") => {
                 EnrolmentAction::RevokeKey { id: EnrolmentKeyId(wire::uuid("key", key)?), with_devices }
@@ -74,28 +76,32 @@ impl EnrolmentService for Context {
             ("", machine) => EnrolmentAction::RevokeDevice { machine: MachineId::called(machine)? },
             _ => return Err(Invalid::new("machine", "either a key or a machine").into()),
         };
-        self.change_enrolment(&caller, action).await?;
-        Ok(Response::new(RevokeEnrolmentResponse {}))
+        self.change_enrolment(caller, action).await?;
+        Ok(RevokeEnrolmentResponse {})
     }
 
-    async fn list_enrolment_keys(
+    /// Returns one page of enrolment keys.
+    pub async fn list_enrolment_keys(
         &self,
-        request: Request<ListEnrolmentKeysRequest>,
-    ) -> Result<Response<ListEnrolmentKeysResponse>, Status> {
-        self.admit(&request, Operation::ReadCompliance)?;
-        let after = Some(&request.get_ref().after).filter(|after| !after.is_empty());
+        caller: &Caller,
+        request: ListEnrolmentKeysRequest,
+    ) -> Result<ListEnrolmentKeysResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let after = Some(&request.after).filter(|after| !after.is_empty());
         let after = after.map(|id| wire::uuid("after", id).map(Vec::from)).transpose()?;
         self.catch_up().await;
         let keys = self.read_state(move |view| Ok(view.rows(&[], after.as_deref(), PAGE_ROWS_MAX)?)).await?;
-        Ok(Response::new(ListEnrolmentKeysResponse { keys: keys.into_iter().map(key_facts).collect() }))
+        Ok(ListEnrolmentKeysResponse { keys: keys.into_iter().map(key_facts).collect() })
     }
 
-    async fn list_devices(
+    /// Returns one page of enrolled devices.
+    pub async fn list_devices(
         &self,
-        request: Request<ListDevicesRequest>,
-    ) -> Result<Response<ListDevicesResponse>, Status> {
-        self.admit(&request, Operation::ReadCompliance)?;
-        let after = Some(&request.get_ref().after).filter(|after| !after.is_empty());
+        caller: &Caller,
+        request: ListDevicesRequest,
+    ) -> Result<ListDevicesResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let after = Some(&request.after).filter(|after| !after.is_empty());
         let after = after.map(|machine| machine.parse()).transpose()?.as_ref().map(DeviceRecord::row_key);
         self.catch_up().await;
         let devices = self.read_state(move |view| {
@@ -109,19 +115,19 @@ impl EnrolmentService for Context {
             };
             view.rows(&[], after.as_deref(), PAGE_ROWS_MAX)?.into_iter().map(listed).collect()
         });
-        Ok(Response::new(ListDevicesResponse { devices: devices.await? }))
+        Ok(ListDevicesResponse { devices: devices.await? })
     }
 
-    async fn list_refusals(
+    /// Returns the check-ins and enrolments that this node has refused.
+    pub async fn list_refusals(
         &self,
-        request: Request<ListRefusalsRequest>,
-    ) -> Result<Response<ListRefusalsResponse>, Status> {
-        self.admit(&request, Operation::ReadAssignments)?;
-        Ok(Response::new(self.listed_refusals()))
+        caller: &Caller,
+        _request: ListRefusalsRequest,
+    ) -> Result<ListRefusalsResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
+        Ok(self.listed_refusals())
     }
-}
 
-impl Context {
     /// Enrols a device, or renews its certificate. The caller needs no identity: a certificate is of use only
     /// with its private key.
     ///
@@ -131,7 +137,7 @@ impl Context {
         &self,
         source: Source,
         message: EnrolRequest,
-    ) -> Result<DeviceCertificate, Status> {
+    ) -> Result<DeviceCertificate, ServiceError> {
         self.enrol_or_record(source, message, false).await
     }
 
@@ -140,7 +146,7 @@ impl Context {
         source: Source,
         mut message: EnrolRequest,
         has_certificate: bool,
-    ) -> Result<DeviceCertificate, Status> {
+    ) -> Result<DeviceCertificate, ServiceError> {
         let secret = Secret::from(std::mem::take(&mut message.enrolment_key));
         self.try_enrol(source.clone(), &message, &secret).await.inspect_err(|error| {
             let is_known =
@@ -160,7 +166,7 @@ impl Context {
         source: Source,
         message: &EnrolRequest,
         secret: &Secret,
-    ) -> Result<DeviceCertificate, Status> {
+    ) -> Result<DeviceCertificate, ServiceError> {
         self.check_serves()?;
         let ((machine, identity), key) =
             (self.device_name(&message.machine)?, RequestedKey::parse(&message.request)?);
@@ -173,10 +179,10 @@ impl Context {
             if self.enrolment_key(id)?.is_none() {
                 self.fresh(Consistency::Quorum.into()).await?;
                 self.enrolment_key(id)?.ok_or_else(|| {
-                    Status::permission_denied("this cluster does not know the enrolment key")
+                    ServiceError::permission_denied("this cluster does not know the enrolment key")
                 })?;
             }
-            let holder = Caller { identity: id.holder(identity.cluster.clone()), source };
+            let holder = Caller::new(id.holder(identity.cluster.clone()), source);
             self.change_enrolment(
                 &holder,
                 EnrolmentAction::Enrol { enrolment_key: id, machine, public_key: key.hash },
@@ -190,14 +196,14 @@ impl Context {
     ///
     /// # Errors
     /// `PERMISSION_DENIED` if the device is not enrolled with this key pair, or the certificate has expired.
-    pub fn check_enrolled(&self, certificate: &PeerCertificate) -> Result<(), Status> {
+    pub fn check_enrolled(&self, certificate: &PeerCertificate) -> Result<(), ServiceError> {
         let Some(public_key) = &certificate.device_key else { return Ok(()) };
         let machine = MachineId::try_from(certificate.identity.name.clone())?;
         if !is_enrolled(&self.node.view()?, &machine, public_key).map_err(NodeError::from)? {
             return Err(not_enrolled(&machine));
         }
         if certificate.not_after < now().0 / 1_000 {
-            return Err(status::degraded(Refusal::Denied(format!(
+            return Err(error::degraded(Refusal::Denied(format!(
                 "the certificate of {machine} has expired: the agent renews it"
             ))));
         }
@@ -216,7 +222,7 @@ impl Context {
         }
     }
 
-    fn device_authority(&self) -> Result<&DeviceAuthority, Status> {
+    fn device_authority(&self) -> Result<&DeviceAuthority, ServiceError> {
         if let Some(authority) = self.devices.get() {
             return Ok(authority);
         }
@@ -225,7 +231,7 @@ impl Context {
         Ok(self.devices.get_or_init(|| authority))
     }
 
-    fn certify(&self, identity: Identity, key: &RequestedKey) -> Result<DeviceCertificate, Status> {
+    fn certify(&self, identity: Identity, key: &RequestedKey) -> Result<DeviceCertificate, ServiceError> {
         Ok(DeviceCertificate {
             certificates: self.device_authority()?.issue(identity, key).map_err(not_issued)?,
             authorities: self.tls.trust().certificates().map(|der| der.to_vec()).collect(),
@@ -233,7 +239,7 @@ impl Context {
     }
 
     /// Commits `action`, and waits until this replica has it: the caller's next request depends on it.
-    async fn change_enrolment(&self, caller: &Caller, action: EnrolmentAction) -> Result<(), Status> {
+    async fn change_enrolment(&self, caller: &Caller, action: EnrolmentAction) -> Result<(), ServiceError> {
         self.require_level(FeatureLevel::ENROLMENT)?;
         self.commit_and_wait(&caller.bulk_command(Action::Enrolment(action))).await.map(drop)
     }
@@ -252,14 +258,14 @@ impl Context {
 }
 
 /// This replica may lag, so the client asks the other nodes too.
-fn not_enrolled(machine: &MachineId) -> Status {
-    status::degraded(Refusal::Denied(format!(
+fn not_enrolled(machine: &MachineId) -> ServiceError {
+    error::degraded(Refusal::Denied(format!(
         "this device is not enrolled as {machine}, or it was revoked or replaced: it needs a new enrolment key"
     )))
 }
 
-fn not_issued(error: TlsError) -> Status {
-    Status::internal(error.to_string())
+fn not_issued(error: TlsError) -> ServiceError {
+    ServiceError::internal(error.to_string())
 }
 
 fn key_facts(key: EnrolmentKeyRecord) -> EnrolmentKeyFacts {

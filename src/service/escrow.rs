@@ -2,7 +2,6 @@
 //! forwards or replicates it.
 
 use tokio::time::{Instant, timeout_at};
-use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::domain::command::{Action, Escrow, Escrowed, Reply};
 use crate::domain::deposit::{Deposit, ImportedDeposit};
@@ -11,11 +10,9 @@ use crate::domain::lookup;
 use crate::domain::names::domain_by;
 use crate::domain::policy::Operation;
 use crate::metrics::EscrowOutcome;
-use crate::proto::escrow_service_server::EscrowService;
 use crate::proto::{
-    self, ConfirmKeyRequest, ConfirmKeyResponse, EscrowManyRequest, EscrowManyResponse, EscrowRequest,
-    EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, RotationRequest, RotationResponse,
-    SalvageRequest, SalvageResponse,
+    self, EscrowRequest, EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, SalvageRequest,
+    SalvageResponse,
 };
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
@@ -23,80 +20,71 @@ use crate::seal::Signed;
 use crate::seal::receipt::EscrowStatement;
 use crate::seal::{Keyring, Part, SealContext};
 
-use super::guard::Caller;
-use super::serving::ResponseStream;
-use super::status::unexpected;
-use super::{Context, wire};
+use super::authz::Caller;
+use super::error::unexpected;
+use super::{ErrorKind, Service, ServiceError, wire};
 
 /// How often one secret is sealed: a second time if the data key was rotated meanwhile, which is rare, and
 /// once more if its machine turns out to have another name.
 pub(super) const SEALINGS_MAX: usize = 4;
 
-#[tonic::async_trait]
-impl EscrowService for Context {
-    type EscrowManyStream = ResponseStream<EscrowManyResponse>;
-
-    async fn escrow(&self, request: Request<EscrowRequest>) -> Result<Response<EscrowResponse>, Status> {
-        let answer = self.unless_removed(self.escrow_one(request)).await;
+impl Service {
+    /// Stores a key, and returns its receipt.
+    pub async fn escrow(
+        &self,
+        caller: &Caller,
+        request: EscrowRequest,
+    ) -> Result<EscrowResponse, ServiceError> {
+        let answer = self.unless_removed(self.escrow_one(caller, request)).await;
         self.node.options().metrics.escrows.count(match &answer {
             Ok(receipt) if receipt.already_escrowed => EscrowOutcome::AlreadyKept,
             Ok(_) => EscrowOutcome::Kept,
-            Err(status) => failure_outcome(status.code()),
+            Err(error) => failure_outcome(error.kind()),
         });
-        answer.map(|receipt| Response::new(EscrowResponse { receipt: Some(receipt) }))
+        answer.map(|receipt| EscrowResponse { receipt: Some(receipt) })
     }
 
-    async fn rotation(
+    /// Stores machines and their users. Each machine is answered separately.
+    pub async fn import_machines(
         &self,
-        request: Request<RotationRequest>,
-    ) -> Result<Response<RotationResponse>, Status> {
-        self.rotation_status(request).await.map(Response::new)
+        caller: &Caller,
+        request: ImportMachinesRequest,
+    ) -> Result<ImportMachinesResponse, ServiceError> {
+        self.unless_removed(self.store_machines(caller, request)).await
     }
 
-    async fn confirm_key(
+    /// Stores keys that the cluster has lost.
+    pub async fn salvage(
         &self,
-        request: Request<ConfirmKeyRequest>,
-    ) -> Result<Response<ConfirmKeyResponse>, Status> {
-        self.confirm(request).await.map(Response::new)
-    }
-
-    async fn escrow_many(
-        &self,
-        request: Request<Streaming<EscrowManyRequest>>,
-    ) -> Result<Response<Self::EscrowManyStream>, Status> {
-        self.import_keys(request).await.map(Response::new)
-    }
-
-    async fn import_machines(
-        &self,
-        request: Request<ImportMachinesRequest>,
-    ) -> Result<Response<ImportMachinesResponse>, Status> {
-        self.unless_removed(self.store_machines(request)).await.map(Response::new)
-    }
-
-    async fn salvage(&self, request: Request<SalvageRequest>) -> Result<Response<SalvageResponse>, Status> {
-        self.unless_removed(self.restore_lost_keys(request)).await.map(Response::new)
+        caller: &Caller,
+        request: SalvageRequest,
+    ) -> Result<SalvageResponse, ServiceError> {
+        self.unless_removed(self.restore_lost_keys(caller, request)).await
     }
 }
 
-/// The metric label for an escrow that failed with `code`.
-pub(super) fn failure_outcome(code: Code) -> EscrowOutcome {
-    match code {
-        Code::AlreadyExists => EscrowOutcome::Conflict,
-        Code::InvalidArgument => EscrowOutcome::Invalid,
-        Code::PermissionDenied | Code::Unauthenticated => EscrowOutcome::Denied,
-        Code::ResourceExhausted | Code::Unavailable => EscrowOutcome::Unavailable,
+/// The metric label for an escrow that failed with an error of this `kind`.
+pub(super) fn failure_outcome(kind: ErrorKind) -> EscrowOutcome {
+    match kind {
+        ErrorKind::AlreadyExists => EscrowOutcome::Conflict,
+        ErrorKind::InvalidArgument => EscrowOutcome::Invalid,
+        ErrorKind::PermissionDenied | ErrorKind::Unauthenticated => EscrowOutcome::Denied,
+        ErrorKind::ResourceExhausted | ErrorKind::Unavailable => EscrowOutcome::Unavailable,
         _ => EscrowOutcome::Failed,
     }
 }
 
-impl Context {
-    async fn escrow_one(&self, request: Request<EscrowRequest>) -> Result<proto::Receipt, Status> {
-        let caller = self.admit(&request, Operation::Escrow)?;
-        let accepts_proof = request.get_ref().accepts_proof;
-        let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request.into_inner())?;
+impl Service {
+    async fn escrow_one(
+        &self,
+        caller: &Caller,
+        request: EscrowRequest,
+    ) -> Result<proto::Receipt, ServiceError> {
+        self.authorize(caller, Operation::Escrow)?;
+        let accepts_proof = request.accepts_proof;
+        let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request)?;
         deposit.user = self.storable_user(deposit.user)?;
-        match self.seal_and_commit(request, deposit, &caller).await? {
+        match self.seal_and_commit(request, deposit, caller).await? {
             Reply::Escrowed(escrowed) => {
                 let Escrowed { key_id, position, already_escrowed, .. } = &escrowed;
                 tracing::debug!(%key_id, index = position.index, already_escrowed, "escrowed");
@@ -114,7 +102,7 @@ impl Context {
         request: RequestId,
         mut deposit: Deposit,
         caller: &Caller,
-    ) -> Result<Reply, Status> {
+    ) -> Result<Reply, ServiceError> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         for _ in 0..SEALINGS_MAX {
             let machine = self.resolve_machine(&deposit.machine, domain_by(&caller.identity, ""))?;
@@ -157,7 +145,11 @@ impl Context {
         timeout_at(deadline, self.node.wait_applied(index)).await.unwrap_or_else(|_| Err(behind()))
     }
 
-    async fn sign_receipt(&self, escrowed: &Escrowed, accepts_proof: bool) -> Result<proto::Receipt, Status> {
+    async fn sign_receipt(
+        &self,
+        escrowed: &Escrowed,
+        accepts_proof: bool,
+    ) -> Result<proto::Receipt, ServiceError> {
         let cluster = self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         let statement = EscrowStatement::new(escrowed, cluster.id, self.tls.identity());
         let signed = if accepts_proof {
@@ -166,7 +158,7 @@ impl Context {
             Signed::new(statement, &self.tls)
         };
         signed.map(proto::Receipt::from).map_err(|error| {
-            Status::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
+            ServiceError::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
         })
     }
 }

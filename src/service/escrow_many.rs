@@ -18,7 +18,6 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Request, Status, Streaming};
 
 use self::batch::{Batch, outcome};
 use crate::domain::features::FeatureLevel;
@@ -26,9 +25,9 @@ use crate::domain::policy::Operation;
 use crate::metrics::EscrowOutcome;
 use crate::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 
-use super::guard::Caller;
+use super::authz::Caller;
 use super::serving::{ResponseStream, Serving, spawn};
-use super::{Context, wire};
+use super::{RequestStream, Service, ServiceError, wire};
 
 /// Most imports at once: more would delay people who wait for a key.
 pub const IMPORTS_MAX: usize = 4;
@@ -39,18 +38,19 @@ const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// Answers that wait for the importer to read them.
 const ANSWERS_AHEAD: usize = 1;
 
-impl Context {
+impl Service {
     /// Imports some keys in one call, for callers that have no streams. Returns the answer to each.
     ///
     /// # Errors
     /// As the stream of an import.
     pub async fn import_some_keys(
         &self,
-        request: Request<EscrowManyRequest>,
-    ) -> Result<Vec<EscrowManyAnswer>, Status> {
-        let caller = self.admit(&request, Operation::EscrowMany)?;
+        caller: &Caller,
+        request: EscrowManyRequest,
+    ) -> Result<Vec<EscrowManyAnswer>, ServiceError> {
+        self.authorize(caller, Operation::EscrowMany)?;
         self.require_level(FeatureLevel::BULK)?;
-        let (mut records, mut answers) = (records_of(request.into_inner())?, Vec::new());
+        let (mut records, mut answers) = (records_of(request)?, Vec::new());
         while !records.is_empty() {
             let (mut batch, keyring) = (Batch::default(), self.node.keyring()?);
             while !batch.is_full()
@@ -58,42 +58,43 @@ impl Context {
             {
                 batch.add(record, &keyring, self)?;
             }
-            answers.extend(self.unless_removed(self.commit_batch(batch, &caller)).await?);
+            answers.extend(self.unless_removed(self.commit_batch(batch, caller)).await?);
         }
         answers.iter().for_each(|answer| self.node.options().metrics.escrows.count(outcome(answer)));
         Ok(answers)
     }
 
     /// Starts an import.
-    pub(super) async fn import_keys(
+    pub async fn escrow_many(
         &self,
-        request: Request<Streaming<EscrowManyRequest>>,
-    ) -> Result<ResponseStream<EscrowManyResponse>, Status> {
-        let caller = self.admit(&request, Operation::EscrowMany)?;
+        caller: &Caller,
+        request: RequestStream<EscrowManyRequest>,
+    ) -> Result<ResponseStream<EscrowManyResponse>, ServiceError> {
+        self.authorize(caller, Operation::EscrowMany)?;
         self.require_level(FeatureLevel::BULK)?;
-        let (serving, answers) = Serving::begin(self, &request, self.streams.imports.take()?, ANSWERS_AHEAD);
+        let (serving, answers) = Serving::begin(self, caller, self.streams.imports.take()?, ANSWERS_AHEAD);
         let import = KeyImport {
-            context: self.clone(),
-            caller,
+            service: self.clone(),
+            caller: caller.clone(),
             unsealed: VecDeque::new(),
             batch: Batch::default(),
             in_flight: FuturesOrdered::new(),
             counts: AnswerCounts::default(),
         };
-        spawn(import.serve(serving, request.into_inner()));
+        spawn(import.serve(serving, request));
         Ok(answers)
     }
 }
 
 /// A running import.
 struct KeyImport {
-    context: Context,
+    service: Service,
     caller: Caller,
     /// Records that are in no batch yet.
     unsealed: VecDeque<EscrowRequest>,
     batch: Batch,
     /// Batches that wait for a quorum, in the order of their records.
-    in_flight: FuturesOrdered<JoinHandle<Result<Vec<EscrowManyAnswer>, Status>>>,
+    in_flight: FuturesOrdered<JoinHandle<Result<Vec<EscrowManyAnswer>, ServiceError>>>,
     counts: AnswerCounts,
 }
 
@@ -106,7 +107,11 @@ struct AnswerCounts {
 }
 
 impl KeyImport {
-    async fn serve(mut self, serving: Serving<EscrowManyResponse>, records: Streaming<EscrowManyRequest>) {
+    async fn serve(
+        mut self,
+        serving: Serving<EscrowManyResponse>,
+        records: RequestStream<EscrowManyRequest>,
+    ) {
         tracing::info!(by = %self.caller.identity, "import started");
         let ended = self.work(&serving, records).await;
         let AnswerCounts { kept, already_kept, refused } = self.counts;
@@ -114,10 +119,10 @@ impl KeyImport {
             Ok(()) => {
                 tracing::info!(by = %self.caller.identity, kept, already_kept, refused, "import finished")
             }
-            Err(status) => {
-                let why = status.message();
+            Err(error) => {
+                let why = error.message();
                 tracing::info!(by = %self.caller.identity, kept, already_kept, refused, why, "import ended early");
-                serving.end(status);
+                serving.end(error);
             }
         }
     }
@@ -127,9 +132,9 @@ impl KeyImport {
     async fn work(
         &mut self,
         serving: &Serving<EscrowManyResponse>,
-        mut records: Streaming<EscrowManyRequest>,
-    ) -> Result<(), Status> {
-        let mut end: Option<Result<(), Status>> = None;
+        mut records: RequestStream<EscrowManyRequest>,
+    ) -> Result<(), ServiceError> {
+        let mut end: Option<Result<(), ServiceError>> = None;
         loop {
             self.fill_batch()?;
             if self.may_commit(end.is_some()) {
@@ -145,14 +150,14 @@ impl KeyImport {
             tokio::select! {
                 biased;
                 Some(done) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    let answers = done.map_err(|error| Status::internal(format!("a batch ended: {error}")))??;
+                    let answers = done.map_err(|error| ServiceError::internal(format!("a batch ended: {error}")))??;
                     self.answer(serving, answers).await?;
                 }
                 message = serving.next(&mut records), if reads => {
                     match message.and_then(|message| message.map(records_of).transpose()) {
                         Ok(Some(records)) => self.unsealed = records,
                         Ok(None) => end = Some(Ok(())),
-                        Err(status) => end = Some(Err(status)),
+                        Err(error) => end = Some(Err(error)),
                     }
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
@@ -162,16 +167,16 @@ impl KeyImport {
         }
     }
 
-    /// Checks and seals records, as far as the batch has room.
-    fn fill_batch(&mut self) -> Result<(), Status> {
+    /// Checks and seals records, until the batch is full.
+    fn fill_batch(&mut self) -> Result<(), ServiceError> {
         if self.unsealed.is_empty() || self.batch.is_full() {
             return Ok(());
         }
-        let keyring = self.context.node.keyring()?;
+        let keyring = self.service.node.keyring()?;
         while !self.batch.is_full()
             && let Some(record) = self.unsealed.pop_front()
         {
-            self.batch.add(record, &keyring, &self.context)?;
+            self.batch.add(record, &keyring, &self.service)?;
         }
         Ok(())
     }
@@ -182,11 +187,11 @@ impl KeyImport {
         !self.batch.is_empty() && wanted && self.in_flight.len() < BATCHES_IN_FLIGHT_MAX
     }
 
-    fn commit_batch(&mut self, serving: &Serving<EscrowManyResponse>) -> Result<(), Status> {
+    fn commit_batch(&mut self, serving: &Serving<EscrowManyResponse>) -> Result<(), ServiceError> {
         serving.check()?;
-        let (batch, context, caller) =
-            (std::mem::take(&mut self.batch), self.context.clone(), self.caller.clone());
-        let work = async move { context.unless_removed(context.commit_batch(batch, &caller)).await };
+        let (batch, service, caller) =
+            (std::mem::take(&mut self.batch), self.service.clone(), self.caller.clone());
+        let work = async move { service.unless_removed(service.commit_batch(batch, &caller)).await };
         self.in_flight.push_back(spawn(work));
         Ok(())
     }
@@ -195,7 +200,7 @@ impl KeyImport {
         &mut self,
         serving: &Serving<EscrowManyResponse>,
         answers: Vec<EscrowManyAnswer>,
-    ) -> Result<(), Status> {
+    ) -> Result<(), ServiceError> {
         for answer in &answers {
             let outcome = outcome(answer);
             match outcome {
@@ -203,13 +208,13 @@ impl KeyImport {
                 EscrowOutcome::AlreadyKept => self.counts.already_kept += 1,
                 _ => self.counts.refused += 1,
             }
-            self.context.node.options().metrics.escrows.count(outcome);
+            self.service.node.options().metrics.escrows.count(outcome);
         }
         serving.send(EscrowManyResponse { answers }).await
     }
 }
 
-fn records_of(message: EscrowManyRequest) -> Result<VecDeque<EscrowRequest>, Status> {
+fn records_of(message: EscrowManyRequest) -> Result<VecDeque<EscrowRequest>, ServiceError> {
     wire::check_count("records", message.records.len(), RECORDS_PER_MESSAGE_MAX)?;
     Ok(message.records.into())
 }

@@ -2,9 +2,8 @@
 //! again. A dry run does the same on a copy of the state.
 
 use tokio::time::Instant;
-use tonic::Status;
 
-use super::Context;
+use super::{Service, ServiceError};
 use crate::domain::apply::{apply, sealed_digest};
 use crate::domain::command::{Command, Reply, ResealedKey};
 use crate::domain::filing::{SealedCopy, SealingRequest};
@@ -19,13 +18,13 @@ use crate::store::view::Transaction;
 /// Most entries that one command takes: enough to rename a machine with 16,000 keys. A repetition goes on from there.
 pub(super) const ROUNDS_MAX: usize = 256;
 
-impl Context {
+impl Service {
     /// Commits `command` until it is finished. Each entry has until `deadline`, or else the time of one proposal.
     pub(super) async fn commit_to_end(
         &self,
         mut command: Command,
         deadline: Option<Instant>,
-    ) -> Result<Committed, Status> {
+    ) -> Result<Committed, ServiceError> {
         for _ in 0..ROUNDS_MAX {
             let deadline = deadline.unwrap_or_else(|| Instant::now() + PROPOSE_TIMEOUT);
             let committed = self.commit_by(deadline, &command).await?;
@@ -49,7 +48,7 @@ impl Context {
         command: Command,
         dry_run: bool,
         read: impl FnOnce(&Transaction, u64) -> Result<T, StateError> + Send + 'static,
-    ) -> Result<T, Status> {
+    ) -> Result<T, ServiceError> {
         let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         if !dry_run {
             let committed = self.unless_removed(self.commit_to_end(command.clone(), None)).await?;

@@ -13,15 +13,15 @@ use crate::tls::{CertificateKind, Urgency};
 
 /// Free disk space below this share, in percent, is warned about, and so is…
 const DISK_LOW_PERCENT: u64 = 10;
-/// … space below this many bytes: a snapshot of a million machines and the base made from it no longer fit.
+/// … space below this many bytes: a snapshot of a million machines and the database made from it no longer fit.
 const DISK_LOW_BYTES: u64 = 1 << 30;
-/// With less free space than this a node is not ready: the log has no room for two more files, and a node
+/// With less free space than this a node is not ready: the log has no disk space for two more files, and a node
 /// that cannot write its log stops.
 pub const DISK_FULL_BYTES: u64 = 32 << 20;
 const DAY_SECONDS: u64 = 24 * 3_600;
 /// A node this many entries behind the highest commit lags: some seconds of a busy cluster.
 const LAG_WARNING_ENTRIES: u64 = 4_096;
-/// An overlay filled to this share of its limit, in percent, is warned about: at the limit, applying waits
+/// A memtable filled to this share of its limit, in percent, is warned about: at the limit, applying waits
 /// for the disk.
 const OVERLAY_WARNING_PERCENT: u64 = 80;
 

@@ -1,10 +1,8 @@
 //! The offline recipients.
 
-use tonic::{Request, Response, Status};
-
-use super::guard::Caller;
+use super::authz::Caller;
 use super::remedy::{Concern, Remedy};
-use super::{Context, now, wire};
+use super::{Service, ServiceError, now, wire};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::Identity;
 use crate::domain::policy::Operation;
@@ -12,7 +10,6 @@ use crate::domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientCh
 use crate::domain::records::KeyringRecord;
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::Rows as _;
-use crate::proto::keyring_service_server::KeyringService;
 use crate::proto::{
     AddRecipientRequest, ListRecipientsRequest, NodeStatus, RecipientFacts, RecipientList,
     RemoveRecipientsRequest,
@@ -20,51 +17,55 @@ use crate::proto::{
 use crate::raft::RotationOrder;
 use crate::seal::{offline_recipient, plugin_of};
 
-#[tonic::async_trait]
-impl KeyringService for Context {
-    async fn add_recipient(
+impl Service {
+    /// Adds an offline recipient to the keyring.
+    pub async fn add_recipient(
         &self,
-        request: Request<AddRecipientRequest>,
-    ) -> Result<Response<RecipientList>, Status> {
-        let caller = self.admit(&request, Operation::ChangeRecipients)?;
-        let AddRecipientRequest { request_id, recipient } = request.get_ref();
+        caller: &Caller,
+        request: AddRecipientRequest,
+    ) -> Result<RecipientList, ServiceError> {
+        self.authorize(caller, Operation::ChangeRecipients)?;
+        let AddRecipientRequest { request_id, recipient } = &request;
         self.change_recipients(caller, request_id, RecipientChange::Add(offline_recipient(recipient)?)).await
     }
 
-    async fn remove_recipients(
+    /// Removes offline recipients from the keyring.
+    pub async fn remove_recipients(
         &self,
-        request: Request<RemoveRecipientsRequest>,
-    ) -> Result<Response<RecipientList>, Status> {
-        let caller = self.admit(&request, Operation::ChangeRecipients)?;
-        let RemoveRecipientsRequest { request_id, recipients } = request.get_ref();
+        caller: &Caller,
+        request: RemoveRecipientsRequest,
+    ) -> Result<RecipientList, ServiceError> {
+        self.authorize(caller, Operation::ChangeRecipients)?;
+        let RemoveRecipientsRequest { request_id, recipients } = &request;
         let recipients = recipients.iter().map(|text| offline_recipient(text)).collect::<Result<_, _>>()?;
         self.change_recipients(caller, request_id, RecipientChange::Remove(recipients)).await
     }
 
-    async fn list_recipients(
+    /// Returns the offline recipients of the keyring.
+    pub async fn list_recipients(
         &self,
-        request: Request<ListRecipientsRequest>,
-    ) -> Result<Response<RecipientList>, Status> {
-        self.admit(&request, Operation::ShowPolicy)?;
-        self.fresh(request.get_ref().consistency).await?;
+        caller: &Caller,
+        request: ListRecipientsRequest,
+    ) -> Result<RecipientList, ServiceError> {
+        self.authorize(caller, Operation::ShowPolicy)?;
+        self.fresh(request.consistency).await?;
         self.recipients()
     }
-}
 
-impl Context {
     async fn change_recipients(
         &self,
-        Caller { identity: by, source }: Caller,
+        caller: &Caller,
         request_id: &str,
         change: RecipientChange,
-    ) -> Result<Response<RecipientList>, Status> {
+    ) -> Result<RecipientList, ServiceError> {
         self.require_level(FeatureLevel::VERSION_0_2)?;
+        let (by, source) = (caller.identity.clone(), caller.source.clone());
         let order = RotationOrder { request: wire::request_id(request_id)?, by, source };
         self.node.upkeep.resealing.change_recipients(order, change).await?;
         self.recipients()
     }
 
-    fn recipients(&self) -> Result<Response<RecipientList>, Status> {
+    fn recipients(&self) -> Result<RecipientList, ServiceError> {
         let view = self.node.view()?;
         let name = |officer: Option<Identity>| officer.map(|officer| officer.to_string()).unwrap_or_default();
         let facts = |one: OfflineRecipient| RecipientFacts {
@@ -75,10 +76,10 @@ impl Context {
             asked_by: name(one.asked_by),
             agreed_by: name(one.agreed_by),
         };
-        Ok(Response::new(RecipientList {
+        Ok(RecipientList {
             recipients: OfflineRecipients::read(&view, now())?.0.into_iter().map(facts).collect(),
             key_version: view.required::<KeyringRecord>(ONLY_ROW)?.current_key_version,
-        }))
+        })
     }
 
     /// The plugins of offline recipients that this node lacks. A state that cannot be read is reported elsewhere.

@@ -1,10 +1,8 @@
 //! Serial numbers and further names that come with keys and reports. They are committed first, since they decide which
 //! machine an importer means. A label that says nothing new costs no log entry.
 
-use tonic::Status;
-
-use super::guard::Caller;
-use super::{Context, now};
+use super::authz::Caller;
+use super::{Service, ServiceError, now};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::changes::AccessAction;
 use crate::domain::access::labels::MachineLabel;
@@ -16,13 +14,13 @@ use crate::domain::names::{domain_by, resolve};
 use crate::domain::state::{Rows, StateError};
 use crate::raft::NodeError;
 
-impl Context {
+impl Service {
     /// Stores `labels`, and returns the machine of each. Below the feature level of labels, that is the one it names.
     pub(super) async fn label(
         &self,
         caller: &Caller,
         labels: Vec<MachineLabel>,
-    ) -> Result<Vec<MachineId>, Status> {
+    ) -> Result<Vec<MachineId>, ServiceError> {
         if labels.is_empty() || !self.has_assignments() {
             return Ok(labels.into_iter().map(|label| label.machine).collect());
         }

@@ -1,9 +1,8 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
-use tonic::{Request, Status};
-
-use super::status::{self, unexpected};
-use super::{Context, wire};
+use super::authz::Caller;
+use super::error::{self, unexpected};
+use super::{Service, ServiceError, wire};
 use crate::domain::access::labels::MachineLabel;
 use crate::domain::apply::MACHINES_PER_ENTRY_MAX;
 use crate::domain::command::{Action, ImportOutcome, Reply};
@@ -18,14 +17,15 @@ use crate::domain::policy::Operation;
 use crate::proto::{self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer};
 use crate::raft::{Committed, NodeError};
 
-impl Context {
+impl Service {
     pub(super) async fn store_machines(
         &self,
-        request: Request<ImportMachinesRequest>,
-    ) -> Result<ImportMachinesResponse, Status> {
-        let caller = self.admit(&request, Operation::EscrowMany)?;
+        caller: &Caller,
+        request: ImportMachinesRequest,
+    ) -> Result<ImportMachinesResponse, ServiceError> {
+        self.authorize(caller, Operation::EscrowMany)?;
         self.require_level(FeatureLevel::BULK)?;
-        let messages = request.into_inner().machines;
+        let messages = request.machines;
         wire::check_count("machines", messages.len(), MACHINES_PER_ENTRY_MAX)?;
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
         let (mut refusals, mut notes) = (Vec::new(), Vec::new());
@@ -62,7 +62,7 @@ impl Context {
             let id = self.resolve_machine(machine, &description.domain)?;
             is_new[*place] = lookup::machine(&self.node.view()?, &id)?.is_none();
         }
-        for (place, id) in places.into_iter().zip(self.label(&caller, labels).await?) {
+        for (place, id) in places.into_iter().zip(self.label(caller, labels).await?) {
             machines[place].machine = id;
         }
         let command = caller.import_command(match self.has_assignments() {
@@ -115,6 +115,6 @@ pub(super) fn answer(outcome: ImportOutcome) -> MachineAnswer {
     }
 }
 
-fn refused(status: &Status) -> MachineAnswer {
-    MachineAnswer { known_before: false, refused: Some(status::refused(status)) }
+fn refused(why: &ServiceError) -> MachineAnswer {
+    MachineAnswer { known_before: false, refused: Some(error::refused(why)) }
 }

@@ -6,19 +6,16 @@ use futures_util::StreamExt;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
 
 use super::serving::spawn;
 use crate::domain::ids::NodeId;
-use crate::metadata::{HINT_KEY, NOT_BEGUN_KEY};
 use crate::proto::{MemberProgress, MembershipChange, peer};
 use crate::raft::NodeError;
 use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};
 
-use super::guard::Caller;
+use super::authz::Caller;
 use super::serving::ResponseStream;
-use super::status::with;
-use super::{Context, now, wire};
+use super::{Service, ServiceError, error, now, wire};
 
 /// Longest a membership change looks for a leader that accepts it.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,13 +24,13 @@ const NOTHING_BEGUN: &str = "nothing was changed; start the nodes that `strongro
 /// Pause between two attempts.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
-impl Context {
+impl Service {
     /// Starts a membership change for a client.
     pub(super) fn request_membership_change(
         &self,
         message: MembershipChange,
         caller: Caller,
-    ) -> Result<ResponseStream<MemberProgress>, Status> {
+    ) -> Result<ResponseStream<MemberProgress>, ServiceError> {
         let change = wire::membership_change(&message)?;
         // Refused at once, while the client still tries other nodes: a node that waits to be added knows no
         // leader, and a node that left knows a leader that does not answer it.
@@ -41,9 +38,9 @@ impl Context {
             return Err(NodeError::NotLeader(None).into());
         }
         self.node.check_stays()?;
-        let context = self.clone();
+        let service = self.clone();
         Ok(with_progress(move |progress| async move {
-            context.change_at_the_leader(message, change, caller, progress).await
+            service.change_at_the_leader(message, change, caller, progress).await
         }))
     }
 
@@ -56,7 +53,7 @@ impl Context {
         change: Change,
         caller: Caller,
         progress: mpsc::Sender<MemberProgress>,
-    ) -> Result<(), Status> {
+    ) -> Result<(), ServiceError> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             let outcome = match self.node.leader() {
@@ -72,12 +69,12 @@ impl Context {
                     there.unwrap_or_else(|| Err(NodeError::from(Refused::interrupted(why)).into()))
                 }
             };
-            let Err(status) = outcome else { return Ok(()) };
-            if !status.metadata().contains_key(NOT_BEGUN_KEY) {
-                return Err(status);
+            let Err(error) = outcome else { return Ok(()) };
+            if !error.is_not_begun() {
+                return Err(error);
             }
             if Instant::now() >= deadline || self.is_draining() {
-                return Err(with(status, HINT_KEY, NOTHING_BEGUN));
+                return Err(error.with_hint(NOTHING_BEGUN));
             }
             tokio::time::sleep(LEADER_POLL).await;
         }
@@ -89,8 +86,8 @@ impl Context {
         change: &Change,
         caller: Caller,
         progress: mpsc::Sender<MemberProgress>,
-    ) -> Result<(), Status> {
-        let Caller { identity: by, source } = caller;
+    ) -> Result<(), ServiceError> {
+        let Caller { identity: by, source, .. } = caller;
         let order = ChangeContext { by, source, at: now(), progress };
         self.node.membership.change(change, &order).await.map_err(|error| {
             // Not an error: another node is the leader and makes the change.
@@ -108,7 +105,7 @@ impl Context {
         change: &MembershipChange,
         caller: &Caller,
         progress: &mpsc::Sender<MemberProgress>,
-    ) -> Result<(), Status> {
+    ) -> Result<(), ServiceError> {
         let Some(mut client) = self.node.member_client(leader) else {
             return Err(NodeError::NotLeader(Some(leader)).into());
         };
@@ -123,10 +120,10 @@ impl Context {
             Ok(steps) => steps.into_inner(),
             // The leader is gone or was stopped. The next leader is asked, and continues a change that was
             // begun.
-            Err(status) if is_broken(&status) => return Err(NodeError::NotLeader(Some(leader)).into()),
-            Err(status) => return Err(status),
+            Err(status) if error::is_broken(&status) => return Err(NodeError::NotLeader(Some(leader)).into()),
+            Err(status) => return Err(status.into()),
         };
-        while let Some(step) = steps.message().await.map_err(lost)? {
+        while let Some(step) = steps.message().await.map_err(error::interrupted)? {
             // The leader notices that the client is gone: it stops waiting and finishes the step it has
             // begun.
             if progress.send(step).await.is_err() {
@@ -137,13 +134,13 @@ impl Context {
     }
 
     /// Changes the membership with this node as the leader, for a peer.
-    pub(super) fn change_membership_here(
+    pub(crate) fn change_membership_here(
         &self,
         change: Change,
         caller: Caller,
     ) -> ResponseStream<MemberProgress> {
-        let context = self.clone();
-        with_progress(move |progress| async move { context.change_here(&change, caller, progress).await })
+        let service = self.clone();
+        with_progress(move |progress| async move { service.change_here(&change, caller, progress).await })
     }
 }
 
@@ -151,31 +148,16 @@ impl Context {
 /// change runs to its end even if the client goes away: a half-made change helps nobody.
 fn with_progress<W>(change: impl FnOnce(mpsc::Sender<MemberProgress>) -> W) -> ResponseStream<MemberProgress>
 where
-    W: Future<Output = Result<(), Status>> + Send + 'static,
+    W: Future<Output = Result<(), ServiceError>> + Send + 'static,
 {
     let (sender, progress) = mpsc::channel(PROGRESS_MAX);
     let (failed, failure) = mpsc::channel(1);
     let change = change(sender);
     let work = async move {
-        if let Err(status) = change.await {
-            let _ = failed.send(Err(status)).await;
+        if let Err(error) = change.await {
+            let _ = failed.send(Err(error)).await;
         }
     };
     spawn(work);
     ReceiverStream::new(progress).map(Ok).chain(ReceiverStream::new(failure)).boxed()
-}
-
-/// The status if the connection to the leader breaks during a change: its outcome is unknown.
-fn lost(status: Status) -> Status {
-    if is_broken(&status) {
-        let why = crate::error::status(&status);
-        return NodeError::from(Refused::interrupted(format!("the leader went away: {why}"))).into();
-    }
-    status
-}
-
-/// Whether the connection failed. An answer of the node itself has metadata, or another code.
-fn is_broken(status: &Status) -> bool {
-    matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled)
-        && status.metadata().is_empty()
 }

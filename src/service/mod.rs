@@ -1,9 +1,12 @@
-//! The gRPC services. A handler checks who calls ([`guard`]), converts the request ([`wire`]), asks the
-//! domain or consensus, and converts the answer back. Errors become gRPC statuses in [`status`] and nowhere
-//! else.
+//! The operations of a node, written once for gRPC and the web port.
+//!
+//! An operation is a method of [`Service`] that takes a caller and a protobuf message. It checks the caller's role
+//! ([`authz`]), converts the request ([`wire`]), asks the domain or consensus, and converts the answer back. It fails
+//! with a [`ServiceError`].
 
 mod access;
 pub mod audit;
+pub mod authz;
 mod backup;
 pub mod bindings;
 pub mod chain;
@@ -15,17 +18,16 @@ pub mod custody;
 pub mod desk;
 mod disclosure;
 mod enrolment;
+pub mod error;
 pub mod escrow;
 mod escrow_many;
 mod filing;
-pub mod guard;
 pub mod health;
 mod keyring;
 mod labels;
 mod machines;
 mod membership;
 mod names;
-pub mod peer;
 pub mod policy;
 pub mod recovery;
 pub mod refusals;
@@ -36,7 +38,6 @@ mod rotation;
 mod salvage;
 mod serving;
 pub mod sessions;
-pub mod status;
 pub mod wire;
 
 use std::path::Path;
@@ -45,10 +46,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
 
 use crate::backup::BackupKeeper;
 use crate::domain::command::{Command, Reply};
+use crate::domain::ids::NodeId;
+use crate::domain::lookup;
+use crate::domain::policy::document::Policy;
 use crate::mutation::Mutation;
 use crate::proto::Freshness;
 pub use crate::raft::now;
@@ -57,19 +60,20 @@ use crate::seal::group::GroupSigner;
 use crate::store::view::View;
 use crate::tls::Tls;
 use crate::tls::ca::DeviceAuthority;
-pub use serving::NodeStreams;
+pub use error::{ErrorKind, ServiceError};
+pub use serving::{NodeStreams, RequestStream, ResponseStream};
 
-/// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and room for names.
+/// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and the names.
 pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;
 
 /// The figures of the portal are first made this long after a start, when the node has caught up, and then hourly.
 const FIGURES_AFTER: Duration = Duration::from_secs(120);
 const FIGURES_EVERY: Duration = Duration::from_secs(3_600);
 
-/// What every service needs. Cheap to clone.
+/// The operations of a node, and all that they need. Cheap to clone.
 #[derive(Clone)]
-pub struct Context {
-    /// The node behind the services.
+pub struct Service {
+    /// The node behind the operations.
     pub node: Node,
     /// The node's credentials, which also sign receipts.
     pub tls: Tls,
@@ -101,12 +105,12 @@ pub struct Context {
     pub plain_identity: Option<Arc<Path>>,
 }
 
-impl Context {
+impl Service {
     /// Waits until this replica is as fresh as `consistency` asks, and returns how fresh it is.
-    pub(crate) async fn fresh(&self, consistency: i32) -> Result<Freshness, Status> {
+    pub(crate) async fn fresh(&self, consistency: i32) -> Result<Freshness, ServiceError> {
         let quorum = wire::wants_quorum(consistency)?;
         if quorum {
-            let index = self.node.read_index().await.map_err(status::shared)?;
+            let index = self.node.read_index().await.map_err(error::shared)?;
             self.node.wait_applied(index).await?;
         }
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
@@ -134,24 +138,39 @@ impl Context {
         }
     }
 
+    /// The id of this node.
+    pub fn node_id(&self) -> NodeId {
+        self.node.options().id
+    }
+
+    /// Whether this node is out of contact with a leader.
+    pub fn has_no_leader(&self) -> bool {
+        self.node.leader_in_contact().is_none()
+    }
+
+    /// The policy for reveals, as this replica has it. It checks no role: a form needs its rules for everybody.
+    pub(crate) fn policy(&self) -> Result<Policy, ServiceError> {
+        Ok(lookup::policy(&self.node.view()?)?)
+    }
+
     /// Whether this node is stopping.
     pub fn is_draining(&self) -> bool {
         self.draining.is_cancelled()
     }
 
     /// Commits `command`. A command that is refused is an error.
-    async fn commit(&self, command: &Command) -> Result<Committed, Status> {
+    async fn commit(&self, command: &Command) -> Result<Committed, ServiceError> {
         unless_refused(self.node.propose(command).await?)
     }
 
-    /// As [`Context::commit`], but gives up at `deadline`.
-    async fn commit_by(&self, deadline: Instant, command: &Command) -> Result<Committed, Status> {
+    /// As [`Service::commit`], but gives up at `deadline`.
+    async fn commit_by(&self, deadline: Instant, command: &Command) -> Result<Committed, ServiceError> {
         let limit = deadline.saturating_duration_since(Instant::now());
         unless_refused(self.node.propose_within(command, limit).await?)
     }
 }
 
-fn unless_refused(committed: Committed) -> Result<Committed, Status> {
+fn unless_refused(committed: Committed) -> Result<Committed, ServiceError> {
     match committed.reply {
         Reply::Refused(refusal) => Err(refusal.into()),
         _ => Ok(committed),

@@ -1,10 +1,8 @@
 //! Which machine and which user a caller means. Machines and users have several spellings; the cluster stores
 //! one.
 
-use tonic::Status;
-
-use super::Context;
-use super::guard::Caller;
+use super::authz::Caller;
+use super::{Service, ServiceError};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, MachineId, UserName};
 use crate::domain::lookup;
@@ -12,7 +10,7 @@ use crate::domain::names::{resolve, sealed_for, speaks_for, with_domain};
 use crate::domain::policy::Operation;
 use crate::raft::NodeError;
 
-impl Context {
+impl Service {
     /// The machine that `name` means, to store something about it. `domain` is its domain, if the caller
     /// states that apart from the name. A machine that is not known yet must have a name that only one
     /// machine can have.
@@ -32,7 +30,7 @@ impl Context {
     }
 
     /// The known machine that `name` means.
-    pub(super) fn known_machine(&self, name: &str) -> Result<MachineId, Status> {
+    pub(super) fn known_machine(&self, name: &str) -> Result<MachineId, ServiceError> {
         let name = MachineId::called(name)?;
         self.check_is_readable(&name)?;
         let view = self.node.view()?;
@@ -41,7 +39,7 @@ impl Context {
 
     /// All names under which audit records can mention the machine that `name` means: older releases may have
     /// taken it for another machine.
-    pub(super) fn names_on_record(&self, name: &str) -> Result<Vec<String>, Status> {
+    pub(super) fn names_on_record(&self, name: &str) -> Result<Vec<String>, ServiceError> {
         let id = self.known_machine(name)?;
         let whole = with_domain(&self.node.view()?, &id).map_err(NodeError::from)?;
         Ok([name.to_owned(), id.into()].into_iter().chain(whole.map(String::from)).collect())
@@ -61,12 +59,15 @@ impl Context {
         caller: &Caller,
         operation: Operation,
         machine: &MachineId,
-    ) -> Result<(), Status> {
+    ) -> Result<(), ServiceError> {
         let by = &caller.identity;
         if speaks_for(&self.node.view()?, by, operation, machine).map_err(NodeError::from)? {
             return Ok(());
         }
-        Err(Status::permission_denied(format!("{} {} may not {operation} of {machine}", by.role, by.name)))
+        Err(ServiceError::permission_denied(format!(
+            "{} {} may not {operation} of {machine}",
+            by.role, by.name
+        )))
     }
 
     /// `user`, if every member can read the name: older releases accept no spaces in it.
@@ -77,7 +78,7 @@ impl Context {
         }
     }
 
-    /// As [`Context::storable_user`], for many.
+    /// As [`Service::storable_user`], for many.
     pub(super) fn storable_users(&self, users: Vec<UserName>) -> Result<Vec<UserName>, NodeError> {
         users.into_iter().filter_map(|user| self.storable_user(Some(user)).transpose()).collect()
     }

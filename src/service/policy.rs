@@ -1,7 +1,5 @@
 //! The reveal policy, and approvals by a second person.
 
-use tonic::{Request, Response, Status};
-
 use crate::domain::command::{Action, Command, DecideApproval, Reply, SetPolicy};
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, RequestId};
@@ -10,27 +8,28 @@ use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::policy::document::Policy;
 use crate::domain::records::Approval;
-use crate::proto::policy_service_server::PolicyService;
 use crate::proto::{
     self, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
     SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
 use crate::raft::{NodeError, on_own_thread};
 
-use super::status::{self, unexpected};
-use super::{Context, now, wire};
+use super::authz::Caller;
+use super::error::{self, unexpected};
+use super::{Service, ServiceError, now, wire};
 
-#[tonic::async_trait]
-impl PolicyService for Context {
-    async fn show_policy(
+impl Service {
+    /// Returns the policy for reveals.
+    pub async fn show_policy(
         &self,
-        request: Request<ShowPolicyRequest>,
-    ) -> Result<Response<ShowPolicyResponse>, Status> {
-        self.admit(&request, Operation::ShowPolicy)?;
-        let freshness = self.fresh(request.get_ref().consistency).await?;
+        caller: &Caller,
+        request: ShowPolicyRequest,
+    ) -> Result<ShowPolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::ShowPolicy)?;
+        let freshness = self.fresh(request.consistency).await?;
         let view = self.node.view()?;
         let (record, policy) = (lookup::policy_record(&view)?, lookup::policy(&view)?);
-        Ok(Response::new(ShowPolicyResponse {
+        Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed
             // too.
@@ -38,15 +37,17 @@ impl PolicyService for Context {
             set_at_ms: record.as_ref().map(|record| record.set_at.0),
             set_by: record.map(|record| record.set_by.to_string()).unwrap_or_default(),
             freshness: Some(freshness),
-        }))
+        })
     }
 
-    async fn set_policy(
+    /// Replaces the policy for reveals.
+    pub async fn set_policy(
         &self,
-        request: Request<SetPolicyRequest>,
-    ) -> Result<Response<SetPolicyResponse>, Status> {
-        let caller = self.admit(&request, Operation::SetPolicy)?;
-        let SetPolicyRequest { request_id, policy, replaces } = request.into_inner();
+        caller: &Caller,
+        request: SetPolicyRequest,
+    ) -> Result<SetPolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::SetPolicy)?;
+        let SetPolicyRequest { request_id, policy, replaces } = request;
         let policy = Policy::from_json(&policy)?;
         if !policy.domains.is_empty() {
             // An older leader would accept the policy, but older members could not read it.
@@ -60,18 +61,20 @@ impl PolicyService for Context {
         match self.commit(&command).await?.reply {
             Reply::PolicySet { version } => {
                 tracing::info!(version, "the policy is set");
-                Ok(Response::new(SetPolicyResponse { version }))
+                Ok(SetPolicyResponse { version })
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    async fn list_approvals(
+    /// Returns the open requests for approval.
+    pub async fn list_approvals(
         &self,
-        request: Request<ListApprovalsRequest>,
-    ) -> Result<Response<ListApprovalsResponse>, Status> {
-        self.admit(&request, Operation::Approve)?;
-        let freshness = self.fresh(request.get_ref().consistency).await?;
+        caller: &Caller,
+        request: ListApprovalsRequest,
+    ) -> Result<ListApprovalsResponse, ServiceError> {
+        self.authorize(caller, Operation::Approve)?;
+        let freshness = self.fresh(request.consistency).await?;
         let node = self.node.clone();
         let read = move || {
             let view = node.view()?;
@@ -84,21 +87,20 @@ impl PolicyService for Context {
         let (policy, known, alone) = on_own_thread(read).await?;
         let known = known.into_iter().map(|known| approval(known, &policy, false));
         let alone = alone.into_iter().map(|alone| approval(alone, &policy, true));
-        Ok(Response::new(ListApprovalsResponse {
-            approvals: known.chain(alone).collect(),
-            freshness: Some(freshness),
-        }))
+        Ok(ListApprovalsResponse { approvals: known.chain(alone).collect(), freshness: Some(freshness) })
     }
 
-    async fn decide_approval(
+    /// Grants or refuses a request for approval.
+    pub async fn decide_approval(
         &self,
-        request: Request<DecideApprovalRequest>,
-    ) -> Result<Response<DecideApprovalResponse>, Status> {
-        let (caller, denied) = self.admit_or_deny(&request, Operation::Approve)?;
-        let parsed = decision(&request.into_inner());
+        caller: &Caller,
+        request: DecideApprovalRequest,
+    ) -> Result<DecideApprovalResponse, ServiceError> {
+        let denied = self.authorize_or_deny(caller, Operation::Approve)?;
+        let parsed = decision(&request);
         if let Some(denied) = denied {
             if let Ok((request, decide)) = parsed {
-                self.record_denial(caller, request, Action::DecideApproval(decide)).await;
+                self.record_denial(caller.clone(), request, Action::DecideApproval(decide)).await;
             }
             return Err(denied);
         }
@@ -115,12 +117,10 @@ impl PolicyService for Context {
             Some(no_quorum) => return Err(no_quorum.into()),
         };
         tracing::info!(approval = %id, granted, "a reveal was decided by a second person");
-        Ok(Response::new(answer))
+        Ok(answer)
     }
-}
 
-impl Context {
-    async fn decide_with_quorum(&self, command: &Command) -> Result<DecideApprovalResponse, Status> {
+    async fn decide_with_quorum(&self, command: &Command) -> Result<DecideApprovalResponse, ServiceError> {
         match self.commit(command).await?.reply {
             Reply::ApprovalDecided => Ok(DecideApprovalResponse {
                 freshness: Some(wire::freshness(&self.node, "quorum")),
@@ -135,11 +135,11 @@ impl Context {
         &self,
         command: &Command,
         no_quorum: NodeError,
-    ) -> Result<DecideApprovalResponse, Status> {
+    ) -> Result<DecideApprovalResponse, ServiceError> {
         let (entry, freshness) = self.decide_without_quorum(command, no_quorum).await?;
         match entry.what {
             JournalEvent::ApprovalDecided(DegradedDecision { denied: Some(refusal), .. }) => {
-                Err(status::degraded(refusal))
+                Err(error::degraded(refusal))
             }
             JournalEvent::ApprovalDecided(_) => Ok(DecideApprovalResponse {
                 freshness: Some(freshness),
@@ -147,7 +147,7 @@ impl Context {
                 journal_sequence: entry.place.sequence,
             }),
             JournalEvent::ApprovalAsked(_) | JournalEvent::Reveal(_) => {
-                Err(Status::internal("a decision was taken for a reveal"))
+                Err(ServiceError::internal("a decision was taken for a reveal"))
             }
         }
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::{Code, Request, Response, Status};
 
 use crate::domain::command::{Action, Command, Refusal, Reply, Reveal};
 use crate::domain::ids::KeyId;
@@ -17,7 +16,6 @@ use crate::domain::policy::{Operation, must_name_user};
 use crate::domain::records::KeyRecord;
 use crate::domain::sources::KeySources;
 use crate::metrics::RevealOutcome;
-use crate::proto::recovery_service_server::RecoveryService;
 use crate::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
@@ -27,27 +25,37 @@ use crate::seal::receipt::disclosure::OnRecord;
 use crate::seal::{Keyring, Part, context_of};
 use crate::secret::Secret;
 
+use super::authz::Caller;
 use super::disclosure::AllowedReveal;
-use super::guard::Caller;
-use super::status::{self, unexpected};
-use super::{Context, now, wire};
+use super::error::{self, unexpected};
+use super::{ErrorKind, Service, ServiceError, now, wire};
 
-#[tonic::async_trait]
-impl RecoveryService for Context {
-    async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {
-        let caller = self.admit(&request, Operation::Find)?;
-        self.unless_removed(self.find_keys(caller, request.into_inner())).await.map(Response::new)
+impl Service {
+    /// Finds keys. The answer has no secrets.
+    pub async fn find(&self, caller: &Caller, request: FindRequest) -> Result<FindResponse, ServiceError> {
+        self.authorize(caller, Operation::Find)?;
+        self.unless_removed(self.find_keys(caller, request)).await
     }
 
-    async fn recover(&self, request: Request<RecoverRequest>) -> Result<Response<RecoverResponse>, Status> {
-        let answer = self.unless_removed(self.reveal(request, Hop::First)).await;
+    /// Audits a reveal, then returns the key.
+    pub async fn recover(
+        &self,
+        caller: &Caller,
+        request: RecoverRequest,
+    ) -> Result<RecoverResponse, ServiceError> {
+        let answer = self.unless_removed(self.reveal(caller, request, Hop::First)).await;
         self.node.options().metrics.reveals.count(outcome(&answer));
-        answer.map(Response::new)
+        answer
     }
 
-    async fn custody(&self, request: Request<CustodyRequest>) -> Result<Response<CustodyResponse>, Status> {
-        let caller = self.admit(&request, Operation::Custody)?;
-        self.prove_everywhere(&caller, request.into_inner()).await.map(Response::new)
+    /// Proves that every member holds a key.
+    pub async fn custody(
+        &self,
+        caller: &Caller,
+        request: CustodyRequest,
+    ) -> Result<CustodyResponse, ServiceError> {
+        self.authorize(caller, Operation::Custody)?;
+        self.prove_everywhere(caller, request).await
     }
 }
 
@@ -88,42 +96,38 @@ impl SealedKey {
 }
 
 /// The metric label for the answer to a reveal.
-fn outcome(answer: &Result<RecoverResponse, Status>) -> RevealOutcome {
-    let status = match answer {
+fn outcome(answer: &Result<RecoverResponse, ServiceError>) -> RevealOutcome {
+    let error = match answer {
         Ok(revealed) if revealed.audit_sequence == 0 => return RevealOutcome::Degraded,
         Ok(_) => return RevealOutcome::Granted,
-        Err(status) => status,
+        Err(error) => error,
     };
-    match status.code() {
-        Code::InvalidArgument => RevealOutcome::Invalid,
-        Code::NotFound => RevealOutcome::NotFound,
-        Code::PermissionDenied | Code::Unauthenticated => RevealOutcome::Denied,
-        Code::ResourceExhausted | Code::Unavailable => RevealOutcome::Unavailable,
+    match error.kind() {
+        ErrorKind::InvalidArgument => RevealOutcome::Invalid,
+        ErrorKind::NotFound => RevealOutcome::NotFound,
+        ErrorKind::PermissionDenied | ErrorKind::Unauthenticated => RevealOutcome::Denied,
+        ErrorKind::ResourceExhausted | ErrorKind::Unavailable => RevealOutcome::Unavailable,
         _ => RevealOutcome::Failed,
     }
 }
 
-impl Context {
-    async fn find_keys(&self, caller: Caller, request: FindRequest) -> Result<FindResponse, Status> {
+impl Service {
+    async fn find_keys(&self, caller: &Caller, request: FindRequest) -> Result<FindResponse, ServiceError> {
         // Also if this replica has a match: the newest key of the machine may be missing.
         if self.has_no_leader()
             && !wire::wants_quorum(request.consistency)?
-            && let Some(found) = Box::pin(self.find_ahead(&caller, &request)).await
+            && let Some(found) = Box::pin(self.find_ahead(caller, &request)).await
         {
             return Ok(found);
         }
         self.find_here(caller, request).await
     }
 
-    fn has_no_leader(&self) -> bool {
-        self.node.leader_in_contact().is_none()
-    }
-
     pub(super) async fn find_here(
         &self,
-        caller: Caller,
+        caller: &Caller,
         request: FindRequest,
-    ) -> Result<FindResponse, Status> {
+    ) -> Result<FindResponse, ServiceError> {
         let mut query = wire::query(&request)?;
         // The help desk learns the user's name from the person who calls, not from this answer.
         query.names_asked_only = must_name_user(caller.identity.role);
@@ -162,17 +166,18 @@ impl Context {
     /// Audits a reveal through a quorum, then returns the key.
     pub(super) async fn reveal(
         &self,
-        request: Request<RecoverRequest>,
+        caller: &Caller,
+        asked: RecoverRequest,
         hop: Hop,
-    ) -> Result<RecoverResponse, Status> {
-        let (caller, denied) = self.admit_or_deny(&request, Operation::Recover)?;
-        let (began, asked) = (Instant::now(), request.into_inner());
+    ) -> Result<RecoverResponse, ServiceError> {
+        let denied = self.authorize_or_deny(caller, Operation::Recover)?;
+        let began = Instant::now();
         let (wants_package, parsed) = (asked.package, wire::reveal(&asked));
         let (request, mut reveal) =
             parsed.map_err(|invalid| denied.clone().unwrap_or_else(|| invalid.into()))?;
         reveal.user = self.storable_user(reveal.user)?;
         if let Some(denied) = denied {
-            self.record_denial(caller, request, Action::Reveal(reveal)).await;
+            self.record_denial(caller.clone(), request, Action::Reveal(reveal)).await;
             return Err(denied);
         }
         self.check_opens(&caller.identity, &reveal, wants_package).await?;
@@ -184,7 +189,7 @@ impl Context {
             Err(no_quorum) => {
                 if hop == Hop::First
                     && (is_surveyed || self.would_deny(&caller.identity, &reveal).await?)
-                    && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, began.elapsed())).await
+                    && let Some(answer) = Box::pin(self.reveal_ahead(caller, &asked, began.elapsed())).await
                 {
                     return answer;
                 }
@@ -193,7 +198,7 @@ impl Context {
         };
         let revealed = match committed.reply {
             Reply::Revealed(revealed) => revealed,
-            Reply::ApprovalAsked(request) => return Err(status::needs_approval(&request)),
+            Reply::ApprovalAsked(request) => return Err(error::needs_approval(&request)),
             Reply::Refused(refusal) => return Err(refusal.into()),
             other => return Err(unexpected(&other)),
         };
@@ -201,7 +206,7 @@ impl Context {
             // The id may have gone to another secret in the entries that this replica lacks. So its own copy is
             // shown only as a last resort, and only if its own state allows that too.
             if hop == Hop::First
-                && let Some(answer) = Box::pin(self.reveal_ahead(&caller, &asked, Duration::ZERO)).await
+                && let Some(answer) = Box::pin(self.reveal_ahead(caller, &asked, Duration::ZERO)).await
             {
                 return answer;
             }
@@ -215,7 +220,7 @@ impl Context {
         let key = self.sealed_key(revealed.key_id).await?;
         let key = self.unless_refiled(key, revealed.position.index)?;
         let allowed = AllowedReveal {
-            by: caller.identity,
+            by: caller.identity.clone(),
             reveal,
             wants_package,
             at: revealed.at,
@@ -232,7 +237,7 @@ impl Context {
         &self,
         command: &Command,
         hop: Hop,
-    ) -> Result<Result<Committed, NodeError>, Status> {
+    ) -> Result<Result<Committed, NodeError>, ServiceError> {
         let has_no_leader = self.has_no_leader();
         if has_no_leader && hop == Hop::Relayed {
             return Ok(Err(NodeError::NoQuorum(self.reveal_timeout)));
@@ -272,10 +277,10 @@ impl Context {
     }
 
     /// `key`, unless its id has gone to another secret or machine since the entry at `index` allowed the reveal.
-    fn unless_refiled(&self, key: Option<SealedKey>, index: u64) -> Result<SealedKey, Status> {
-        let key = key.ok_or_else(status::key_changed)?;
+    fn unless_refiled(&self, key: Option<SealedKey>, index: u64) -> Result<SealedKey, ServiceError> {
+        let key = key.ok_or_else(error::key_changed)?;
         let sources = KeySources::read(&self.node.view()?, key.key.id).map_err(NodeError::from)?;
-        if sources.refiled_at > index { Err(status::key_changed()) } else { Ok(key) }
+        if sources.refiled_at > index { Err(error::key_changed()) } else { Ok(key) }
     }
 
     /// Writes a reveal to this node's journal, because of `no_quorum`, then returns the key.
@@ -284,23 +289,23 @@ impl Context {
         command: &Command,
         wants_package: bool,
         no_quorum: NodeError,
-    ) -> Result<RecoverResponse, Status> {
+    ) -> Result<RecoverResponse, ServiceError> {
         let (entry, freshness) = self.decide_without_quorum(command, no_quorum).await?;
         let granted = match entry.what {
             JournalEvent::Reveal(reveal) => reveal,
-            JournalEvent::ApprovalAsked(request) => return Err(status::needs_approval_alone(&request)),
+            JournalEvent::ApprovalAsked(request) => return Err(error::needs_approval_alone(&request)),
             JournalEvent::ApprovalDecided(_) => {
-                return Err(Status::internal("a reveal was taken for a decision"));
+                return Err(ServiceError::internal("a reveal was taken for a decision"));
             }
         };
         if let Some(refusal) = granted.denied {
-            return Err(status::degraded_reveal(refusal, freshness.node));
+            return Err(error::degraded_reveal(refusal, freshness.node));
         }
         let Some(key) = self.sealed_key(granted.key_id).await? else {
             // Another node answered this very request and told this one, which lags behind and does not have
             // the key yet.
             let absent = Refusal::NotFound(format!("no key {} is kept", granted.key_id));
-            return Err(status::degraded_reveal(absent, freshness.node));
+            return Err(error::degraded_reveal(absent, freshness.node));
         };
         let key = self.unless_refiled(Some(key), granted.knowledge.position.index)?;
         let allowed = AllowedReveal {
@@ -321,10 +326,10 @@ impl Context {
     }
 
     /// Checks for a quorum. Returns the error if none answers within the time that a reveal waits for one.
-    pub(super) async fn no_quorum(&self) -> Result<Option<NodeError>, Status> {
+    pub(super) async fn no_quorum(&self) -> Result<Option<NodeError>, ServiceError> {
         match timeout(self.reveal_timeout, self.node.read_index()).await {
             Ok(Ok(_)) => Ok(None),
-            Ok(Err(error)) if !matches!(*error, NodeError::NoQuorum(_)) => Err(status::shared(error)),
+            Ok(Err(error)) if !matches!(*error, NodeError::NoQuorum(_)) => Err(error::shared(error)),
             Ok(Err(_)) | Err(_) => Ok(Some(NodeError::NoQuorum(self.reveal_timeout))),
         }
     }
@@ -335,7 +340,7 @@ impl Context {
         &self,
         command: &Command,
         no_quorum: NodeError,
-    ) -> Result<(JournalEntry, Freshness), Status> {
+    ) -> Result<(JournalEntry, Freshness), ServiceError> {
         // These were checked before, but may have changed during the wait for a quorum.
         self.refuse_if_removed()?;
         self.refuse_in_quarantine()?;
@@ -344,8 +349,8 @@ impl Context {
         match self.node.upkeep.degraded_reveals.decide(command).await? {
             DegradedOutcome::Closed => Err(no_quorum.into()),
             // By the policy that this node has: another node may have a newer one.
-            DegradedOutcome::Refused(refusal) => Err(status::degraded(refusal)),
-            DegradedOutcome::Waits(request) => Err(status::needs_approval_alone(&request)),
+            DegradedOutcome::Refused(refusal) => Err(error::degraded(refusal)),
+            DegradedOutcome::Waits(request) => Err(error::needs_approval_alone(&request)),
             DegradedOutcome::Journalled(entry) => Ok((*entry, freshness)),
         }
     }

@@ -7,10 +7,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use tonic::{Code, Status};
-
 use super::checkin::limit::HourlyLimit;
-use super::{Context, now};
+use super::{ErrorKind, Service, ServiceError, now};
 use crate::domain::disclosure::DenialCause;
 use crate::domain::ids::{MachineId, is_plain};
 use crate::domain::records::Source;
@@ -19,7 +17,7 @@ use crate::metrics::{Label as _, RefusalReason};
 use crate::mutex::lock;
 use crate::proto::{DeviceRefusal, ListRefusalsResponse};
 
-/// Most entries of senders with a credential, and most of those without. The least recent one makes room.
+/// Most entries of senders with a credential, and most of those without. The least recent one is dropped first.
 const ENTRIES_MAX: usize = 1_000;
 /// Most log lines in an hour about senders with a credential, and most about those without.
 const LOG_LINES_PER_HOUR_MAX: u64 = 100;
@@ -69,9 +67,9 @@ struct RefusalLists {
     dropped: u64,
 }
 
-impl Context {
+impl Service {
     /// Counts, logs and lists that `attempt` was answered with `error`.
-    pub fn record_refusal(&self, attempt: &DeviceAttempt<'_>, error: &Status) {
+    pub fn record_refusal(&self, attempt: &DeviceAttempt<'_>, error: &ServiceError) {
         let metrics = &self.node.options().metrics;
         match attempt.request {
             DeviceRequest::Enrolment => &metrics.enrolments_refused,
@@ -136,7 +134,7 @@ impl RefusalLists {
     }
 }
 
-fn entry(attempt: &DeviceAttempt<'_>, error: &Status) -> DeviceRefusal {
+fn entry(attempt: &DeviceAttempt<'_>, error: &ServiceError) -> DeviceRefusal {
     let request = match attempt.request {
         DeviceRequest::Checkin => "check-in",
         DeviceRequest::Envelope => "envelope",
@@ -162,17 +160,20 @@ fn entry(attempt: &DeviceAttempt<'_>, error: &Status) -> DeviceRefusal {
     }
 }
 
-fn reason(error: &Status) -> RefusalReason {
-    let is_limit = matches!(DenialCause::of(error.message()), Some(DenialCause::Limit(_)));
-    match error.code() {
-        Code::Unauthenticated => RefusalReason::Unauthenticated,
-        Code::PermissionDenied if is_limit => RefusalReason::Limit,
-        Code::PermissionDenied => RefusalReason::Denied,
-        Code::InvalidArgument | Code::OutOfRange | Code::NotFound => RefusalReason::Invalid,
-        Code::Aborted | Code::AlreadyExists | Code::FailedPrecondition => RefusalReason::Conflict,
-        Code::Cancelled | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Unavailable => {
-            RefusalReason::Unavailable
+fn reason(error: &ServiceError) -> RefusalReason {
+    let is_limit = matches!(error.denial_cause(), Some(DenialCause::Limit(_)));
+    match error.kind() {
+        ErrorKind::Unauthenticated => RefusalReason::Unauthenticated,
+        ErrorKind::PermissionDenied if is_limit => RefusalReason::Limit,
+        ErrorKind::PermissionDenied => RefusalReason::Denied,
+        ErrorKind::InvalidArgument | ErrorKind::OutOfRange | ErrorKind::NotFound => RefusalReason::Invalid,
+        ErrorKind::Aborted | ErrorKind::AlreadyExists | ErrorKind::FailedPrecondition => {
+            RefusalReason::Conflict
         }
+        ErrorKind::Cancelled
+        | ErrorKind::DeadlineExceeded
+        | ErrorKind::ResourceExhausted
+        | ErrorKind::Unavailable => RefusalReason::Unavailable,
         _ => RefusalReason::Failed,
     }
 }
@@ -194,7 +195,7 @@ mod tests {
     fn refused(machine: &str, port: usize, is_authenticated: bool, message: &str) -> DeviceRefusal {
         let source = &Source { node: 1, address: format!("192.0.2.1:{port}") };
         let attempt = DeviceAttempt { request: DeviceRequest::Checkin, machine, source, is_authenticated };
-        entry(&attempt, &Status::permission_denied(message))
+        entry(&attempt, &ServiceError::permission_denied(message))
     }
 
     #[test]

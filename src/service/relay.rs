@@ -11,11 +11,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
-use tonic::{Code, Request, Status};
 
-use super::guard::Caller;
+use super::authz::Caller;
 use super::recovery::{Hop, SealedKey};
-use super::{Context, status};
+use super::{ErrorKind, Service, ServiceError, error};
 use crate::domain::apply::SOURCE_ADDRESS_MAX_BYTES;
 use crate::domain::ids::{Identity, Invalid, KeyId, NodeId, UserName};
 use crate::domain::lookup;
@@ -25,10 +24,9 @@ use crate::domain::records::{KeyRecord, KeyringRecord, Source};
 use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::Rows as _;
 use crate::domain::typed::lower;
-use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY};
 use crate::proto::peer::relay_request::Question;
 use crate::proto::peer::relay_response::Answer;
-use crate::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey, RelayedRefusal};
+use crate::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
 use crate::proto::{FindRequest, FindResponse, RecoverRequest, RecoverResponse};
 use crate::raft::NodeError;
 use crate::store::format;
@@ -39,8 +37,6 @@ const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 const SURVEY_LIFETIME: Duration = Duration::from_secs(2);
 /// Longest wait for the answer of the other node. It may wait for its own peers first.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The metadata of a refusal that its caller needs.
-const DETAILS: [&str; 4] = [APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY];
 
 /// The last survey of the other nodes. One is under way at a time, and concurrent requests share it.
 #[derive(Clone, Default)]
@@ -53,7 +49,7 @@ struct Survey {
     furthest: Option<(u64, NodeId)>,
 }
 
-impl Context {
+impl Service {
     /// The answer of the node that is furthest ahead of this one; `None` if there is none, or it does not answer.
     pub(super) async fn find_ahead(&self, caller: &Caller, request: &FindRequest) -> Option<FindResponse> {
         let node = self.node_ahead(SURVEY_LIFETIME).await?;
@@ -63,18 +59,18 @@ impl Context {
         }
     }
 
-    /// As [`Context::find_ahead`], for a reveal, by a survey that is at most `age` old.
+    /// As [`Service::find_ahead`], for a reveal, by a survey that is at most `age` old.
     pub(super) async fn reveal_ahead(
         &self,
         caller: &Caller,
         request: &RecoverRequest,
         age: Duration,
-    ) -> Option<Result<RecoverResponse, Status>> {
+    ) -> Option<Result<RecoverResponse, ServiceError>> {
         let node = self.node_ahead(age).await?;
         match self.relay(node, caller, Question::Recover(request.clone())).await? {
             Answer::Revealed(revealed) => Some(self.open_relayed(revealed, request.package)),
             // The fault of that node, such as a damaged row, is no decision.
-            Answer::Refusal(refusal) if Code::from(refusal.code) == Code::Internal => None,
+            Answer::Refusal(refusal) if refusal.code == ErrorKind::Internal.number() => None,
             Answer::Refusal(refusal) => Some(Err(refusal.into())),
             Answer::Found(_) => None,
         }
@@ -118,25 +114,28 @@ impl Context {
     }
 
     /// Opens the key with the keyring of the other node: the data key may be newer than this replica.
-    fn open_relayed(&self, revealed: RelayedKey, wants_package: bool) -> Result<RecoverResponse, Status> {
+    fn open_relayed(
+        &self,
+        revealed: RelayedKey,
+        wants_package: bool,
+    ) -> Result<RecoverResponse, ServiceError> {
         let key: KeyRecord = format::decode(&revealed.key).map_err(NodeError::from)?;
         let record: KeyringRecord = format::decode(&revealed.keyring).map_err(NodeError::from)?;
         let keyring = self.node.keyring_cache().open_another(&record).map_err(NodeError::from)?;
         let sealed = SealedKey { key, keyring: keyring.into() };
-        let response = revealed.response.ok_or_else(|| Status::internal("a reveal without its details"))?;
+        let response =
+            revealed.response.ok_or_else(|| ServiceError::internal("a reveal without its details"))?;
         let (secret, package) = (sealed.open()?.into_bytes(), sealed.package_if(wants_package)?);
         Ok(RecoverResponse { secret, package, ..*response })
     }
 
-    /// Answers a request that a member passes on. An error says that this node takes none; a refusal of the
+    /// Answers a request that a member passes on. The peer port has checked that it is one.
+    ///
+    /// An error says that this node takes none; a refusal of the
     /// request itself is an answer.
-    pub(super) async fn answer_relayed(
-        &self,
-        request: Request<RelayRequest>,
-    ) -> Result<RelayResponse, Status> {
-        self.admit_member(&request)?;
+    pub(crate) async fn answer_relayed(&self, request: RelayRequest) -> Result<RelayResponse, ServiceError> {
         self.check_serves()?;
-        let RelayRequest { by, source_address, question } = request.into_inner();
+        let RelayRequest { by, source_address, question } = request;
         let identity: Identity = by.parse()?;
         // The source is this node: a journal entry names the node that decided.
         let source = Source { node: self.node.options().id, address: source_address };
@@ -146,14 +145,14 @@ impl Context {
         {
             return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
         }
-        let caller = Caller { identity, source };
+        let caller = Caller::new(identity, source);
         self.check_bound(&caller)?;
         let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
             Question::Find(find) => {
-                let caller = self.admit(&request_of(caller, ()), Operation::Find)?;
-                self.find_here(caller, find).await.map(Answer::Found)
+                self.authorize(&caller, Operation::Find)?;
+                self.find_here(&caller, find).await.map(Answer::Found)
             }
-            Question::Recover(recover) => self.reveal_sealed(request_of(caller, recover)).await,
+            Question::Recover(recover) => self.reveal_sealed(&caller, recover).await,
         };
         let answer = answer.unwrap_or_else(|refusal| Answer::Refusal(refusal.into()));
         Ok(RelayResponse { answer: Some(answer) })
@@ -161,7 +160,7 @@ impl Context {
 
     /// Checks that a person of the identity provider has their name here too. The node that signed them in may not
     /// know that the name belongs to another account.
-    fn check_bound(&self, caller: &Caller) -> Result<(), Status> {
+    fn check_bound(&self, caller: &Caller) -> Result<(), ServiceError> {
         let Some(subject) = caller.source.subject() else { return Ok(()) };
         let person = Person::of_subject(&self.node.view()?, &subject)?;
         let is_callers = |name: &UserName| match caller.identity.user() {
@@ -171,41 +170,19 @@ impl Context {
         if person.and_then(|person| person.binding).is_some_and(|binding| is_callers(&binding.name)) {
             return Ok(());
         }
-        Err(Status::permission_denied("the caller's account is not bound to its name at this node"))
+        Err(ServiceError::permission_denied("the caller's account is not bound to its name at this node"))
     }
 
-    async fn reveal_sealed(&self, request: Request<RecoverRequest>) -> Result<Answer, Status> {
-        let mut response = self.unless_removed(Box::pin(self.reveal(request, Hop::Relayed))).await?;
+    async fn reveal_sealed(&self, caller: &Caller, request: RecoverRequest) -> Result<Answer, ServiceError> {
+        let mut response = self.unless_removed(self.reveal(caller, request, Hop::Relayed)).await?;
         (response.secret, response.package) = Default::default();
         let key_id: KeyId = response.key_id.parse()?;
         let read = self.read_state(move |view| Ok((lookup::key(view, key_id)?, view.required(ONLY_ROW)?)));
         let (key, keyring): (_, KeyringRecord) = read.await?;
         let shown = response.receipt.as_ref().map(|receipt| &receipt.fingerprint);
         let key =
-            key.filter(|key| Some(&key.fingerprint.to_string()) == shown).ok_or_else(status::key_changed)?;
+            key.filter(|key| Some(&key.fingerprint.to_string()) == shown).ok_or_else(error::key_changed)?;
         let (key, keyring) = (format::encode(&key).into(), format::encode(&keyring).into());
         Ok(Answer::Revealed(RelayedKey { response: Some(response.into()), key, keyring }))
-    }
-}
-
-fn request_of<T>(caller: Caller, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.extensions_mut().insert(caller);
-    request
-}
-
-impl From<Status> for RelayedRefusal {
-    fn from(refusal: Status) -> Self {
-        let detail = |key: &str| Some((key.to_owned(), status::detail(&refusal, key)?.to_owned()));
-        let details = DETAILS.into_iter().filter_map(detail).collect();
-        Self { code: refusal.code().into(), message: refusal.message().to_owned(), details }
-    }
-}
-
-impl From<RelayedRefusal> for Status {
-    fn from(refusal: RelayedRefusal) -> Self {
-        let details = DETAILS.into_iter().filter_map(|key| Some((key, refusal.details.get(key)?)));
-        let bare = Self::new(refusal.code.into(), &refusal.message);
-        details.fold(bare, |all, (key, value)| status::with(all, key, value))
     }
 }

@@ -1,7 +1,5 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
-use tonic::{Request, Status};
-
 use crate::domain::apply::apply;
 use crate::domain::command::{Action, Command, ConfirmKey, Reply};
 use crate::domain::compliance::contact::is_contact_due;
@@ -15,21 +13,23 @@ use crate::proto::{
 use crate::raft::{Committed, NodeError};
 use crate::store::view::{Transaction, View};
 
-use super::status::unexpected;
-use super::{Context, wire};
+use super::authz::Caller;
+use super::error::unexpected;
+use super::{Service, ServiceError, wire};
 
-impl Context {
+impl Service {
     /// The rotations that a machine owes, as this replica knows. It answers without a quorum too: a device
     /// that learns late of a rotation it owes is worse off than one that hears of a rotation it has just
     /// done.
-    pub(super) async fn rotation_status(
+    pub async fn rotation(
         &self,
-        request: Request<RotationRequest>,
-    ) -> Result<RotationResponse, Status> {
-        let caller = self.admit(&request, Operation::Escrow)?;
-        let RotationRequest { machine, min_index } = request.into_inner();
+        caller: &Caller,
+        request: RotationRequest,
+    ) -> Result<RotationResponse, ServiceError> {
+        self.authorize(caller, Operation::Escrow)?;
+        let RotationRequest { machine, min_index } = request;
         let machine = self.known_machine(&machine)?;
-        self.check_speaks_for(&caller, Operation::Escrow, &machine)?;
+        self.check_speaks_for(caller, Operation::Escrow, &machine)?;
         self.node.wait_applied(min_index).await?;
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         // Before the rows are read, so that they are at least as fresh.
@@ -57,14 +57,15 @@ impl Context {
     }
 
     /// Records that a device now uses a key.
-    pub(super) async fn confirm(
+    pub async fn confirm_key(
         &self,
-        request: Request<ConfirmKeyRequest>,
-    ) -> Result<ConfirmKeyResponse, Status> {
-        let caller = self.admit(&request, Operation::Escrow)?;
-        let ConfirmKeyRequest { request_id, machine, key_id } = request.into_inner();
+        caller: &Caller,
+        request: ConfirmKeyRequest,
+    ) -> Result<ConfirmKeyResponse, ServiceError> {
+        self.authorize(caller, Operation::Escrow)?;
+        let ConfirmKeyRequest { request_id, machine, key_id } = request;
         let machine = self.known_machine(&machine)?;
-        self.check_speaks_for(&caller, Operation::Escrow, &machine)?;
+        self.check_speaks_for(caller, Operation::Escrow, &machine)?;
         let key_id = key_id.parse::<KeyId>()?;
         let action = Action::ConfirmKey(ConfirmKey { machine: machine.clone(), key_id });
         let command = caller.command(wire::request_id(&request_id)?, action);
@@ -96,7 +97,7 @@ impl Context {
         &self,
         command: &Command,
         machine: &MachineId,
-    ) -> Result<Option<Committed>, Status> {
+    ) -> Result<Option<Committed>, ServiceError> {
         let rehearse = || {
             let (command, machine) = (command.clone(), machine.clone());
             self.node.read_briefly(move |node| Ok(rehearse(node.view()?, &command, &machine)?))

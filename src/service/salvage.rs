@@ -7,12 +7,11 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tonic::{Request, Status};
 
+use super::authz::Caller;
+use super::error::{self, unexpected};
 use super::escrow::{SEALINGS_MAX, seal};
-use super::guard::Caller;
-use super::status::{self, unexpected};
-use super::{Context, wire};
+use super::{Service, ServiceError, wire};
 use crate::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
 use crate::domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
 use crate::domain::deposit::{Deposit, ImportedDeposit};
@@ -56,19 +55,20 @@ struct Comparison {
     to_restore: Vec<(usize, SalvagedKey)>,
 }
 
-impl Context {
+impl Service {
     pub(super) async fn restore_lost_keys(
         &self,
-        request: Request<SalvageRequest>,
-    ) -> Result<SalvageResponse, Status> {
-        let caller = self.admit(&request, Operation::Salvage)?;
+        caller: &Caller,
+        request: SalvageRequest,
+    ) -> Result<SalvageResponse, ServiceError> {
+        self.authorize(caller, Operation::Salvage)?;
         self.require_level(FeatureLevel::SALVAGE)?;
-        let SalvageRequest { keyring, keys } = request.into_inner();
+        let SalvageRequest { keyring, keys } = request;
         // They become one entry. Their bytes fit too: a message is smaller than an entry may be.
         wire::check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
         let keys: Arc<Vec<_>> = Arc::new(keys.into_iter().map(DiskKey::try_from).collect());
         if keyring != self.node.keyring()?.mark() {
-            return Err(Status::failed_precondition("the keys are of another cluster"));
+            return Err(ServiceError::failed_precondition("the keys are of another cluster"));
         }
         self.fresh(proto::Consistency::Quorum.into()).await?;
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
@@ -78,7 +78,7 @@ impl Context {
             let Comparison { mut answers, to_restore } = compared;
             if !to_restore.is_empty() {
                 let (places, to_restore): (Vec<_>, Vec<_>) = to_restore.into_iter().unzip();
-                let Some(outcomes) = self.restore(&caller, to_restore, deadline).await? else { continue };
+                let Some(outcomes) = self.restore(caller, to_restore, deadline).await? else { continue };
                 for (place, outcome) in places.into_iter().zip(outcomes) {
                     answers[place] = answer(outcome, &answers[place]);
                 }
@@ -96,7 +96,7 @@ impl Context {
         caller: &Caller,
         keys: Vec<SalvagedKey>,
         deadline: Instant,
-    ) -> Result<Option<Vec<SalvageOutcome>>, Status> {
+    ) -> Result<Option<Vec<SalvageOutcome>>, ServiceError> {
         let count = keys.len();
         let command = caller.bulk_command(Action::Salvage(keys));
         let Committed { position, reply } = self.commit_by(deadline, &command).await?;
@@ -159,7 +159,7 @@ fn answer(outcome: SalvageOutcome, before: &Answer) -> Answer {
 }
 
 fn refused(refusal: Refusal) -> Answer {
-    Answer::Refused(status::refused(&refusal.into()))
+    Answer::Refused(error::refused(&refusal.into()))
 }
 
 impl RestorableKey {

@@ -14,18 +14,16 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status, Streaming};
 use tracing::Instrument as _;
 
-use super::Context;
 use super::audit::AUDIT_READERS_MAX;
+use super::authz::{Caller, stopping};
 use super::backup::{BACKUPS_SENT_MAX, FREEZES_MAX};
 use super::compliance::UPLOADERS_MAX;
 use super::escrow_many::IMPORTS_MAX;
-use super::guard::{CallerConnection, stopping};
 use super::report::{LISTS_MAX, REPORTS_MAX};
-use super::status::with;
-use crate::metadata::{HINT_KEY, carried};
+use super::{Service, ServiceError};
+use crate::metadata::carried;
 
 /// Longest a client may send nothing. A client that comes back later opens a new stream anyway.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,8 +35,23 @@ pub(super) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
     crate::task::spawn(carried(work.boxed()).in_current_span())
 }
 
-/// What a streaming method returns.
-pub(super) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+/// The answers of a streaming operation. An error ends them.
+pub type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, ServiceError>> + Send>>;
+
+/// The messages that a client streams to an operation. An error ends them.
+pub struct RequestStream<T>(Pin<Box<dyn Stream<Item = Result<T, ServiceError>> + Send>>);
+
+impl<T> RequestStream<T> {
+    /// Takes the messages from any stream.
+    pub fn new(messages: impl Stream<Item = Result<T, ServiceError>> + Send + 'static) -> Self {
+        Self(Box::pin(messages))
+    }
+
+    /// The next message; `None` after the last. Cancel safe.
+    async fn next(&mut self) -> Result<Option<T>, ServiceError> {
+        self.0.next().await.transpose()
+    }
+}
 
 /// The slots of a node for each kind of stream. Clones share them.
 #[derive(Debug, Clone)]
@@ -84,11 +97,11 @@ impl StreamSlots {
     ///
     /// # Errors
     /// `RESOURCE_EXHAUSTED` if none is free; the client can try other nodes.
-    pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, Status> {
+    pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
         self.free.clone().try_acquire_owned().map_err(|_| {
             let Self { streams, limit, .. } = self;
-            let full = Status::resource_exhausted(format!("{limit} {streams} are served here already"));
-            with(full, HINT_KEY, "try again in a while, or ask another node")
+            let full = ServiceError::resource_exhausted(format!("{limit} {streams} are served here already"));
+            full.with_hint("try again in a while, or ask another node")
         })
     }
 }
@@ -96,34 +109,33 @@ impl StreamSlots {
 /// A stream in progress. It holds a slot.
 pub(super) struct Serving<T> {
     /// Whether the stream may continue.
-    admitted: Box<dyn Fn() -> Result<(), Status> + Send + Sync>,
+    authorized: Box<dyn Fn() -> Result<(), ServiceError> + Send + Sync>,
     /// Cancelled when this node is stopping.
     draining: CancellationToken,
     answers: mpsc::Sender<T>,
     /// What comes after the last answer.
-    why: Arc<OnceLock<Status>>,
+    why: Arc<OnceLock<ServiceError>>,
     /// Longest an answer may stay unread.
     patience: Duration,
     _slot: OwnedSemaphorePermit,
 }
 
 impl<T: Send + 'static> Serving<T> {
-    /// Opens the stream of answers to `request`, which was admitted. At most `ahead` answers wait to be read.
-    pub(super) fn begin<R>(
-        context: &Context,
-        request: &Request<R>,
+    /// Opens the stream of answers to `caller`, who was authorised. At most `ahead` answers wait to be read.
+    pub(super) fn begin(
+        service: &Service,
+        caller: &Caller,
         slot: OwnedSemaphorePermit,
         ahead: usize,
     ) -> (Self, ResponseStream<T>) {
-        let connection = request.extensions().get::<CallerConnection>();
-        let certificate = connection.map(|connection| connection.certificate.clone());
-        let (draining, context) = (context.draining.clone(), context.clone());
-        let admitted = move || context.may_continue(certificate.as_ref());
-        Self::open(admitted, draining, slot, ahead, STALL_TIMEOUT)
+        let certificate = caller.certificate.clone();
+        let (draining, service) = (service.draining.clone(), service.clone());
+        let authorized = move || service.may_continue(certificate.as_deref());
+        Self::open(authorized, draining, slot, ahead, STALL_TIMEOUT)
     }
 
     fn open(
-        admitted: impl Fn() -> Result<(), Status> + Send + Sync + 'static,
+        authorized: impl Fn() -> Result<(), ServiceError> + Send + Sync + 'static,
         draining: CancellationToken,
         slot: OwnedSemaphorePermit,
         ahead: usize,
@@ -136,29 +148,29 @@ impl<T: Send + 'static> Serving<T> {
         let last = stream::once(async move { last.get().cloned().map(Err) }).filter_map(future::ready);
         let stream = ReceiverStream::new(taken).map(Ok).chain(last);
         (
-            Self { admitted: Box::new(admitted), draining, answers, why, patience, _slot: slot },
+            Self { authorized: Box::new(authorized), draining, answers, why, patience, _slot: slot },
             Box::pin(stream),
         )
     }
 
-    /// Whether the stream may continue: see [`Context::may_continue`]. A node that is stopping still finishes its
+    /// Whether the stream may continue: see [`Service::may_continue`]. A node that is stopping still finishes its
     /// streams.
-    pub(super) fn check(&self) -> Result<(), Status> {
-        (self.admitted)()
+    pub(super) fn check(&self) -> Result<(), ServiceError> {
+        (self.authorized)()
     }
 
-    /// The client's next message; `None` after the last. Cancel safe: the next call waits anew.
+    /// The client's next message; `None` after the last. Cancel safe: the next call waits again.
     ///
     /// # Errors
     /// The error that ended the stream; `UNAVAILABLE` if nothing comes for [`IDLE_TIMEOUT`], or once this
     /// node is stopping.
-    pub(super) async fn next<M>(&self, messages: &mut Streaming<M>) -> Result<Option<M>, Status> {
+    pub(super) async fn next<M>(&self, messages: &mut RequestStream<M>) -> Result<Option<M>, ServiceError> {
         tokio::select! {
             biased;
             () = self.draining.cancelled() => Err(stopping()),
-            message = timeout(IDLE_TIMEOUT, messages.message()) => message.unwrap_or_else(|_| {
+            message = timeout(IDLE_TIMEOUT, messages.next()) => message.unwrap_or_else(|_| {
                 let seconds = IDLE_TIMEOUT.as_secs();
-                Err(Status::unavailable(format!("nothing was sent for {seconds} s; begin a new stream")))
+                Err(ServiceError::unavailable(format!("nothing was sent for {seconds} s; begin a new stream")))
             }),
         }
     }
@@ -168,10 +180,10 @@ impl<T: Send + 'static> Serving<T> {
     /// # Errors
     /// `CANCELLED` if the client is gone, `UNAVAILABLE` if it leaves this answer unread for
     /// [`STALL_TIMEOUT`].
-    pub(super) async fn send(&self, answer: T) -> Result<(), Status> {
+    pub(super) async fn send(&self, answer: T) -> Result<(), ServiceError> {
         match timeout(self.patience, self.answers.send(answer)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(Status::cancelled("nobody reads the answers any more")),
+            Ok(Err(_)) => Err(ServiceError::cancelled("nobody reads the answers any more")),
             Err(_) => Err(stalled(self.patience)),
         }
     }
@@ -187,26 +199,22 @@ impl<T: Send + 'static> Serving<T> {
     }
 
     /// Has the stream end with `why` after its last answer, once this is dropped.
-    pub(super) fn end(&self, why: Status) {
+    pub(super) fn end(&self, why: ServiceError) {
         // Cannot fail: a stream ends once.
         let _ = self.why.set(why);
     }
 }
 
-fn stalled(waited: Duration) -> Status {
+fn stalled(waited: Duration) -> ServiceError {
     let why = format!("the node ended it: its answers were not read for {} s", waited.as_secs());
-    with(
-        Status::unavailable(why),
-        HINT_KEY,
-        "read them as they come, into a file for one, and look at them there",
-    )
+    ServiceError::unavailable(why)
+        .with_hint("read them as they come, into a file for one, and look at them there")
 }
 
 #[cfg(test)]
 mod tests {
-    use tonic::Code;
-
     use super::*;
+    use crate::service::ErrorKind;
 
     fn open(slots: &StreamSlots, ahead: usize, patience: Duration) -> (Serving<u32>, ResponseStream<u32>) {
         Serving::open(|| Ok(()), CancellationToken::new(), slots.take().unwrap(), ahead, patience)
@@ -216,11 +224,11 @@ mod tests {
     async fn a_client_that_reads_no_answers_loses_its_slot_and_finds_the_reason_after_the_last_one() {
         let slots = StreamSlots::new("streams", 1);
         let (serving, mut answers) = open(&slots, 2, Duration::from_millis(20));
-        assert_eq!(slots.take().unwrap_err().code(), Code::ResourceExhausted);
+        assert_eq!(slots.take().unwrap_err().kind(), ErrorKind::ResourceExhausted);
         serving.send(1).await.unwrap();
         serving.send(2).await.unwrap();
         let why = serving.send(3).await.unwrap_err();
-        assert_eq!(why.code(), Code::Unavailable);
+        assert_eq!(why.kind(), ErrorKind::Unavailable);
         serving.end(why);
         drop(serving);
         drop(slots.take().expect("the slot is free, although the answers are unread"));
@@ -243,7 +251,7 @@ mod tests {
 
         let (serving, answers) = open(&slots, 1, STALL_TIMEOUT);
         drop(answers);
-        assert_eq!(serving.send(1).await.unwrap_err().code(), Code::Cancelled);
+        assert_eq!(serving.send(1).await.unwrap_err().kind(), ErrorKind::Cancelled);
         serving.abandoned().await;
     }
 }

@@ -5,20 +5,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tonic::{Request, Response, Status};
 
+use super::authz::Caller;
 use super::bindings::WaitingBindings;
-use super::guard::Caller;
-use super::status::with;
-use super::{Context, now};
+use super::{Service, ServiceError, now};
 use crate::domain::command::Action;
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Identity, Timestamp};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
-use crate::metadata::HINT_KEY;
 use crate::mutex::lock;
-use crate::proto::portal_service_server::PortalService;
 use crate::proto::{SignInLinkRequest, SignInLinkResponse};
 use crate::raft::NodeError;
 use crate::seal::Token;
@@ -57,35 +53,30 @@ impl Token for SignInTicket {
     const PURPOSE: &'static str = "sign-in link";
 }
 
-#[tonic::async_trait]
-impl PortalService for Context {
-    async fn sign_in_link(
+impl Service {
+    /// Returns a link with which the caller signs in to the portal.
+    pub async fn sign_in_link(
         &self,
-        request: Request<SignInLinkRequest>,
-    ) -> Result<Response<SignInLinkResponse>, Status> {
+        caller: &Caller,
+        _request: SignInLinkRequest,
+    ) -> Result<SignInLinkResponse, ServiceError> {
         // Every role of a person may look keys up, and no role of a machine.
-        let Caller { identity, .. } = self.admit(&request, Operation::Find)?;
+        self.authorize(caller, Operation::Find)?;
+        let Caller { identity, .. } = caller.clone();
         let Some(address) = &self.sessions.link_address else {
-            let refused = Status::failed_precondition("this node gives out no sign-in links");
-            return Err(with(
-                refused,
-                HINT_KEY,
-                "sign in in the browser, or set web.sign_in_links = true on the nodes",
-            ));
+            let refused = ServiceError::failed_precondition("this node gives out no sign-in links");
+            return Err(
+                refused.with_hint("sign in in the browser, or set web.sign_in_links = true on the nodes")
+            );
         };
         self.catch_up().await;
         tracing::info!(by = %identity, "a sign-in link was given out");
         let (generation, expires_at_ms) = (self.session_generation(&identity)?, now().0 + LINK_LIFETIME_MS);
         let ticket = SignInTicket(identity, generation, Timestamp(expires_at_ms));
         let ticket = self.node.keyring()?.seal_token(&ticket).map_err(NodeError::from)?;
-        Ok(Response::new(SignInLinkResponse {
-            url: format!("https://{address}/signin/link?t={ticket}"),
-            expires_at_ms,
-        }))
+        Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
-}
 
-impl Context {
     /// The [generation](crate::domain::records::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
@@ -104,7 +95,7 @@ impl Context {
     }
 
     /// Ends the caller's sessions up to `generation`: at this node at once, and at the others through a quorum.
-    /// Returns whether a quorum has it. If not, [`Context::retry_sign_outs`] goes on trying.
+    /// Returns whether a quorum has it. If not, [`Service::retry_sign_outs`] goes on trying.
     pub async fn sign_out(&self, caller: Caller, generation: u64) -> bool {
         let person = caller.identity.person();
         {

@@ -4,17 +4,15 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
-use super::incoming::Incoming;
+use super::http_request::HttpRequest;
 use crate::domain::command::Refusal;
 use crate::domain::ids::{ClusterName, Identity, Invalid, Role, UserName};
-use crate::domain::lookup;
 use crate::domain::policy::{Operation, allows};
 use crate::domain::typed::lower;
-use crate::rpc::Context;
-use crate::rpc::bindings::SignIn;
-use crate::rpc::desk::ListedRequest;
+use crate::service::bindings::SignIn;
+use crate::service::desk::ListedRequest;
+use crate::service::{Service, ServiceError};
 
 /// The roles of people. A request is made in the first one that allows it.
 pub(super) const PERSONAL_ROLES: [Role; 6] =
@@ -57,25 +55,25 @@ impl Account {
 
     /// Binds a person to their name, and returns the account under which they act: a rename at the provider does not
     /// change that. The inner error says that the name belongs to another account.
-    pub async fn bound(self, incoming: &Incoming) -> Result<Result<Self, Refusal>, Status> {
+    pub async fn bound(self, http: &HttpRequest) -> Result<Result<Self, Refusal>, ServiceError> {
         let Some(sign_in) = &self.sign_in else { return Ok(Ok(self)) };
-        match incoming.web.context.bind(incoming.caller(&self.first), sign_in).await? {
-            Ok(name) => Ok(Ok(self.acting_as(&name, sign_in, incoming)?)),
+        match http.web.service.bind(http.caller(&self.first), sign_in).await? {
+            Ok(name) => Ok(Ok(self.acting_as(&name, sign_in, http)?)),
             Err(refusal) => Ok(Err(refusal)),
         }
     }
 
     /// Whether the account of a session still has its name. It may have signed in at a node without a quorum.
-    pub fn is_still_bound(&self, incoming: &Incoming) -> Result<bool, Status> {
+    pub fn is_still_bound(&self, http: &HttpRequest) -> Result<bool, ServiceError> {
         let Some(sign_in) = &self.sign_in else { return Ok(true) };
-        match incoming.web.context.acting_name(incoming.caller(&self.first), sign_in)? {
-            Ok(name) => Ok(self.acting_as(&name, sign_in, incoming)? == *self),
+        match http.web.service.acting_name(http.caller(&self.first), sign_in)? {
+            Ok(name) => Ok(self.acting_as(&name, sign_in, http)? == *self),
             Err(_) => Ok(false),
         }
     }
 
-    fn acting_as(&self, name: &UserName, sign_in: &SignIn, incoming: &Incoming) -> Result<Self, Invalid> {
-        incoming.subject.get_or_init(|| sign_in.subject.clone());
+    fn acting_as(&self, name: &UserName, sign_in: &SignIn, http: &HttpRequest) -> Result<Self, Invalid> {
+        http.subject.get_or_init(|| sign_in.subject.clone());
         let roles: Vec<Role> = self.identities().map(|own| own.role).collect();
         Self::of_person(&self.first.cluster, name, &roles, sign_in.clone())
     }
@@ -99,17 +97,17 @@ impl Account {
     }
 
     /// The identity for a decision as the second person. The policy may accept only one of the caller's roles.
-    pub fn approver(&self, context: &Context) -> Result<&Identity, Status> {
-        let policy = lookup::policy(&context.node.view()?)?;
+    pub fn approver(&self, service: &Service) -> Result<&Identity, ServiceError> {
+        let policy = service.policy()?;
         Ok(self.in_role(&policy.approval.approvers).unwrap_or_else(|| self.acting(Operation::Approve)))
     }
 
     /// The caller's recent requests for keys, at the desk and as an end user; the newest first.
-    pub async fn requests(&self, incoming: &Incoming) -> Result<Vec<ListedRequest>, Status> {
+    pub async fn requests(&self, http: &HttpRequest) -> Result<Vec<ListedRequest>, ServiceError> {
         let usual = self.acting(Operation::Recover);
         let mut all = Vec::new();
         for identity in self.identities().filter(|own| *own == usual || own.role == Role::SelfService) {
-            all.extend(incoming.web.context.own_requests(incoming.request(identity, ())).await?);
+            all.extend(http.web.service.own_requests(&http.caller(identity)).await?);
         }
         all.sort_by_key(|listed| Reverse(listed.request.at));
         Ok(all)

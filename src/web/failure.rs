@@ -2,37 +2,41 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
-use tonic::{Code, Status};
 
 use super::with_header;
 use crate::domain::disclosure::DenialCause;
-use crate::rpc::now;
+use crate::service::{ErrorKind, ServiceError, now};
 
 /// Seconds after which a request that found no quorum may succeed: an election is over by then.
 const RETRY_AFTER_SECONDS: u64 = 2;
 
 /// The HTTP status of an error, and the name that the command line has for it.
-pub(super) fn classify(error: &Status) -> (StatusCode, &'static str) {
-    match error.code() {
-        Code::InvalidArgument | Code::OutOfRange => (StatusCode::BAD_REQUEST, "invalid"),
-        Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "denied"),
-        Code::PermissionDenied if limited_for(error).is_some() => (StatusCode::TOO_MANY_REQUESTS, "denied"),
-        Code::PermissionDenied => (StatusCode::FORBIDDEN, "denied"),
-        Code::NotFound => (StatusCode::NOT_FOUND, "not-found"),
-        Code::Unimplemented => (StatusCode::METHOD_NOT_ALLOWED, "invalid"),
-        Code::Aborted | Code::AlreadyExists | Code::FailedPrecondition => (StatusCode::CONFLICT, "conflict"),
-        Code::Cancelled | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Unavailable => {
-            (StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+pub(super) fn classify(error: &ServiceError) -> (StatusCode, &'static str) {
+    match error.kind() {
+        ErrorKind::InvalidArgument | ErrorKind::OutOfRange => (StatusCode::BAD_REQUEST, "invalid"),
+        ErrorKind::Unauthenticated => (StatusCode::UNAUTHORIZED, "denied"),
+        ErrorKind::PermissionDenied if limited_for(error).is_some() => {
+            (StatusCode::TOO_MANY_REQUESTS, "denied")
         }
+        ErrorKind::PermissionDenied => (StatusCode::FORBIDDEN, "denied"),
+        ErrorKind::NotFound => (StatusCode::NOT_FOUND, "not-found"),
+        ErrorKind::Unimplemented => (StatusCode::METHOD_NOT_ALLOWED, "invalid"),
+        ErrorKind::Aborted | ErrorKind::AlreadyExists | ErrorKind::FailedPrecondition => {
+            (StatusCode::CONFLICT, "conflict")
+        }
+        ErrorKind::Cancelled
+        | ErrorKind::DeadlineExceeded
+        | ErrorKind::ResourceExhausted
+        | ErrorKind::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
         _ => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
     }
 }
 
 /// Gives `response`, which describes `error`, its status and headers, and logs it.
-pub(super) fn failed(mut response: Response, error: &Status) -> Response {
+pub(super) fn failed(mut response: Response, error: &ServiceError) -> Response {
     let (status, _) = classify(error);
     *response.status_mut() = status;
-    response.extensions_mut().insert(error.code());
+    response.extensions_mut().insert(error.kind());
     match status {
         // Strangers can cause any number of these.
         StatusCode::UNAUTHORIZED | StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => {
@@ -53,7 +57,7 @@ pub(super) fn failed(mut response: Response, error: &Status) -> Response {
 }
 
 /// The seconds until the limit that caused `error` allows the next request.
-fn limited_for(error: &Status) -> Option<u64> {
-    let DenialCause::Limit(until) = DenialCause::of(error.message())? else { return None };
+fn limited_for(error: &ServiceError) -> Option<u64> {
+    let DenialCause::Limit(until) = error.denial_cause()? else { return None };
     Some(until.0.saturating_sub(now().0).div_ceil(1_000))
 }

@@ -7,14 +7,13 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use tonic::Status;
 
 use super::Web;
 use crate::domain::credential::Subject;
 use crate::domain::ids::{Identity, Invalid};
 use crate::domain::records::Source;
-use crate::rpc::API_MESSAGE_MAX_BYTES;
-use crate::rpc::guard::Caller;
+use crate::service::authz::Caller;
+use crate::service::{API_MESSAGE_MAX_BYTES, ServiceError};
 use crate::tls::{ForeignDevice, PeerCertificate};
 
 /// Longest a client may take to send a body.
@@ -43,7 +42,7 @@ impl LongAnswer {
 }
 
 /// A request with its whole body.
-pub(super) struct Incoming {
+pub(super) struct HttpRequest {
     pub web: Arc<Web>,
     pub head: Parts,
     /// The `{id}` in the route; empty if there is none.
@@ -55,7 +54,7 @@ pub(super) struct Incoming {
     pub subject: OnceLock<Subject>,
 }
 
-impl Incoming {
+impl HttpRequest {
     pub async fn read(web: Arc<Web>, request: Request) -> Self {
         let (mut head, body) = request.into_parts();
         let connection = head.extensions.remove().expect("the port adds it to every request");
@@ -114,37 +113,30 @@ impl Incoming {
     /// # Errors
     /// `UNAUTHENTICATED` if the certificate has expired or been revoked since the handshake;
     /// `PERMISSION_DENIED` if it is that of a device which is not enrolled any more.
-    pub fn certified(&self) -> Result<Option<&Identity>, Status> {
+    pub fn certified(&self) -> Result<Option<&Identity>, ServiceError> {
         let Some(certificate) = &self.connection.certificate else { return Ok(None) };
         self.web
-            .context
+            .service
             .tls
             .check(certificate)
-            .map_err(|error| Status::unauthenticated(error.to_string()))?;
-        self.web.context.check_enrolled(certificate)?;
+            .map_err(|error| ServiceError::unauthenticated(error.to_string()))?;
+        self.web.service.check_enrolled(certificate)?;
         Ok(Some(&certificate.identity))
     }
 
     /// The client as `identity`, which it has proved.
     pub fn caller(&self, identity: &Identity) -> Caller {
-        let context = &self.web.context;
+        let service = &self.web.service;
         let certificate = self.connection.certificate.as_ref().filter(|own| own.identity == *identity);
-        let source = match self.subject.get().filter(|_| context.has_assignments()) {
+        let source = match self.subject.get().filter(|_| service.has_assignments()) {
             Some(subject) => self.source().with_subject(subject),
-            None => context.with_device(self.source(), certificate.and_then(|own| own.device)),
+            None => service.with_device(self.source(), certificate.and_then(|own| own.device)),
         };
-        Caller { identity: identity.clone(), source }
+        Caller::new(identity.clone(), source)
     }
 
     /// This node, and the address of the client.
     pub fn source(&self) -> Source {
-        Source { node: self.web.context.node.options().id, address: self.connection.address.to_string() }
-    }
-
-    /// `message` as a request of `identity` to an operation of [`rpc`](crate::rpc).
-    pub fn request<T>(&self, identity: &Identity, message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        request.extensions_mut().insert(self.caller(identity));
-        request
+        self.web.service.source(self.connection.address)
     }
 }

@@ -1,11 +1,11 @@
 //! The web port: the portal for people, and the JSON API for programs.
 //!
-//! Both find out who calls, and then call the same operations as the gRPC services do. So roles, limits and
-//! audit records are decided in [`rpc`](crate::rpc), once for both ports.
+//! Both find out who calls, and then call the same operations as the gRPC adapters do. So roles, limits and
+//! audit records are decided in [`service`](crate::service), once for both ports.
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `incoming` | reads a request, within bounds |
+//! | `http_request` | reads a request, within bounds |
 //! | `account` | the roles of a caller |
 //! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
 //! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
@@ -16,8 +16,8 @@
 mod account;
 mod api;
 mod failure;
+mod http_request;
 pub mod https;
-mod incoming;
 mod oidc;
 mod oversight;
 mod pages;
@@ -30,16 +30,15 @@ use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use tonic::Code;
 use tracing::Instrument as _;
 
-pub use self::incoming::{LongAnswer, WebConnection};
+pub use self::http_request::{LongAnswer, WebConnection};
 use self::oidc::Provider;
 use crate::config::WebSettings;
 use crate::metadata::{REQUEST_ID_KEY, TraceId};
-use crate::rpc::Context;
-use crate::rpc::checkin::Checkins;
 use crate::seal::envelope::EnvelopeKey;
+use crate::service::checkin::Checkins;
+use crate::service::{ErrorKind, Service};
 use crate::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
 
 /// The headers of every answer, unless it has its own.
@@ -106,16 +105,16 @@ impl WebSetup {
 
 /// What every handler needs.
 struct Web {
-    context: Context,
+    service: Service,
     checkins: Checkins,
     settings: WebSettings,
     provider: Option<Provider>,
 }
 
 /// The routes of the web port. Each request must carry a [`WebConnection`].
-pub fn router(context: Context, setup: WebSetup) -> Router {
-    let checkins = Checkins::new(context.clone(), setup.settings.checkin.clone(), setup.envelope_keys);
-    let web = Arc::new(Web { context, checkins, settings: setup.settings, provider: setup.provider });
+pub fn router(service: Service, setup: WebSetup) -> Router {
+    let checkins = Checkins::new(service.clone(), setup.settings.checkin.clone(), setup.envelope_keys);
+    let web = Arc::new(Web { service, checkins, settings: setup.settings, provider: setup.provider });
     let routes = pages::router().merge(api::router()).merge(api::checkin::router());
     routes.layer(from_fn_with_state(web.clone(), observe)).with_state(web)
 }
@@ -128,8 +127,9 @@ async fn observe(State(web): State<Arc<Web>>, request: Request, next: Next) -> R
     let method = if is_api { "api" } else { "page" };
     let span = tracing::error_span!("request", request_id = %id, method);
     let mut response = id.clone().scope(next.run(request).instrument(span)).await;
-    let code = response.extensions().get::<Code>().copied().unwrap_or(Code::Ok);
-    web.context.node.options().metrics.requests.method(method).answered(code as usize, began.elapsed());
+    // Success is counted under the number 0.
+    let code = response.extensions().get::<ErrorKind>().map_or(0, |kind| kind.number());
+    web.service.node.options().metrics.requests.method(method).answered(code as usize, began.elapsed());
     for (name, value) in HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }

@@ -15,8 +15,8 @@ use strongroom::proto::{
     Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportRequest, StatusResponse,
     UploadOutcome,
 };
-use strongroom::rpc::compliance::UPLOADERS_MAX;
-use strongroom::rpc::report::REPORTS_MAX;
+use strongroom::service::compliance::UPLOADERS_MAX;
+use strongroom::service::report::REPORTS_MAX;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};

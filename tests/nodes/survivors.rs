@@ -147,7 +147,8 @@ async fn a_peer_gets_a_key_only_sealed_and_only_for_the_account_that_has_the_nam
     {
         let action = Action::Access(AccessAction::SignIn(user_name.parse().expect("a user"), Vec::new()));
         let (request, by) = (RequestId(Uuid::new_v4()), user(name));
-        let sign_in = Command { request, at: strongroom::rpc::now(), by, source: source(account), action };
+        let sign_in =
+            Command { request, at: strongroom::service::now(), by, source: source(account), action };
         peers::propose(&mut peer, format::encode(&sign_in)).await.expect("bound");
     }
     let mut ask = async |account| {

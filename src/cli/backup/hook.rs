@@ -14,8 +14,8 @@ use crate::cli::output::wrapped;
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::client::{Client, ClientOptions};
 use crate::config::Config;
-use crate::rpc::remedy::plain_identity;
 use crate::server::{identity, load_tls};
+use crate::service::remedy::plain_identity;
 
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);

@@ -29,7 +29,7 @@ const SHARED_MAX: usize = 8;
 const PAGE_MACHINES: usize = 256;
 
 /// `None` if the machine is not known.
-pub(in crate::rpc) fn machine<R: Rows>(
+pub(in crate::service) fn machine<R: Rows>(
     rows: &R,
     id: &MachineId,
     at: Timestamp,
@@ -89,7 +89,11 @@ fn other_machines<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<String>, Sta
 }
 
 /// `None` for a machine that is neither retired nor lost.
-pub(in crate::rpc) fn departure(access: &MachineAccess, policy: &Policy, at: Timestamp) -> Option<Departure> {
+pub(in crate::service) fn departure(
+    access: &MachineAccess,
+    policy: &Policy,
+    at: Timestamp,
+) -> Option<Departure> {
     let (life, retirement, loss) = (&access.life, access.life.retirement(), access.life.loss.as_ref());
     let last_report = loss.and_then(|loss| loss.last_report);
     (retirement.is_some() || loss.is_some()).then(|| Departure {

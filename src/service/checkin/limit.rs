@@ -5,12 +5,11 @@ use std::hash::{BuildHasher as _, Hash};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use tonic::Status;
-
+use crate::domain::disclosure::DenialCause;
 use crate::domain::ids::Timestamp;
 use crate::domain::tally::HOUR_MS;
 use crate::mutex::lock;
-use crate::rpc::now;
+use crate::service::{ServiceError, now};
 
 /// Most subjects that one limit counts in an hour. Further ones pass: refusing them would let one sender lock
 /// all others out.
@@ -18,7 +17,7 @@ const SUBJECTS_MAX: usize = 100_000;
 const HOUR: Duration = Duration::from_millis(HOUR_MS);
 
 /// One limit, with a count for each subject.
-pub(in crate::rpc) struct HourlyLimit {
+pub(in crate::service) struct HourlyLimit {
     max: u64,
     /// The counted events, as an error names them.
     events: &'static str,
@@ -32,7 +31,7 @@ impl HourlyLimit {
     }
 
     /// Counts an event, unless `subject` has reached the limit.
-    pub fn take(&self, subject: impl Hash) -> Result<(), Status> {
+    pub fn take(&self, subject: impl Hash) -> Result<(), ServiceError> {
         let (began, counts) = &mut *lock(&self.counts);
         if began.elapsed() >= HOUR {
             (*began, *counts) = (Instant::now(), HashMap::new());
@@ -41,11 +40,11 @@ impl HourlyLimit {
         let count = counts.get(&subject).copied().unwrap_or(0);
         if count >= self.max {
             let again = Timestamp(now().0 + HOUR.saturating_sub(began.elapsed()).as_millis() as u64);
-            // `DenialCause` recognises a limit by the last clause.
-            return Err(Status::permission_denied(format!(
+            let why = format!(
                 "the limit of {} {} in an hour is reached; the next one is possible at {again}",
                 self.max, self.events
-            )));
+            );
+            return Err(ServiceError::permission_denied(why).with_cause(DenialCause::Limit(again)));
         }
         if count > 0 || counts.len() < SUBJECTS_MAX {
             counts.insert(subject, count + 1);

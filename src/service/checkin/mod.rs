@@ -11,13 +11,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
 use self::limit::HourlyLimit;
 use self::rules::MachineHoldings;
-use super::guard::Caller;
-use super::{Context, now};
+use super::authz::Caller;
+use super::{ErrorKind, Service, ServiceError, now};
 use crate::config::CheckinSettings;
 use crate::domain::access::labels::MachineLabel;
 use crate::domain::features::FeatureLevel;
@@ -26,7 +25,6 @@ use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::rotation::MachineKeyState;
 use crate::domain::secrets::SecretKind;
-use crate::proto::escrow_service_server::EscrowService as _;
 use crate::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::envelope::{EnvelopeKey, FileVaultEnvelope};
@@ -85,7 +83,7 @@ pub struct CheckinOutcome {
 
 /// The check-in operations of a node, with their limits.
 pub struct Checkins {
-    context: Context,
+    service: Service,
     settings: CheckinSettings,
     envelope_keys: Arc<[EnvelopeKey]>,
     requests: HourlyLimit,
@@ -98,12 +96,12 @@ pub struct Checkins {
 impl Checkins {
     /// Without `envelope_keys`, envelopes are refused.
     pub fn new(
-        context: Context,
+        service: Service,
         settings: CheckinSettings,
         envelope_keys: impl IntoIterator<Item = EnvelopeKey>,
     ) -> Self {
         Self {
-            context,
+            service,
             envelope_keys: envelope_keys.into_iter().collect(),
             requests: HourlyLimit::new(settings.requests_per_hour, "requests from one address"),
             keys_of_fleet: HourlyLimit::new(settings.new_keys_per_hour, "new keys of one fleet"),
@@ -125,7 +123,7 @@ impl Checkins {
         kind: SecretKind,
         secret: Secret,
         user: Option<UserName>,
-    ) -> Result<CheckinOutcome, Status> {
+    ) -> Result<CheckinOutcome, ServiceError> {
         self.check_in_on(None, sender, kind, secret, user).await
     }
 
@@ -140,10 +138,10 @@ impl Checkins {
         kind: SecretKind,
         secret: Secret,
         user: Option<UserName>,
-    ) -> Result<CheckinOutcome, Status> {
-        self.admit(sender)?;
+    ) -> Result<CheckinOutcome, ServiceError> {
+        self.authorize(sender)?;
         let key = CheckinKey { kind, secret, id: None, volume };
-        self.context.unless_removed(Box::pin(self.store(sender, key, user))).await
+        self.service.unless_removed(Box::pin(self.store(sender, key, user))).await
     }
 
     /// As [`Checkins::check_in`], for the key in an envelope.
@@ -158,20 +156,20 @@ impl Checkins {
         sender: &CheckinSender,
         envelope: FileVaultEnvelope,
         user: Option<UserName>,
-    ) -> Result<CheckinOutcome, Status> {
-        self.admit(sender)?;
+    ) -> Result<CheckinOutcome, ServiceError> {
+        self.authorize(sender)?;
         let private_keys = self.envelope_keys.clone();
-        let place = envelope
-            .choose_key(&private_keys)
-            .ok_or_else(|| Status::not_found("this node opens no envelopes: set web.checkin.envelope_key"))?;
-        let (context, id) = (&self.context, envelope.key_id());
-        if lookup::key(&context.node.view()?, id)?.is_none() {
+        let place = envelope.choose_key(&private_keys).ok_or_else(|| {
+            ServiceError::not_found("this node opens no envelopes: set web.checkin.envelope_key")
+        })?;
+        let (service, id) = (&self.service, envelope.key_id());
+        if lookup::key(&service.node.view()?, id)?.is_none() {
             self.wait_for_quorum().await?;
         }
-        let first = lookup::key(&context.node.view()?, id)?;
+        let first = lookup::key(&service.node.view()?, id)?;
         // Every other refusal comes before the decryption. Afterwards it would tell that the content is well formed.
         let (held, is_first) = (self.holdings(sender).await?, first.is_none());
-        let (machine, keyring) = (context.known_machine(sender.serial.as_str())?, context.node.keyring()?);
+        let (machine, keyring) = (service.known_machine(sender.serial.as_str())?, service.node.keyring()?);
         // Counted beforehand, so that concurrent attempts cannot pass the limit.
         let subject = (&sender.holder(), sender.network);
         self.failed_envelopes.take(subject)?;
@@ -189,7 +187,7 @@ impl Checkins {
             })
         });
         let expected = "an unchanged envelope of this Mac, for the certificate of web.checkin.envelope_key";
-        let refused = || Status::from(Invalid::new("body", expected));
+        let refused = || ServiceError::from(Invalid::new("body", expected));
         let Some(secret) = opened.await? else {
             if is_first {
                 self.release(sender);
@@ -198,16 +196,16 @@ impl Checkins {
         };
         self.failed_envelopes.give_back(subject);
         let key = CheckinKey { kind: SecretKind::FilevaultRecovery, secret, id: Some(id), volume: None };
-        let stored = context.unless_removed(Box::pin(self.store(sender, key, user))).await;
+        let stored = service.unless_removed(Box::pin(self.store(sender, key, user))).await;
         // A concurrent upload of the same envelope came first.
-        stored.map_err(|error| if error.code() == Code::AlreadyExists { refused() } else { error })
+        stored.map_err(|error| if error.kind() == ErrorKind::AlreadyExists { refused() } else { error })
     }
 
     /// When the newest recovery key or passphrase of the machine was escrowed.
     ///
     /// # Errors
     /// `NOT_FOUND` for an unknown machine; `UNAVAILABLE` if this replica has no key and no quorum confirms that.
-    pub async fn last_escrow(&self, sender: &CheckinSender) -> Result<Option<Timestamp>, Status> {
+    pub async fn last_escrow(&self, sender: &CheckinSender) -> Result<Option<Timestamp>, ServiceError> {
         self.last_escrow_on(None, sender).await
     }
 
@@ -219,8 +217,8 @@ impl Checkins {
         &self,
         volume: Option<VolumeId>,
         sender: &CheckinSender,
-    ) -> Result<Option<Timestamp>, Status> {
-        self.admit(sender)?;
+    ) -> Result<Option<Timestamp>, ServiceError> {
+        self.authorize(sender)?;
         let newest = |held: &MachineHoldings| {
             let wanted = volume.as_ref().unwrap_or(&self.settings.root_volume);
             let current = held.keys.iter().filter(|known| known.history.replaced_by.is_none());
@@ -236,14 +234,14 @@ impl Checkins {
         }
         self.wait_for_quorum().await?;
         let held = self.holdings(sender).await?;
-        held.machine.as_ref().ok_or_else(|| Status::not_found("no machine has this serial number"))?;
+        held.machine.as_ref().ok_or_else(|| ServiceError::not_found("no machine has this serial number"))?;
         Ok(newest(&held))
     }
 
-    fn admit(&self, sender: &CheckinSender) -> Result<(), Status> {
-        self.context.admit(&sender.request(()), Operation::Escrow)?;
-        self.context.require_level(FeatureLevel::MACHINES)?;
-        self.context.check_speaks_for(&sender.caller, Operation::Escrow, &sender.serial)?;
+    fn authorize(&self, sender: &CheckinSender) -> Result<(), ServiceError> {
+        self.service.authorize(&sender.caller, Operation::Escrow)?;
+        self.service.require_level(FeatureLevel::MACHINES)?;
+        self.service.check_speaks_for(&sender.caller, Operation::Escrow, &sender.serial)?;
         self.requests.take(sender.network)
     }
 
@@ -252,10 +250,10 @@ impl Checkins {
         sender: &CheckinSender,
         key: CheckinKey,
         user: Option<UserName>,
-    ) -> Result<CheckinOutcome, Status> {
+    ) -> Result<CheckinOutcome, ServiceError> {
         // The devices of a fleet cannot be told apart, so any of them could name a user for the key of another.
         let user = user.filter(|_| sender.proof != CheckinProof::FleetKey);
-        let fingerprint = self.context.node.keyring()?.fingerprint(&key.secret);
+        let fingerprint = self.service.node.keyring()?.fingerprint(&key.secret);
         let is_stored = |held: &MachineHoldings| match key.id {
             Some(id) => held.keys.iter().any(|known| known.key.id == id),
             None => held.key_with(fingerprint).is_some(),
@@ -281,7 +279,7 @@ impl Checkins {
                 .inspect_err(|_| self.release(sender))?;
             held = self.holdings(sender).await?;
         }
-        let changed = || Status::unavailable("the keys of the machine have changed: try again");
+        let changed = || ServiceError::unavailable("the keys of the machine have changed: try again");
         let current = held.key_with(fingerprint).ok_or_else(changed)?;
         let is_used_again = held.is_used_again(sender, current, now());
         // Before the confirmation: a device confirms only a key that it has proved.
@@ -302,13 +300,13 @@ impl Checkins {
             held = self.holdings(sender).await?;
         }
         let current = held.key_with(fingerprint).ok_or_else(changed)?;
-        if held.should_confirm(sender, current) && (is_new || self.context.node.leader_in_contact().is_some())
+        if held.should_confirm(sender, current) && (is_new || self.service.node.leader_in_contact().is_some())
         {
             self.confirm(sender, current).await?;
         }
         let label = MachineLabel::read(current.key.machine.clone(), "", &sender.name, "");
         if held.is_new_label(&label) {
-            self.note(sender, self.context.label(&sender.caller, vec![label])).await;
+            self.note(sender, self.service.label(&sender.caller, vec![label])).await;
         }
         if current.history.replaced_by.is_some() {
             tracing::warn!(machine = %sender.serial, key_id = %current.key.id, "a replaced key has checked in");
@@ -319,7 +317,7 @@ impl Checkins {
     }
 
     /// Counts a new key towards the limits.
-    fn reserve(&self, sender: &CheckinSender, held: &MachineHoldings) -> Result<(), Status> {
+    fn reserve(&self, sender: &CheckinSender, held: &MachineHoldings) -> Result<(), ServiceError> {
         held.check_room(sender, now())?;
         self.keys_of_machine.take(sender.with_machine())?;
         if sender.proof == CheckinProof::FleetKey {
@@ -336,8 +334,8 @@ impl Checkins {
     }
 
     /// Writes something beside a stored key. The key is safe even if this fails, and the next check-in tries again.
-    async fn note<T>(&self, sender: &CheckinSender, write: impl Future<Output = Result<T, Status>>) {
-        if self.context.node.leader_in_contact().is_none()
+    async fn note<T>(&self, sender: &CheckinSender, write: impl Future<Output = Result<T, ServiceError>>) {
+        if self.service.node.leader_in_contact().is_none()
             || self.contacts.take(sender.with_machine()).is_err()
         {
             return;
@@ -355,7 +353,7 @@ impl Checkins {
         volume: &VolumeId,
         user: Option<&UserName>,
         pending: bool,
-    ) -> Result<(), Status> {
+    ) -> Result<(), ServiceError> {
         let message = EscrowRequest {
             request_id: Uuid::new_v4().to_string(),
             machine: sender.serial.to_string(),
@@ -367,31 +365,31 @@ impl Checkins {
             pending,
             ..EscrowRequest::default()
         };
-        let receipt = self.context.escrow(sender.request(message)).await?.into_inner().receipt;
-        Ok(self.context.node.wait_applied(receipt.unwrap_or_default().index).await?)
+        let receipt = self.service.escrow(&sender.caller, message).await?.receipt;
+        Ok(self.service.node.wait_applied(receipt.unwrap_or_default().index).await?)
     }
 
-    async fn confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> Result<(), Status> {
+    async fn confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> Result<(), ServiceError> {
         let message = ConfirmKeyRequest {
             request_id: Uuid::new_v4().to_string(),
             machine: current.key.machine.to_string(),
             key_id: current.key.id.to_string(),
         };
-        let confirmed = self.context.confirm(sender.request(message)).await?;
-        Ok(self.context.node.wait_applied(confirmed.index).await?)
+        let confirmed = self.service.confirm_key(&sender.caller, message).await?;
+        Ok(self.service.node.wait_applied(confirmed.index).await?)
     }
 
-    async fn holdings(&self, sender: &CheckinSender) -> Result<MachineHoldings, Status> {
-        let machine = self.context.known_machine(sender.serial.as_str())?;
+    async fn holdings(&self, sender: &CheckinSender) -> Result<MachineHoldings, ServiceError> {
+        let machine = self.service.known_machine(sender.serial.as_str())?;
         let caller = sender.caller.clone();
         let held =
-            self.context.read_state(move |view| Ok(MachineHoldings::read(view, &machine, &caller)?)).await?;
+            self.service.read_state(move |view| Ok(MachineHoldings::read(view, &machine, &caller)?)).await?;
         held.check_proof(sender.proof)?;
         Ok(held)
     }
 
-    async fn wait_for_quorum(&self) -> Result<(), Status> {
-        self.context.fresh(Consistency::Quorum.into()).await.map(drop)
+    async fn wait_for_quorum(&self) -> Result<(), ServiceError> {
+        self.service.fresh(Consistency::Quorum.into()).await.map(drop)
     }
 }
 
@@ -418,11 +416,5 @@ impl CheckinSender {
     /// those would never be reached. A fleet needs no such care: its identity stays, and has a limit of its own.
     fn is_nameless_device(&self) -> bool {
         self.proof == CheckinProof::DeviceCertificate && self.serial.is_stand_in()
-    }
-
-    fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        request.extensions_mut().insert(self.caller.clone());
-        request
     }
 }

@@ -1,7 +1,5 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
-use tonic::Status;
-
 use super::{CheckinProof, CheckinSender};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::labels::MachineLabel;
@@ -15,11 +13,11 @@ use crate::domain::rotation::{MachineKeyState, all_keys_of};
 use crate::domain::secrets::SecretKind;
 use crate::domain::state::{Rows, StateError};
 use crate::domain::tally::DAY_MS;
-use crate::rpc::guard::Caller;
-use crate::rpc::now;
+use crate::service::authz::Caller;
+use crate::service::{ServiceError, now};
 
 /// Most recent keys of one fleet on one machine that are not replaced. More could push the real key out of a search.
-/// Twice as many while one of them must be rotated, so that its successor finds room.
+/// Twice as many while one of them must be rotated, so that its successor fits.
 const UNREPLACED_PER_FLEET_MAX: usize = 16;
 /// Older keys do not count: a device that rotates by itself leaves all its keys unreplaced.
 const RECENT_MS: u64 = 90 * DAY_MS;
@@ -58,9 +56,9 @@ impl MachineHoldings {
     }
 
     /// Refuses a weaker proof than the machine is known to have.
-    pub fn check_proof(&self, proof: CheckinProof) -> Result<(), Status> {
+    pub fn check_proof(&self, proof: CheckinProof) -> Result<(), ServiceError> {
         if proof != CheckinProof::ClusterCertificate && self.has_enrolled {
-            return Err(Status::permission_denied(
+            return Err(ServiceError::permission_denied(
                 "this machine has enrolled: show its certificate of the cluster, or have an officer run \
                  `strongroom machine release`",
             ));
@@ -68,7 +66,7 @@ impl MachineHoldings {
         if proof == CheckinProof::FleetKey
             && self.unreplaced().any(|known| known.key.escrowed_by.role == Role::Agent)
         {
-            return Err(Status::permission_denied(
+            return Err(ServiceError::permission_denied(
                 "this machine escrows with a certificate: a fleet key does not count for it",
             ));
         }
@@ -86,12 +84,12 @@ impl MachineHoldings {
     }
 
     /// Checks that `sender` may add a key.
-    pub fn check_room(&self, sender: &CheckinSender, now: Timestamp) -> Result<(), Status> {
+    pub fn check_room(&self, sender: &CheckinSender, now: Timestamp) -> Result<(), ServiceError> {
         let own = || self.unreplaced().filter(|known| sender.has_escrowed(known));
         let recent = own().filter(|known| now.0.saturating_sub(known.key.escrowed_at.0) < RECENT_MS).count();
         let most = UNREPLACED_PER_FLEET_MAX * if own().any(|known| self.is_owed(known)) { 2 } else { 1 };
         if sender.proof == CheckinProof::FleetKey && recent >= most {
-            return Err(Status::failed_precondition(format!(
+            return Err(ServiceError::failed_precondition(format!(
                 "this machine has {most} recent keys of this fleet, which is the most: an importer \
                  must confirm the key in use"
             )));

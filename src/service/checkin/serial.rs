@@ -2,27 +2,26 @@
 //!
 //! The name of the computer never chooses the machine: users choose that name, and many choose the same.
 
-use tonic::Status;
-
 use super::Checkins;
 use crate::domain::ids::MachineId;
 use crate::domain::lookup;
 use crate::raft::NodeError;
 use crate::seal::envelope::FileVaultEnvelope;
 use crate::secret::Secret;
+use crate::service::ServiceError;
 
 impl Checkins {
     /// The machine that `serial` means, for a sender that may speak for any. `None` if it is unusable.
     ///
     /// # Errors
     /// `INTERNAL` if the storage fails.
-    pub fn machine_of_serial(&self, serial: &str) -> Result<Option<MachineId>, Status> {
+    pub fn machine_of_serial(&self, serial: &str) -> Result<Option<MachineId>, ServiceError> {
         // A sender cannot claim a stand-in, or it could add false keys beside the one that is there.
         let usual = MachineId::of_serial(serial).filter(|id| !id.is_stand_in());
         // A machine that is stored with the dots of its serial number keeps its keys and its rotation.
         if let Some(exact) = exact_machine(serial).filter(|exact| Some(exact) != usual.as_ref()) {
-            let id = self.context.known_machine(exact.as_str())?;
-            if lookup::machine(&self.context.node.view()?, &id).map_err(NodeError::from)?.is_some() {
+            let id = self.service.known_machine(exact.as_str())?;
+            if lookup::machine(&self.service.node.view()?, &id).map_err(NodeError::from)?.is_some() {
                 return Ok(Some(exact));
             }
         }
@@ -33,9 +32,9 @@ impl Checkins {
     ///
     /// # Errors
     /// `UNAVAILABLE` if this node does not serve.
-    pub fn stand_in_for_secret(&self, secret: &Secret) -> Result<MachineId, Status> {
-        self.context.check_serves()?;
-        Ok(MachineId::stand_in(&self.context.node.keyring()?.fingerprint(secret).0))
+    pub fn stand_in_for_secret(&self, secret: &Secret) -> Result<MachineId, ServiceError> {
+        self.service.check_serves()?;
+        Ok(MachineId::stand_in(&self.service.node.keyring()?.fingerprint(secret).0))
     }
 }
 

@@ -1,16 +1,13 @@
-//! The compliance service: uploads from devices, exemptions, the compliance policy, and reports.
+//! Compliance: uploads from devices, exemptions, the compliance policy, and reports.
 
 mod exemption;
 mod upload;
 
-use tonic::{Request, Response, Status, Streaming};
-
 use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
-use super::guard::Caller;
+use super::authz::Caller;
+use super::error::unexpected;
 use super::report::{columns, names_users, without_repeats};
-use super::serving::ResponseStream;
-use super::status::unexpected;
-use super::{Context, now, wire};
+use super::{Service, ServiceError, now, wire};
 use crate::domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
 use crate::domain::compliance::{CompliancePolicy, StateAt};
 use crate::domain::features::FeatureLevel;
@@ -18,94 +15,89 @@ use crate::domain::ids::{MachineId, RequestId, Role, Timestamp};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::reports::{Bundle, ReportKind};
-use crate::proto::compliance_service_server::ComplianceService;
 use crate::proto::{
     DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest, GetComplianceResponse,
     ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest, PutComplianceResponse,
-    PutManyRequest, PutManyResponse, ReportChunk, ReportRequest, RequestExemptionRequest,
-    RequestExemptionResponse, SetCompliancePolicyRequest, SetCompliancePolicyResponse,
-    ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
+    RequestExemptionRequest, RequestExemptionResponse, SetCompliancePolicyRequest,
+    SetCompliancePolicyResponse, ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
 };
 use crate::store::view::View;
 
 /// Most streams of uploads at once. Each has a few log entries in flight.
 pub const UPLOADERS_MAX: usize = 16;
 
-#[tonic::async_trait]
-impl ComplianceService for Context {
-    type PutManyStream = ResponseStream<PutManyResponse>;
-    type ReportStream = ResponseStream<ReportChunk>;
-
-    async fn put(
+impl Service {
+    /// Stores one compliance document.
+    pub async fn put_compliance(
         &self,
-        request: Request<PutComplianceRequest>,
-    ) -> Result<Response<PutComplianceResponse>, Status> {
-        let caller = self.admit(&request, Operation::ReportCompliance)?;
+        caller: &Caller,
+        request: PutComplianceRequest,
+    ) -> Result<PutComplianceResponse, ServiceError> {
+        self.authorize(caller, Operation::ReportCompliance)?;
         self.require_level(FeatureLevel::COMPLIANCE)?;
-        let stored = self.store_document(&caller, request.into_inner());
-        self.unless_removed(stored).await.map(Response::new)
+        let stored = self.store_document(caller, request);
+        self.unless_removed(stored).await
     }
 
-    async fn put_many(
+    /// Returns the compliance of one machine.
+    pub async fn get_compliance(
         &self,
-        request: Request<Streaming<PutManyRequest>>,
-    ) -> Result<Response<Self::PutManyStream>, Status> {
-        self.upload(request).await.map(Response::new)
+        caller: &Caller,
+        request: GetComplianceRequest,
+    ) -> Result<GetComplianceResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let compliance = self.compliance_of(caller.identity.role, request);
+        self.unless_removed(compliance).await
     }
 
-    async fn get(
+    /// Requests an exemption for a machine.
+    pub async fn request_exemption(
         &self,
-        request: Request<GetComplianceRequest>,
-    ) -> Result<Response<GetComplianceResponse>, Status> {
-        let caller = self.admit(&request, Operation::ReadCompliance)?;
-        let compliance = self.compliance_of(caller.identity.role, request.into_inner());
-        self.unless_removed(compliance).await.map(Response::new)
-    }
-
-    async fn request_exemption(
-        &self,
-        request: Request<RequestExemptionRequest>,
-    ) -> Result<Response<RequestExemptionResponse>, Status> {
-        let caller = self.admit(&request, Operation::RequestExemption)?;
-        let RequestExemptionRequest { request_id, machine, reason, until_ms } = request.into_inner();
+        caller: &Caller,
+        request: RequestExemptionRequest,
+    ) -> Result<RequestExemptionResponse, ServiceError> {
+        self.authorize(caller, Operation::RequestExemption)?;
+        let RequestExemptionRequest { request_id, machine, reason, until_ms } = request;
         let machine = self.known_machine(&machine)?;
         let until = until_ms.map(Timestamp);
         let action = Action::RequestExemption(RequestExemption { machine, reason, until });
-        match self.commit_decision(&request_id, &caller, action).await? {
+        match self.commit_decision(&request_id, caller, action).await? {
             Reply::ExemptionRequested { exemption } => {
-                Ok(Response::new(RequestExemptionResponse { exemption: exemption.to_string() }))
+                Ok(RequestExemptionResponse { exemption: exemption.to_string() })
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    async fn decide_exemption(
+    /// Decides a request for an exemption, or revokes an exemption.
+    pub async fn decide_exemption(
         &self,
-        request: Request<DecideExemptionRequest>,
-    ) -> Result<Response<DecideExemptionResponse>, Status> {
-        let caller = self.admit(&request, Operation::DecideExemption)?;
-        let DecideExemptionRequest { request_id, machine, exemption, decision, until_ms } =
-            request.into_inner();
+        caller: &Caller,
+        request: DecideExemptionRequest,
+    ) -> Result<DecideExemptionResponse, ServiceError> {
+        self.authorize(caller, Operation::DecideExemption)?;
+        let DecideExemptionRequest { request_id, machine, exemption, decision, until_ms } = request;
         let machine = self.known_machine(&machine)?;
         let exemption = wire::uuid("exemption", &exemption).map(RequestId)?;
         let decision = read_decision(&decision, until_ms.map(Timestamp))?;
         let action = Action::DecideExemption(DecideExemption { machine, exemption, decision });
-        match self.commit_decision(&request_id, &caller, action).await? {
+        match self.commit_decision(&request_id, caller, action).await? {
             Reply::ExemptionDecided => {
                 tracing::info!(%exemption, decision = decision.as_str(), "an exemption was decided");
-                Ok(Response::new(DecideExemptionResponse {}))
+                Ok(DecideExemptionResponse {})
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    async fn list_exemptions(
+    /// Returns one page of exemptions.
+    pub async fn list_exemptions(
         &self,
-        request: Request<ListExemptionsRequest>,
-    ) -> Result<Response<ListExemptionsResponse>, Status> {
-        self.admit(&request, Operation::ReadCompliance)?;
-        let ListExemptionsRequest { waiting, after, limit, consistency, machine, revoked } =
-            request.into_inner();
+        caller: &Caller,
+        request: ListExemptionsRequest,
+    ) -> Result<ListExemptionsResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let ListExemptionsRequest { waiting, after, limit, consistency, machine, revoked } = request;
         let filter = StateFilter { only_waiting: waiting, with_revoked: revoked };
         let limit = list_limit(limit)?;
         let after: Option<MachineId> = wire::optional(&after, str::parse)?;
@@ -119,19 +111,21 @@ impl ComplianceService for Context {
         });
         let (exemptions, next) = listed.await?;
         let next = next.map(|machine| machine.to_string()).unwrap_or_default();
-        Ok(Response::new(ListExemptionsResponse { exemptions, next, freshness: Some(freshness) }))
+        Ok(ListExemptionsResponse { exemptions, next, freshness: Some(freshness) })
     }
 
-    async fn show_compliance_policy(
+    /// Returns the compliance policy.
+    pub async fn show_compliance_policy(
         &self,
-        request: Request<ShowCompliancePolicyRequest>,
-    ) -> Result<Response<ShowCompliancePolicyResponse>, Status> {
-        self.admit(&request, Operation::ReadCompliance)?;
-        let freshness = self.fresh(request.get_ref().consistency).await?;
+        caller: &Caller,
+        request: ShowCompliancePolicyRequest,
+    ) -> Result<ShowCompliancePolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let freshness = self.fresh(request.consistency).await?;
         let read =
             |view: &View| Ok((lookup::compliance_policy_record(view)?, lookup::compliance_policy(view)?));
         let (record, policy) = self.read_state(read).await?;
-        Ok(Response::new(ShowCompliancePolicyResponse {
+        Ok(ShowCompliancePolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed
             // too.
@@ -139,38 +133,34 @@ impl ComplianceService for Context {
             set_at_ms: record.as_ref().map(|record| record.set_at.0),
             set_by: record.map(|record| record.set_by.to_string()).unwrap_or_default(),
             freshness: Some(freshness),
-        }))
+        })
     }
 
-    async fn set_compliance_policy(
+    /// Replaces the compliance policy.
+    pub async fn set_compliance_policy(
         &self,
-        request: Request<SetCompliancePolicyRequest>,
-    ) -> Result<Response<SetCompliancePolicyResponse>, Status> {
-        let caller = self.admit(&request, Operation::SetCompliancePolicy)?;
-        let SetCompliancePolicyRequest { request_id, policy, replaces } = request.into_inner();
+        caller: &Caller,
+        request: SetCompliancePolicyRequest,
+    ) -> Result<SetCompliancePolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::SetCompliancePolicy)?;
+        let SetCompliancePolicyRequest { request_id, policy, replaces } = request;
         let policy = CompliancePolicy::from_json(&policy)?.to_json();
         let action = Action::SetCompliancePolicy(SetPolicy { policy, replaces });
-        match self.commit_decision(&request_id, &caller, action).await? {
+        match self.commit_decision(&request_id, caller, action).await? {
             Reply::CompliancePolicySet { version } => {
                 tracing::info!(version, "the policy of compliance is set");
-                Ok(Response::new(SetCompliancePolicyResponse { version }))
+                Ok(SetCompliancePolicyResponse { version })
             }
             other => Err(unexpected(&other)),
         }
     }
 
-    async fn report(&self, request: Request<ReportRequest>) -> Result<Response<Self::ReportStream>, Status> {
-        self.begin_report(request).await.map(Response::new)
-    }
-}
-
-impl Context {
     async fn commit_decision(
         &self,
         request_id: &str,
         caller: &Caller,
         action: Action,
-    ) -> Result<Reply, Status> {
+    ) -> Result<Reply, ServiceError> {
         let request = wire::request_id(request_id)?;
         self.require_level(FeatureLevel::COMPLIANCE)?;
         Ok(self.commit(&caller.command(request, action)).await?.reply)
@@ -180,7 +170,7 @@ impl Context {
         &self,
         role: Role,
         request: GetComplianceRequest,
-    ) -> Result<GetComplianceResponse, Status> {
+    ) -> Result<GetComplianceResponse, ServiceError> {
         let as_of = request.as_of_ms.map(Timestamp);
         self.node.wait_applied(request.min_index).await?;
         let freshness = self.fresh(request.consistency).await?;

@@ -6,9 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use tonic::{Request, Status, Streaming};
 
-use super::{Context, unexpected};
+use super::{Service, unexpected};
 use crate::domain::access::labels::MachineLabel;
 use crate::domain::apply::COMPLIANCE_BATCH_MAX;
 use crate::domain::command::{Action, Contact, Refusal, Reply, UploadOutcome};
@@ -19,9 +18,9 @@ use crate::domain::names::domain_by;
 use crate::domain::policy::Operation;
 use crate::proto::{self, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse};
 use crate::raft::{Committed, NodeError};
-use crate::rpc::guard::Caller;
-use crate::rpc::serving::{ResponseStream, Serving, spawn};
-use crate::rpc::wire;
+use crate::service::authz::Caller;
+use crate::service::serving::{ResponseStream, Serving, spawn};
+use crate::service::{RequestStream, ServiceError, wire};
 use crate::store::view::View;
 
 /// Batches of one stream that are processed at once: while one waits for a quorum, the next is read.
@@ -29,19 +28,20 @@ const BATCHES_IN_FLIGHT_MAX: usize = 4;
 /// Answers that wait for the client to read them.
 const ANSWERS_AHEAD: usize = 1;
 
-impl Context {
+impl Service {
     /// Starts a stream of uploads. Its batches are answered in their order.
-    pub(super) async fn upload(
+    pub async fn put_many_compliance(
         &self,
-        request: Request<Streaming<PutManyRequest>>,
-    ) -> Result<ResponseStream<PutManyResponse>, Status> {
-        let caller = self.admit(&request, Operation::ReportComplianceMany)?;
+        caller: &Caller,
+        request: RequestStream<PutManyRequest>,
+    ) -> Result<ResponseStream<PutManyResponse>, ServiceError> {
+        self.authorize(caller, Operation::ReportComplianceMany)?;
         self.require_level(FeatureLevel::COMPLIANCE)?;
-        let (serving, answers) = Serving::begin(self, &request, self.streams.uploads.take()?, ANSWERS_AHEAD);
-        let (context, serving, batches) = (self.clone(), Arc::new(serving), request.into_inner());
+        let (serving, answers) = Serving::begin(self, caller, self.streams.uploads.take()?, ANSWERS_AHEAD);
+        let (service, caller, serving) = (self.clone(), caller.clone(), Arc::new(serving));
         spawn(async move {
             let by = caller.identity.clone();
-            if let Err(why) = answer_batches(context, caller, serving.clone(), batches).await {
+            if let Err(why) = answer_batches(service, caller, serving.clone(), request).await {
                 tracing::info!(%by, why = why.message(), "upload stream ended early");
                 serving.end(why);
             }
@@ -54,7 +54,7 @@ impl Context {
         &self,
         caller: &Caller,
         request: PutComplianceRequest,
-    ) -> Result<PutComplianceResponse, Status> {
+    ) -> Result<PutComplianceResponse, ServiceError> {
         let document = self.read_report(caller, &request.document, &mut String::new())?;
         self.check_speaks_for(caller, Operation::ReportCompliance, &document.report.machine)?;
         let reports = self.place_reports(caller, vec![document]).await?;
@@ -73,7 +73,7 @@ impl Context {
         &self,
         caller: &Caller,
         documents: Vec<String>,
-    ) -> Result<PutManyResponse, Status> {
+    ) -> Result<PutManyResponse, ServiceError> {
         wire::check_count("documents", documents.len(), COMPLIANCE_BATCH_MAX)?;
         let mut reports = Vec::with_capacity(documents.len());
         // For each document its machine, and the reason if it is refused already.
@@ -120,7 +120,7 @@ impl Context {
         &self,
         caller: &Caller,
         documents: Vec<ComplianceDocument>,
-    ) -> Result<Vec<MachineReport>, Status> {
+    ) -> Result<Vec<MachineReport>, ServiceError> {
         let label = |ComplianceDocument { report, serial }: &ComplianceDocument| {
             MachineLabel::read(report.machine.clone(), &report.domain, "", serial)
         };
@@ -139,7 +139,7 @@ impl Context {
         &self,
         caller: &Caller,
         reports: Vec<MachineReport>,
-    ) -> Result<(Vec<UploadOutcome>, u64), Status> {
+    ) -> Result<(Vec<UploadOutcome>, u64), ServiceError> {
         // A contact for each report that says nothing new.
         let is_single = reports.len() == 1;
         let compare = move |view: &View| {
@@ -188,7 +188,7 @@ impl Context {
         action: Action,
         count: usize,
         index: &mut u64,
-    ) -> Result<Vec<UploadOutcome>, Status> {
+    ) -> Result<Vec<UploadOutcome>, ServiceError> {
         let Committed { position, reply } = self.commit(&caller.bulk_command(action)).await?;
         *index = position.index.max(*index);
         match reply {
@@ -200,27 +200,27 @@ impl Context {
 
 /// Answers every batch. Batches that were read before the stream ended, for whatever reason, are still answered.
 async fn answer_batches(
-    context: Context,
+    service: Service,
     caller: Caller,
     serving: Arc<Serving<PutManyResponse>>,
-    batches: Streaming<PutManyRequest>,
-) -> Result<(), Status> {
+    batches: RequestStream<PutManyRequest>,
+) -> Result<(), ServiceError> {
     let batches = stream::try_unfold((serving.clone(), batches), |(serving, mut batches)| async move {
         let batch = serving.next(&mut batches).await?;
         serving.check()?;
         Ok(batch.map(|batch| (batch, (serving, batches))))
     });
     // Each batch has a task of its own, so that it does not wait for the client to read answers.
-    let answers = batches.map(move |batch: Result<PutManyRequest, Status>| {
-        let (context, caller) = (context.clone(), caller.clone());
+    let answers = batches.map(move |batch: Result<PutManyRequest, ServiceError>| {
+        let (service, caller) = (service.clone(), caller.clone());
         spawn(async move {
             let documents = batch?.documents;
-            context.unless_removed(context.store_documents(&caller, documents)).await
+            service.unless_removed(service.store_documents(&caller, documents)).await
         })
     });
     let mut answers = pin!(answers.buffered(BATCHES_IN_FLIGHT_MAX));
     while let Some(answer) = answers.next().await {
-        let answer = answer.map_err(|error| Status::internal(format!("a batch ended: {error}")))??;
+        let answer = answer.map_err(|error| ServiceError::internal(format!("a batch ended: {error}")))??;
         serving.send(answer).await?;
     }
     Ok(())

@@ -5,10 +5,9 @@ mod verify;
 
 use std::cmp::Reverse;
 
-use tonic::{Request, Response, Status};
-
 use super::access::{facts, one_of};
-use super::{Context, now, wire};
+use super::authz::Caller;
+use super::{Service, ServiceError, now, wire};
 use crate::domain::access::MachineAccess;
 use crate::domain::apply::check_reason;
 use crate::domain::command::Action;
@@ -19,7 +18,6 @@ use crate::domain::policy::Operation;
 use crate::domain::secrets::check_is_none;
 use crate::domain::sources::ImportLog;
 use crate::domain::state::{Row as _, Rows, StateError};
-use crate::proto::correction_service_server::CorrectionService;
 use crate::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
@@ -34,11 +32,15 @@ const PAGE_ROWS: usize = 2_048;
 /// Most imports in a list.
 const IMPORTS_LISTED_MAX: usize = 1_000;
 
-#[tonic::async_trait]
-impl CorrectionService for Context {
-    async fn change_key(&self, request: Request<ChangeKeyRequest>) -> Result<Response<MachineFacts>, Status> {
-        let caller = self.admit_change(&request, Operation::Correct).await?;
-        let ChangeKeyRequest { request_id, key_id, change, machine, reason, dry_run } = request.into_inner();
+impl Service {
+    /// Moves, withdraws or restores a key. Returns its machine as it is afterwards.
+    pub async fn change_key(
+        &self,
+        caller: &Caller,
+        request: ChangeKeyRequest,
+    ) -> Result<MachineFacts, ServiceError> {
+        self.authorize_change(caller, Operation::Correct).await?;
+        let ChangeKeyRequest { request_id, key_id, change, machine, reason, dry_run } = request;
         let (key_id, own) = self.meant_key(&key_id).await?;
         let (correction, machine) = match change.as_str() {
             "move" => {
@@ -52,15 +54,17 @@ impl CorrectionService for Context {
         let command = caller
             .command(wire::request_id(&request_id)?, Action::Filing(Filing::Correct(correction), Vec::new()));
         let read = move |state: &_, _| Ok(facts::machine(state, &machine, now())?.unwrap_or_default());
-        self.run_or_rehearse(command, dry_run, read).await.map(Response::new)
+        self.run_or_rehearse(command, dry_run, read).await
     }
 
-    async fn list_departures(
+    /// Returns one page of the machines that are retired or lost.
+    pub async fn list_departures(
         &self,
-        request: Request<ListDeparturesRequest>,
-    ) -> Result<Response<ListDeparturesResponse>, Status> {
-        self.admit(&request, Operation::ReadAssignments)?;
-        let after = request.into_inner().after;
+        caller: &Caller,
+        request: ListDeparturesRequest,
+    ) -> Result<ListDeparturesResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
+        let after = request.after;
         if after.is_empty() {
             self.catch_up().await;
         }
@@ -72,22 +76,26 @@ impl CorrectionService for Context {
                 page.iter().filter_map(|access| facts::departure(access, &policy, now())).collect();
             Ok(ListDeparturesResponse { machines, next: next.unwrap_or_default() })
         });
-        Ok(Response::new(read.await?))
+        Ok(read.await?)
     }
 
-    async fn forget_person(
+    /// Takes one step of erasing a person's names.
+    pub async fn forget_person(
         &self,
-        request: Request<ForgetPersonRequest>,
-    ) -> Result<Response<CorrectionStep>, Status> {
-        let caller = self.admit_change(&request, Operation::Correct).await?;
-        self.forget_step(&caller, request.into_inner()).await.map(Response::new)
+        caller: &Caller,
+        request: ForgetPersonRequest,
+    ) -> Result<CorrectionStep, ServiceError> {
+        self.authorize_change(caller, Operation::Correct).await?;
+        self.forget_step(caller, request).await
     }
 
-    async fn list_imports(
+    /// Returns the newest imports.
+    pub async fn list_imports(
         &self,
-        request: Request<ListImportsRequest>,
-    ) -> Result<Response<ListImportsResponse>, Status> {
-        self.admit(&request, Operation::ListImports)?;
+        caller: &Caller,
+        _request: ListImportsRequest,
+    ) -> Result<ListImportsResponse, ServiceError> {
+        self.authorize(caller, Operation::ListImports)?;
         self.catch_up().await;
         let facts = |log: ImportLog| ImportFacts {
             id: log.id.to_string(),
@@ -98,27 +106,29 @@ impl CorrectionService for Context {
             undone_at_ms: log.undone_at.map(|at| at.0),
         };
         let imports = self.read_state(|view| Ok(newest_imports(view)?)).await?;
-        Ok(Response::new(ListImportsResponse { imports: imports.into_iter().map(facts).collect() }))
+        Ok(ListImportsResponse { imports: imports.into_iter().map(facts).collect() })
     }
 
-    async fn undo_import(
+    /// Takes one step of undoing an import.
+    pub async fn undo_import(
         &self,
-        request: Request<UndoImportRequest>,
-    ) -> Result<Response<CorrectionStep>, Status> {
-        let caller = self.admit_change(&request, Operation::UndoImport).await?;
-        self.undo_step(&caller, request.into_inner()).await.map(Response::new)
+        caller: &Caller,
+        request: UndoImportRequest,
+    ) -> Result<CorrectionStep, ServiceError> {
+        self.authorize_change(caller, Operation::UndoImport).await?;
+        self.undo_step(caller, request).await
     }
 
-    async fn verify_keys(
+    /// Compares the records of an import with the stored keys.
+    pub async fn verify_keys(
         &self,
-        request: Request<VerifyKeysRequest>,
-    ) -> Result<Response<VerifyKeysResponse>, Status> {
-        self.admit_change(&request, Operation::EscrowMany).await?;
-        self.verify(request.into_inner().records).await.map(Response::new)
+        caller: &Caller,
+        request: VerifyKeysRequest,
+    ) -> Result<VerifyKeysResponse, ServiceError> {
+        self.authorize_change(caller, Operation::EscrowMany).await?;
+        self.verify(request.records).await
     }
-}
 
-impl Context {
     /// One of the [`CORRECTIONS`] of `machine`.
     pub(super) fn correction_of(
         &self,
@@ -126,7 +136,7 @@ impl Context {
         change: &str,
         target: &str,
         reason: &str,
-    ) -> Result<Correction, Status> {
+    ) -> Result<Correction, ServiceError> {
         Ok(match change {
             "rename" => Correction::Rename { machine, to: MachineId::called(target)? },
             "merge" => Correction::Merge { machine, into: self.known_machine(target)? },
@@ -140,7 +150,7 @@ impl Context {
     }
 
     /// The only key whose id begins as `typed`, and its machine.
-    async fn meant_key(&self, typed: &str) -> Result<(KeyId, MachineId), Status> {
+    async fn meant_key(&self, typed: &str) -> Result<(KeyId, MachineId), ServiceError> {
         let prefix: KeyIdPrefix = typed.parse()?;
         let digits = prefix.digits().to_owned();
         let query = Query { key_id_prefix: Some(prefix), ..Query::default() };
@@ -148,7 +158,7 @@ impl Context {
         // The search also gives the rivals of a key.
         found.retain(|found| found.key.id.0.simple().to_string().starts_with(&digits));
         match found.as_slice() {
-            [] => Err(Status::not_found("no key is known whose id begins so")),
+            [] => Err(ServiceError::not_found("no key is known whose id begins so")),
             [only] => Ok((only.key.id, only.key.machine.clone())),
             several => Err(one_of("key_id", &several.iter().map(|found| found.key.id).collect::<Vec<_>>())),
         }

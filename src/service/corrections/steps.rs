@@ -1,8 +1,6 @@
 //! Corrections that may concern every machine. Each call reads one page of this replica, commits what it finds there,
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
-use tonic::Status;
-
 use super::PAGE_ROWS;
 use crate::domain::access::MachineAccess;
 use crate::domain::audit::facts::Facts;
@@ -17,21 +15,21 @@ use crate::domain::sources::{ImportLog, KeySources};
 use crate::domain::state::{Row, Rows, StateError};
 use crate::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use crate::raft::NodeError;
-use crate::rpc::Context;
-use crate::rpc::access::one_of;
-use crate::rpc::guard::Caller;
+use crate::service::access::one_of;
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError};
 
 /// Fewest characters by which an import is named.
 const IMPORT_ID_MIN_CHARS: usize = 8;
 /// An undo goes over the keys first. Its place among the machines begins with this.
 const AT_MACHINES: &str = "machines:";
 
-impl Context {
+impl Service {
     pub(super) async fn undo_step(
         &self,
         caller: &Caller,
         request: UndoImportRequest,
-    ) -> Result<CorrectionStep, Status> {
+    ) -> Result<CorrectionStep, ServiceError> {
         let UndoImportRequest { import, after, dry_run } = request;
         let import = self.meant_import(&import)?;
         let after_key: Option<KeyId> = match after.is_empty() || after.starts_with(AT_MACHINES) {
@@ -73,7 +71,7 @@ impl Context {
         &self,
         caller: &Caller,
         request: ForgetPersonRequest,
-    ) -> Result<CorrectionStep, Status> {
+    ) -> Result<CorrectionStep, ServiceError> {
         let ForgetPersonRequest { name, after, dry_run } = request;
         let name = self.meant_person(&name)?;
         let meant = name.clone();
@@ -111,7 +109,7 @@ impl Context {
         Ok(CorrectionStep { changes, next: last.map(String::from).unwrap_or_default() })
     }
 
-    fn meant_import(&self, typed: &str) -> Result<RequestId, Status> {
+    fn meant_import(&self, typed: &str) -> Result<RequestId, ServiceError> {
         let digits = typed.trim().to_ascii_lowercase().replace('-', "");
         let first = digits
             .get(..IMPORT_ID_MIN_CHARS)
@@ -127,7 +125,7 @@ impl Context {
             .filter(|id| id.0.simple().to_string().starts_with(&digits))
             .collect();
         match ids.as_slice() {
-            [] => Err(Status::not_found("no import has this id: `strongroom import list` has them")),
+            [] => Err(ServiceError::not_found("no import has this id: `strongroom import list` has them")),
             [only] => Ok(*only),
             several => Err(one_of("import", several)),
         }

@@ -1,7 +1,5 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
-use tonic::Status;
-
 use crate::domain::deposit::ImportedDeposit;
 use crate::domain::ids::{KeyId, MachineId};
 use crate::domain::lookup;
@@ -13,15 +11,20 @@ use crate::domain::sources::{IndexProgress, KeySources, SecretRecord};
 use crate::domain::state::{Rows, StateError};
 use crate::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 use crate::raft::{NodeError, on_own_thread};
-use crate::rpc::escrow_many::RECORDS_PER_MESSAGE_MAX;
-use crate::rpc::{Context, wire};
 use crate::seal::{Keyring, Part, context_of};
+use crate::service::escrow_many::RECORDS_PER_MESSAGE_MAX;
+use crate::service::{Service, ServiceError, wire};
 
-impl Context {
-    pub(super) async fn verify(&self, records: Vec<EscrowRequest>) -> Result<VerifyKeysResponse, Status> {
+impl Service {
+    pub(super) async fn verify(
+        &self,
+        records: Vec<EscrowRequest>,
+    ) -> Result<VerifyKeysResponse, ServiceError> {
         wire::check_count("records", records.len(), RECORDS_PER_MESSAGE_MAX)?;
         if self.node.view()?.row::<IndexProgress>(ONLY_ROW).map_err(NodeError::from)?.is_some() {
-            return Err(Status::unavailable("the cluster is still indexing its keys after the upgrade"));
+            return Err(ServiceError::unavailable(
+                "the cluster is still indexing its keys after the upgrade",
+            ));
         }
         let node = self.node.clone();
         let answers = on_own_thread(move || {

@@ -8,7 +8,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tonic::Status;
+use crate::service::ServiceError;
 
 /// Most wrong secrets of one person within [`WINDOW`].
 const WRONG_MAX: usize = 10;
@@ -27,24 +27,24 @@ impl Guesses {
     ///
     /// # Errors
     /// `PERMISSION_DENIED` if the person has reached the limit: the secret must not be compared.
-    pub(super) fn take(&self, person: &str) -> Result<(), Status> {
+    pub(super) fn take(&self, person: &str) -> Result<(), ServiceError> {
         self.take_at(person, Instant::now())
     }
 
-    fn take_at(&self, person: &str, now: Instant) -> Result<(), Status> {
+    fn take_at(&self, person: &str, now: Instant) -> Result<(), ServiceError> {
         let mut all = self.lock();
         all.retain(|_, times| {
             times.retain(|at| now.duration_since(*at) < WINDOW);
             !times.is_empty()
         });
         if all.len() >= PEOPLE_MAX && !all.contains_key(person) {
-            return Err(Status::permission_denied(
+            return Err(ServiceError::permission_denied(
                 "too many people gave wrong secrets: try again in an hour",
             ));
         }
         let times = all.entry(person.to_owned()).or_default();
         if times.len() >= WRONG_MAX {
-            return Err(Status::permission_denied(format!(
+            return Err(ServiceError::permission_denied(format!(
                 "{WRONG_MAX} secrets you gave within an hour were not the kept one: no more are compared until an hour is over"
             )));
         }
@@ -80,7 +80,10 @@ mod tests {
         for minute in 0..WRONG_MAX as u64 {
             guesses.take_at("desk1", at(minute)).unwrap();
         }
-        assert_eq!(guesses.take_at("desk1", at(59)).unwrap_err().code(), tonic::Code::PermissionDenied);
+        assert_eq!(
+            guesses.take_at("desk1", at(59)).unwrap_err().kind(),
+            crate::service::ErrorKind::PermissionDenied
+        );
         guesses.take_at("desk2", at(59)).unwrap();
         guesses.take_at("desk1", at(60)).unwrap();
         assert!(guesses.take_at("desk1", at(60)).is_err(), "only the first of them is an hour old");

@@ -1,10 +1,8 @@
-//! Errors as gRPC statuses. Nowhere else does an error become a code.
+//! The errors of the domain and the node as [`ServiceError`]s. Nowhere else is their kind chosen.
 
 use std::sync::Arc;
 
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::{Code, Status};
-
+use super::{ErrorKind, ServiceError};
 use crate::backup::BackupError;
 use crate::domain::command::{ApprovalAsked, Refusal, Reply};
 use crate::domain::ids::{Invalid, NodeId, RequestId};
@@ -12,7 +10,6 @@ use crate::domain::journal::DegradedAsk;
 use crate::domain::records::Source;
 use crate::domain::state::StateError;
 use crate::error::chain;
-use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY};
 use crate::proto::RefusedRecord;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
@@ -20,19 +17,19 @@ use crate::raft::network::PeerError;
 use crate::seal::SealError;
 use crate::store::StoreError;
 
-impl From<NodeError> for Status {
+impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {
-        let code = match &error {
+        let kind = match &error {
             NodeError::Invalid(invalid) => return invalid.clone().into(),
             NodeError::Refused(refusal) => return refusal.clone().into(),
             NodeError::Change(refused) => match refused.obstacle {
-                Obstacle::Conflict => Code::FailedPrecondition,
-                Obstacle::NotFound => Code::NotFound,
-                Obstacle::Unavailable => Code::Unavailable,
+                Obstacle::Conflict => ErrorKind::FailedPrecondition,
+                Obstacle::NotFound => ErrorKind::NotFound,
+                Obstacle::Unavailable => ErrorKind::Unavailable,
             },
-            NodeError::NoRoom(_) | NodeError::Overloaded { .. } => Code::ResourceExhausted,
-            NodeError::Peer(PeerError::Decode(_) | PeerError::TooLarge { .. }) => Code::InvalidArgument,
-            NodeError::Peer(PeerError::Imposter { .. }) => Code::PermissionDenied,
+            NodeError::NoRoom(_) | NodeError::Overloaded { .. } => ErrorKind::ResourceExhausted,
+            NodeError::Peer(PeerError::Decode(_) | PeerError::TooLarge { .. }) => ErrorKind::InvalidArgument,
+            NodeError::Peer(PeerError::Imposter { .. }) => ErrorKind::PermissionDenied,
             NodeError::Behind { .. }
             | NodeError::Clock(_)
             | NodeError::Declined(_)
@@ -45,56 +42,48 @@ impl From<NodeError> for Status {
             | NodeError::Peer(PeerError::Handover(_) | PeerError::InDoubt | PeerError::Transfer(_))
             | NodeError::Stopped(_)
             | NodeError::Unconfirmed(_)
-            | NodeError::Fatal(_) => Code::Unavailable,
+            | NodeError::Fatal(_) => ErrorKind::Unavailable,
             // There is no disk space or slot for a report or a backup now.
             NodeError::Store(StoreError::Crowded | StoreError::NoRoom { .. } | StoreError::SpoolFull(_)) => {
-                Code::ResourceExhausted
+                ErrorKind::ResourceExhausted
             }
             NodeError::Store(StoreError::Abandoned | StoreError::Busy | StoreError::Closed) => {
-                Code::Unavailable
+                ErrorKind::Unavailable
             }
-            NodeError::Keyring(SealError::Plugin { .. }) => Code::FailedPrecondition,
-            NodeError::Keyring(_) | NodeError::State(_) | NodeError::Store(_) => Code::Internal,
+            NodeError::Keyring(SealError::Plugin { .. }) => ErrorKind::FailedPrecondition,
+            NodeError::Keyring(_) | NodeError::State(_) | NodeError::Store(_) => ErrorKind::Internal,
         };
-        if code == Code::Internal {
+        if kind == ErrorKind::Internal {
             tracing::error!(error = chain(&error), "a request failed");
         }
         if let NodeError::Journal(error) = &error {
             tracing::error!(error = chain(error), "reveals without a quorum are refused");
         }
-        let status = Self::new(code, chain(&error));
+        let failure = Self::new(kind, chain(&error));
         match &error {
-            NodeError::Change(refused) => with(status, HINT_KEY, &refused.instead),
-            NodeError::Keyring(SealError::Plugin { .. }) => with(
-                status,
-                HINT_KEY,
-                "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
-            ),
-            NodeError::NoCluster => with(status, HINT_KEY, "add this node with: strongroom member add"),
+            NodeError::Change(refused) => failure.with_hint(&refused.instead),
+            NodeError::Keyring(SealError::Plugin { .. }) => failure.with_hint("every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`"),
+            NodeError::NoCluster => failure.with_hint("add this node with: strongroom member add"),
             NodeError::NoRoom(_) => {
-                with(status, HINT_KEY, "make room on these disks; writes resume by themselves")
+                failure.with_hint("make room on these disks; writes resume by themselves")
             }
             NodeError::Clock(_)
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)
             | NodeError::Overloaded { .. }
-            | NodeError::Quarantined(_) => with(status, NOT_BEGUN_KEY, "true"),
-            NodeError::Unconfirmed(_) => with(
-                status,
-                HINT_KEY,
-                "the outcome is unknown; repeating the request with the same id is safe",
-            ),
-            _ => status,
+            | NodeError::Quarantined(_) => failure.not_begun(),
+            NodeError::Unconfirmed(_) => failure.with_hint("the outcome is unknown; repeating the request with the same id is safe"),
+            _ => failure,
         }
     }
 }
 
-impl From<BackupError> for Status {
+impl From<BackupError> for ServiceError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Node(error) => error.into(),
             BackupError::Missing(_) => {
-                with(Self::not_found(error.to_string()), HINT_KEY, "set backup.every in its configuration")
+                Self::not_found(error.to_string()).with_hint("set backup.every in its configuration")
             }
             error => Self::internal(chain(&error)),
         }
@@ -102,59 +91,59 @@ impl From<BackupError> for Status {
 }
 
 /// A refusal by a node without a quorum: a node that has one may decide otherwise.
-pub fn degraded(refusal: Refusal) -> Status {
-    with(refusal.into(), DEGRADED_KEY, "true")
+pub fn degraded(refusal: Refusal) -> ServiceError {
+    ServiceError::from(refusal).degraded()
 }
 
 /// The refusal of a reveal by `node`, which has no quorum. People must not take a missing key for a lost one.
-pub(super) fn degraded_reveal(refusal: Refusal, node: NodeId) -> Status {
+pub(in crate::service) fn degraded_reveal(refusal: Refusal, node: NodeId) -> ServiceError {
     let Refusal::NotFound(what) = refusal else { return degraded(refusal) };
     let what = format!("{what} at node {node}, which has no quorum: this answer may be incomplete");
-    with(degraded(Refusal::NotFound(what)), HINT_KEY, "a node that is down or cut off may have the key")
+    degraded(Refusal::NotFound(what)).with_hint("a node that is down or cut off may have the key")
 }
 
 /// The key of a reveal is no longer the one that was allowed.
-pub(super) fn key_changed() -> Status {
-    Status::unavailable("the key was corrected or purged during this request: ask again")
+pub(in crate::service) fn key_changed() -> ServiceError {
+    ServiceError::unavailable("the key was corrected or purged during this request: ask again")
 }
 
-/// The status of a failure that several callers share.
-pub fn shared(error: Arc<NodeError>) -> Status {
+/// The error for a failure that several callers share.
+pub fn shared(error: Arc<NodeError>) -> ServiceError {
     match Arc::try_unwrap(error) {
         Ok(error) => error.into(),
         Err(error) => match &*error {
             NodeError::NoQuorum(waited) => NodeError::NoQuorum(*waited).into(),
             NodeError::NotLeader(leader) => NodeError::NotLeader(*leader).into(),
-            error => Status::unavailable(chain(error)),
+            error => ServiceError::unavailable(chain(error)),
         },
     }
 }
 
-impl From<Refusal> for Status {
+impl From<Refusal> for ServiceError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Conflict(why) => Self::already_exists(why),
-            Refusal::Denied(why) => Self::permission_denied(why),
+            Refusal::Denied(why) => Self::denied_in_words(why),
             Refusal::Invalid(invalid) => invalid.into(),
             Refusal::NotFound(what) => Self::not_found(what),
         }
     }
 }
 
-impl From<Invalid> for Status {
+impl From<Invalid> for ServiceError {
     fn from(invalid: Invalid) -> Self {
-        with(Self::invalid_argument(invalid.to_string()), FIELD_KEY, &invalid.field)
+        Self::invalid_argument(invalid.to_string()).with_field(&invalid.field)
     }
 }
 
-impl From<StateError> for Status {
+impl From<StateError> for ServiceError {
     fn from(error: StateError) -> Self {
         NodeError::State(error).into()
     }
 }
 
 /// Tells the caller of a reveal that a second person must approve it.
-pub fn needs_approval(asked: &ApprovalAsked) -> Status {
+pub fn needs_approval(asked: &ApprovalAsked) -> ServiceError {
     let ApprovalAsked { approval, expires_at } = asked;
     let why = format!("another person must approve this reveal: request {approval}, until {expires_at}");
     let hint = format!(
@@ -164,7 +153,7 @@ pub fn needs_approval(asked: &ApprovalAsked) -> Status {
 }
 
 /// As [`needs_approval`], for a reveal without a quorum: only the node that has the request can approve it.
-pub fn needs_approval_alone(ask: &DegradedAsk) -> Status {
+pub fn needs_approval_alone(ask: &DegradedAsk) -> ServiceError {
     let DegradedAsk { approval, expires_at, source: Source { node, .. }, .. } = ask;
     let why = format!(
         "another person must approve this reveal: request {approval}, until {expires_at}, at node {node}, which decides without a quorum"
@@ -172,38 +161,24 @@ pub fn needs_approval_alone(ask: &DegradedAsk) -> Status {
     let hint = format!(
         "once somebody has run `strongroom approval grant {approval}` at that node, run the same command again there, word for word; with a quorum, ask anew"
     );
-    with(waits_for(*approval, why, &hint), DEGRADED_KEY, "true")
+    waits_for(*approval, why, &hint).degraded()
 }
 
-fn waits_for(approval: RequestId, why: String, hint: &str) -> Status {
-    with(with(Status::permission_denied(why), HINT_KEY, hint), APPROVAL_KEY, &approval.to_string())
+fn waits_for(approval: RequestId, why: String, hint: &str) -> ServiceError {
+    ServiceError::permission_denied(why).with_hint(hint).with_approval(approval)
 }
 
 /// A reply that does not belong to its command: a bug of ours.
-pub(super) fn unexpected(reply: &Reply) -> Status {
+pub(in crate::service) fn unexpected(reply: &Reply) -> ServiceError {
     tracing::error!(?reply, "unexpected reply to a command");
-    Status::internal("the cluster gave an answer that does not belong to the request")
+    ServiceError::internal("the cluster gave an answer that does not belong to the request")
 }
 
-/// The refusal of one record among many, which alone would have been answered with `status`.
-pub(super) fn refused(status: &Status) -> RefusedRecord {
-    let field = detail(status, FIELD_KEY).unwrap_or_default();
+/// The refusal of one record among many, which alone would have been answered with `error`.
+pub(in crate::service) fn refused(error: &ServiceError) -> RefusedRecord {
     RefusedRecord {
-        code: status.code().into(),
-        field: field.to_owned(),
-        message: status.message().to_owned(),
+        code: error.kind().number(),
+        field: error.field().unwrap_or_default().to_owned(),
+        message: error.message().to_owned(),
     }
-}
-
-/// The value under `key` in the metadata of `status`.
-pub fn detail<'a>(status: &'a Status, key: &str) -> Option<&'a str> {
-    status.metadata().get(key)?.to_str().ok()
-}
-
-/// `status` with `value` in its metadata under `key`.
-pub(super) fn with(mut status: Status, key: &'static str, value: &str) -> Status {
-    if let Ok(value) = value.parse::<MetadataValue<Ascii>>() {
-        status.metadata_mut().insert(key, value);
-    }
-    status
 }

@@ -4,7 +4,6 @@ use std::mem::take;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tonic::{Code, Status};
 
 use crate::domain::access::labels::MachineLabel;
 use crate::domain::apply::{
@@ -23,12 +22,12 @@ use crate::proto::escrow_many_answer::Answer;
 use crate::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
-use crate::rpc::escrow::{SEALINGS_MAX, failure_outcome, seal};
-use crate::rpc::filing::{ROUNDS_MAX, seal_copies, too_many_rounds};
-use crate::rpc::guard::Caller;
-use crate::rpc::status::{self, unexpected};
-use crate::rpc::{Context, wire};
 use crate::seal::Keyring;
+use crate::service::authz::Caller;
+use crate::service::error::{self, unexpected};
+use crate::service::escrow::{SEALINGS_MAX, failure_outcome, seal};
+use crate::service::filing::{ROUNDS_MAX, seal_copies, too_many_rounds};
+use crate::service::{ErrorKind, Service, ServiceError, wire};
 
 /// How long records wait for more to share their entry with while another batch is in flight. Otherwise they
 /// do not wait.
@@ -75,7 +74,7 @@ impl Batch {
         &mut self,
         message: EscrowRequest,
         keyring: &Keyring,
-        context: &Context,
+        service: &Service,
     ) -> Result<(), NodeError> {
         self.due.get_or_insert_with(|| Instant::now() + LINGER);
         let place = self.answers.len();
@@ -96,7 +95,7 @@ impl Batch {
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial);
         let record = BatchRecord { place, request, key, notes };
         if label.is_blank() || label.machine.is_stand_in() || label.machine.check_is_one().is_err() {
-            return self.seal(record, keyring, context);
+            return self.seal(record, keyring, service);
         }
         let Deposit { secret, package, .. } = &record.key.deposit;
         let parts = [Some(secret), package.as_ref()].into_iter().flatten();
@@ -109,9 +108,9 @@ impl Batch {
         &mut self,
         mut record: BatchRecord,
         keyring: &Keyring,
-        context: &Context,
+        service: &Service,
     ) -> Result<(), NodeError> {
-        match context.seal_record(&mut record, keyring) {
+        match service.seal_record(&mut record, keyring) {
             Ok(sealed) => {
                 self.sealed_bytes += sealed_bytes(&sealed.escrow.sealed, &sealed.escrow.sealed_package);
                 self.sealed.push(sealed);
@@ -126,7 +125,7 @@ impl Batch {
     }
 }
 
-impl Context {
+impl Service {
     /// Seals a record for the machine that its name means now.
     fn seal_record(&self, record: &mut BatchRecord, keyring: &Keyring) -> Result<ImportedKey, NodeError> {
         let ImportedDeposit { deposit, machine_domain, made_at } = &mut record.key;
@@ -139,7 +138,7 @@ impl Context {
     }
 
     /// Stores the labels of a batch, and seals their records for the machines that they mean.
-    async fn seal_labelled(&self, batch: &mut Batch, caller: &Caller) -> Result<(), Status> {
+    async fn seal_labelled(&self, batch: &mut Batch, caller: &Caller) -> Result<(), ServiceError> {
         let (records, mut labels): (Vec<BatchRecord>, Vec<MachineLabel>) =
             take(&mut batch.labelled).into_iter().unzip();
         for (record, label) in records.iter().zip(&mut labels) {
@@ -171,7 +170,7 @@ impl Context {
         &self,
         mut batch: Batch,
         caller: &Caller,
-    ) -> Result<Vec<EscrowManyAnswer>, Status> {
+    ) -> Result<Vec<EscrowManyAnswer>, ServiceError> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         if !batch.labelled.is_empty() {
             self.seal_labelled(&mut batch, caller).await?;
@@ -203,7 +202,7 @@ impl Context {
                     EscrowAnswer::Deferred => {
                         let why =
                             "the key is stored under another machine: send it again at the end of the import";
-                        batch.answers[record.place] = Some(refused(&Status::aborted(why)));
+                        batch.answers[record.place] = Some(refused(&ServiceError::aborted(why)));
                     }
                     EscrowAnswer::Escrowed(escrowed) => batch.answers[record.place] = Some(kept(&escrowed)),
                     EscrowAnswer::Refused(refusal) => {
@@ -238,7 +237,7 @@ impl Context {
         sealings: Vec<SealedCopy>,
         caller: &Caller,
         deadline: Instant,
-    ) -> Result<(u64, Vec<EscrowAnswer>), Status> {
+    ) -> Result<(u64, Vec<EscrowAnswer>), ServiceError> {
         let count = keys.len();
         let level = self.node.feature_level()?;
         // Below its level, apply refuses this command: a correction must not pass for an ordinary import.
@@ -278,8 +277,8 @@ fn kept(escrowed: &Escrowed) -> EscrowManyAnswer {
     EscrowManyAnswer { answer: Some(Answer::Kept(kept)) }
 }
 
-fn refused(status: &Status) -> EscrowManyAnswer {
-    EscrowManyAnswer { answer: Some(Answer::Refused(status::refused(status))) }
+fn refused(why: &ServiceError) -> EscrowManyAnswer {
+    EscrowManyAnswer { answer: Some(Answer::Refused(error::refused(why))) }
 }
 
 /// The metric label for the answer to a record.
@@ -287,7 +286,7 @@ pub(super) fn outcome(answer: &EscrowManyAnswer) -> EscrowOutcome {
     match &answer.answer {
         Some(Answer::Kept(kept)) if kept.already_escrowed => EscrowOutcome::AlreadyKept,
         Some(Answer::Kept(_)) => EscrowOutcome::Kept,
-        Some(Answer::Refused(refused)) => failure_outcome(Code::from_i32(refused.code)),
+        Some(Answer::Refused(refused)) => failure_outcome(ErrorKind::from_number(refused.code)),
         None => EscrowOutcome::Failed,
     }
 }

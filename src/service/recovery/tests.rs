@@ -10,8 +10,8 @@ use crate::domain::ids::{RequestId, Role};
 use crate::domain::records::{AuditEvent, Fingerprint, Sealed, Source};
 use crate::domain::secrets::SecretKind;
 use crate::raft::Node;
-use crate::rpc::now;
 use crate::server::in_process::{Fixture, until};
+use crate::service::now;
 
 const DAMAGED: KeyId = KeyId(Uuid::from_u128(0xda));
 

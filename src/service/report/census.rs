@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status};
 
 use super::{ReportSource, SourceData, names_users};
 use crate::domain::compliance::CompliancePolicy;
@@ -22,15 +21,16 @@ use crate::domain::rotation::MachineKeyState;
 use crate::domain::sources::SecretRecord;
 use crate::mutex::lock;
 use crate::raft::{NodeError, on_own_thread};
-use crate::rpc::guard::stopping;
-use crate::rpc::serving::spawn;
-use crate::rpc::{Context, now};
+use crate::service::authz::Caller;
+use crate::service::authz::stopping;
+use crate::service::serving::spawn;
+use crate::service::{Service, ServiceError, now};
 use crate::store::spool::SpoolFile;
 use crate::store::spool::machines::MachineSink;
 use crate::store::spool::sort::Sorter;
 use crate::store::{StoreError, format};
 
-/// Most censuses of past days that are kept beside that of today. The oldest one makes room.
+/// Most censuses of past days that are kept beside that of today. The oldest one is dropped first.
 const PAST_DAYS_MAX: usize = 3;
 /// A visitor waits for a new census if the last one took no longer than this.
 const QUICK: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ pub struct Censuses {
     /// By the time in the past, or `None` for the present.
     kept: Arc<Mutex<BTreeMap<Option<Timestamp>, Arc<KeptCensus>>>>,
     /// Held during a count. It keeps the error of the last one for a visitor who has not waited for it.
-    counting: Arc<tokio::sync::Mutex<Option<(Instant, Status)>>>,
+    counting: Arc<tokio::sync::Mutex<Option<(Instant, ServiceError)>>>,
 }
 
 /// A finished census.
@@ -83,17 +83,19 @@ pub struct FleetQuery {
     pub patience: Duration,
 }
 
-impl Context {
+impl Service {
     /// A census with some of its lines; `None` while the first one of that time is being taken.
     ///
     /// # Errors
-    /// As [`Context::admit`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
+    /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
     pub async fn fleet(
         &self,
-        request: Request<FleetQuery>,
-    ) -> Result<Option<(Arc<KeptCensus>, Vec<MachineLine>)>, Status> {
-        let role = self.admit(&request, Operation::ReadCompliance)?.identity.role;
-        let mut query = request.into_inner();
+        caller: &Caller,
+        request: FleetQuery,
+    ) -> Result<Option<(Arc<KeptCensus>, Vec<MachineLine>)>, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let role = caller.identity.role;
+        let mut query = request;
         let Some(census) = self.census(query.past, query.patience).await? else { return Ok(None) };
         query.filter.domains = lookup::policy(&self.node.view()?)?.domains;
         let (slot, unwanted) = (self.streams.lists.take()?, self.draining.child_token());
@@ -109,31 +111,36 @@ impl Context {
     /// One machine as it is now, or at a time in the past, with its stored rows.
     ///
     /// # Errors
-    /// As [`Context::admit`]; `NOT_FOUND` if it was unknown then.
+    /// As [`Service::authorize`]; `NOT_FOUND` if it was unknown then.
     pub async fn portrait(
         &self,
-        request: Request<(MachineId, Option<Timestamp>)>,
-    ) -> Result<(MachinePortrait, Box<Bundle>), Status> {
-        let role = self.admit(&request, Operation::ReadCompliance)?.identity.role;
-        let (machine, past) = request.into_inner();
+        caller: &Caller,
+        request: (MachineId, Option<Timestamp>),
+    ) -> Result<(MachinePortrait, Box<Bundle>), ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        let role = caller.identity.role;
+        let (machine, past) = request;
         let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } =
             self.one_machine(machine).await?
         else {
-            return Err(Status::internal("one machine was read as something else"));
+            return Err(ServiceError::internal("one machine was read as something else"));
         };
         if !names_users(role) {
             bundle.machine.users.clear();
             bundle.compliance.iter_mut().for_each(|record| record.report.users.clear());
         }
         let portrait = MachinePortrait::of(&bundle, &MachineQuery::of_all(past, now()), &policy);
-        Ok((portrait.ok_or_else(|| Status::not_found("the machine was not known at that time"))?, bundle))
+        Ok((
+            portrait.ok_or_else(|| ServiceError::not_found("the machine was not known at that time"))?,
+            bundle,
+        ))
     }
 
     /// When a person first saw the secret of a key. Its own history also has the times at which a new key was asked for.
     ///
     /// # Errors
     /// If the state cannot be read.
-    pub fn shown_at(&self, known: &MachineKeyState) -> Result<Option<Timestamp>, Status> {
+    pub fn shown_at(&self, known: &MachineKeyState) -> Result<Option<Timestamp>, ServiceError> {
         // The keys of a report have no fingerprints.
         let view = self.node.view()?;
         let secret = lookup::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
@@ -145,7 +152,7 @@ impl Context {
     ///
     /// # Errors
     /// If the state cannot be read.
-    pub fn why_outdated(&self, census: &KeptCensus) -> Result<Option<String>, Status> {
+    pub fn why_outdated(&self, census: &KeptCensus) -> Result<Option<String>, ServiceError> {
         let is_old = !census.is_current(self.node.applied()) && census.began.elapsed() > UNCHANGED_FOR;
         let has_old_rules = census.figures.policy != lookup::compliance_policy(&self.node.view()?)?;
         Ok(match &*lock(&census.fault) {
@@ -156,11 +163,11 @@ impl Context {
     }
 
     /// The census of that time. If it is out of date, a new one begins.
-    pub(in crate::rpc) async fn census(
+    pub(in crate::service) async fn census(
         &self,
         past: Option<Timestamp>,
         patience: Duration,
-    ) -> Result<Option<Arc<KeptCensus>>, Status> {
+    ) -> Result<Option<Arc<KeptCensus>>, ServiceError> {
         let kept = || lock(&self.censuses.kept).get(&past).cloned();
         let (applied, policy) = (self.node.applied(), lookup::compliance_policy(&self.node.view()?)?);
         let is_current = |census: &KeptCensus| census.figures.policy == policy && census.is_current(applied);
@@ -183,11 +190,11 @@ impl Context {
             if let Some((_, why)) = failure.as_ref().filter(|(until, _)| Instant::now() < *until) {
                 return Err(why.clone());
             }
-            let (context, began, last) = (self.clone(), Instant::now(), kept());
+            let (service, began, last) = (self.clone(), Instant::now(), kept());
             let task = spawn(async move {
-                let counted = context
+                let counted = service
                     .draining
-                    .run_until_cancelled(context.count(past))
+                    .run_until_cancelled(service.count(past))
                     .await
                     .unwrap_or_else(|| Err(stopping()));
                 if let (Err(why), Some(last)) = (&counted, last) {
@@ -198,7 +205,7 @@ impl Context {
                 *failure = counted.clone().err().map(|why| (until, why));
                 counted
             });
-            task.await.map_err(|panic| Status::internal(panic.to_string()))?
+            task.await.map_err(|panic| ServiceError::internal(panic.to_string()))?
         };
         match (timeout(patience, count).await, kept()) {
             (Ok(Err(why)), None) => Err(why),
@@ -206,7 +213,7 @@ impl Context {
         }
     }
 
-    async fn count(&self, past: Option<Timestamp>) -> Result<(), Status> {
+    async fn count(&self, past: Option<Timestamp>) -> Result<(), ServiceError> {
         let (began, query, spool) =
             (Instant::now(), MachineQuery::of_all(past, now()), self.node.upkeep.reports.spool());
         let (sink, position) =

@@ -1,6 +1,6 @@
 //! Reports from this node's replica.
 //!
-//! One pass over the base copies all that a report needs, as of one index
+//! One pass over the database copies all that a report needs, as of one index
 //! ([`Node::take_machines`](crate::raft::Node)). After that only temporary files are read, as fast as the
 //! client reads the report. One machine is in memory at a time. Rows that are sorted by another column are
 //! sorted on disk.
@@ -13,14 +13,13 @@ pub mod preview;
 mod query;
 mod send;
 
-use tonic::{Request, Status};
-
 use self::query::ReportQuery;
 pub use self::query::machine_filter;
 use self::send::ReportSender;
+use super::authz::Caller;
 use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
-use super::{Context, now, wire};
+use super::{Service, ServiceError, now, wire};
 use crate::domain::audit::query::{Filter, Window};
 use crate::domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
 use crate::domain::ids::{MachineId, Role, Timestamp};
@@ -38,7 +37,7 @@ use crate::store::view::View;
 
 /// Batches of rows that are prepared before the client asks for them.
 const BATCHES_AHEAD: usize = 2;
-/// Most reports at once: each takes a pass over the base, disk space and a thread.
+/// Most reports at once: each takes a pass over the database, disk space and a thread.
 pub const REPORTS_MAX: usize = 4;
 /// Most lists of machines that are read from a census at once.
 pub(super) const LISTS_MAX: usize = 8;
@@ -76,23 +75,23 @@ pub(super) struct Computer {
     pub rows: Vec<ReportRow>,
 }
 
-impl Context {
+impl Service {
     /// Starts a report. The recovery audit is made from the audit trail, so it takes the permission to read
     /// that.
-    pub(super) async fn begin_report(
+    pub async fn report(
         &self,
-        request: Request<ReportRequest>,
-    ) -> Result<ResponseStream<ReportChunk>, Status> {
-        let kind: ReportKind = request.get_ref().report.parse()?;
+        caller: &Caller,
+        request: ReportRequest,
+    ) -> Result<ResponseStream<ReportChunk>, ServiceError> {
+        let kind: ReportKind = request.report.parse()?;
         let operation = match kind {
             ReportKind::RecoveryAudit => Operation::ReadAudit,
             _ => Operation::ReadCompliance,
         };
-        let caller = self.admit(&request, operation)?;
-        let mut query = ReportQuery::read(kind, names_users(caller.identity.role), request.get_ref())?;
+        self.authorize(caller, operation)?;
+        let mut query = ReportQuery::read(kind, names_users(caller.identity.role), &request)?;
         query.machines.filter.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
-        let (serving, answers) = Serving::begin(self, &request, self.streams.reports.take()?, BATCHES_AHEAD);
-        let request = request.into_inner();
+        let (serving, answers) = Serving::begin(self, caller, self.streams.reports.take()?, BATCHES_AHEAD);
         self.node.wait_applied(request.min_index).await?;
         let freshness = self.fresh(request.consistency).await?;
         tracing::info!(by = %caller.identity, report = %kind, "a report is made");
@@ -101,7 +100,7 @@ impl Context {
         Ok(answers)
     }
 
-    async fn report_source(&self, query: &ReportQuery, spool: &Spool) -> Result<ReportSource, Status> {
+    async fn report_source(&self, query: &ReportQuery, spool: &Spool) -> Result<ReportSource, ServiceError> {
         match (query.machines.kind, &query.machine) {
             (ReportKind::RecoveryAudit, _) => {
                 let filter = Filter { since: query.recovery.since, ..Filter::default() };
@@ -131,8 +130,8 @@ impl Context {
         }
     }
 
-    async fn one_machine(&self, id: MachineId) -> Result<ReportSource, Status> {
-        let unknown = Status::not_found(format!("no machine {id} is known"));
+    async fn one_machine(&self, id: MachineId) -> Result<ReportSource, ServiceError> {
+        let unknown = ServiceError::not_found(format!("no machine {id} is known"));
         let read = move |view: &View| {
             // The caller may know the machine by the name that it gives itself.
             let Some(id) = find_by_name(view, &id)?.into_iter().next() else { return Ok(None) };
@@ -151,10 +150,10 @@ impl Context {
         id: MachineId,
         as_of: Option<Timestamp>,
         names_users: bool,
-    ) -> Result<Computer, Status> {
+    ) -> Result<Computer, ServiceError> {
         let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } = self.one_machine(id).await?
         else {
-            return Err(Status::internal("one machine was read as something else"));
+            return Err(ServiceError::internal("one machine was read as something else"));
         };
         let query = MachineQuery {
             kind: ReportKind::Computer,

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tonic::{Request, Status};
-
 use super::census::{check_is_wanted, policy_in};
 use crate::domain::access::MachineAccess;
 use crate::domain::compliance::{self, CompliancePolicy, FindingKind};
@@ -17,7 +15,8 @@ use crate::domain::reports::MachineQuery;
 use crate::domain::reports::census::MachineLine;
 use crate::domain::state::Rows as _;
 use crate::raft::on_own_thread;
-use crate::rpc::{Context, now};
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError, now};
 use crate::store::view::View;
 
 /// Most machines that are named for one effect.
@@ -52,16 +51,17 @@ impl PolicyEffects {
     }
 }
 
-impl Context {
+impl Service {
     /// Judges every machine by the compliance policy in force, and by a new one.
     ///
     /// # Errors
-    /// As [`Context::admit`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
+    /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
     pub async fn preview_compliance(
         &self,
-        request: Request<CompliancePolicy>,
-    ) -> Result<PolicyEffects, Status> {
-        self.admit(&request, Operation::SetCompliancePolicy)?;
+        caller: &Caller,
+        request: CompliancePolicy,
+    ) -> Result<PolicyEffects, ServiceError> {
+        self.authorize(caller, Operation::SetCompliancePolicy)?;
         let (slot, reports) = (self.streams.reports.take()?, &self.node.upkeep.reports);
         let (sink, _) = reports.take_machines(reports.spool(), None).await?;
         let unwanted = self.draining.child_token();
@@ -72,8 +72,7 @@ impl Context {
             for bundle in sink.bundles()? {
                 check_is_wanted(&unwanted)?;
                 let bundle = bundle?;
-                let lines =
-                    [&old, request.get_ref()].map(|policy| MachineLine::judge(&bundle, &query, policy));
+                let lines = [&old, &request].map(|policy| MachineLine::judge(&bundle, &query, policy));
                 let [Some(before), Some(after)] = lines else { continue };
                 if before.verdict.status != after.verdict.status {
                     effects.count(
@@ -94,10 +93,14 @@ impl Context {
     /// Finds the machines whose keys need a second person by only one of two policies: that in force, and a new one.
     ///
     /// # Errors
-    /// As [`Context::admit`]; `RESOURCE_EXHAUSTED` if the node has no slot for it.
-    pub async fn preview_reveals(&self, request: Request<Policy>) -> Result<PolicyEffects, Status> {
-        self.admit(&request, Operation::SetPolicy)?;
-        let (old, new) = (lookup::policy(&self.node.view()?)?, request.into_inner());
+    /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no slot for it.
+    pub async fn preview_reveals(
+        &self,
+        caller: &Caller,
+        request: Policy,
+    ) -> Result<PolicyEffects, ServiceError> {
+        self.authorize(caller, Operation::SetPolicy)?;
+        let (old, new) = (lookup::policy(&self.node.view()?)?, request);
         let (mut effects, mut after) = (PolicyEffects::default(), None::<Vec<u8>>);
         if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
             return Ok(effects);

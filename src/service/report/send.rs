@@ -3,10 +3,9 @@
 use std::ops::ControlFlow;
 
 use tokio::runtime::Handle;
-use tonic::Status;
 
 use super::query::{ReportQuery, SortOrder};
-use super::{Context, ReportSource, SourceData, cells};
+use super::{ReportSource, Service, SourceData, cells};
 use crate::domain::audit::query::{Filter, Window};
 use crate::domain::ids::MachineId;
 use crate::domain::lookup;
@@ -14,8 +13,9 @@ use crate::domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder
 use crate::proto::report_chunk::Part;
 use crate::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use crate::raft::NodeError;
-use crate::rpc::audit::overtaken;
-use crate::rpc::serving::Serving;
+use crate::service::ServiceError;
+use crate::service::audit::overtaken;
+use crate::service::serving::Serving;
 use crate::store::StoreError;
 use crate::store::format;
 use crate::store::spool::Spool;
@@ -27,7 +27,7 @@ const BATCH_ROWS: usize = 256;
 const BATCH_BYTES: usize = 64 * 1024;
 
 /// The reason why a report ends before its totals.
-struct ReportError(Status);
+struct ReportError(ServiceError);
 
 impl<E: Into<NodeError>> From<E> for ReportError {
     fn from(error: E) -> Self {
@@ -40,7 +40,7 @@ type RowResult = Result<ControlFlow<()>, ReportError>;
 
 /// A report in progress.
 pub(super) struct ReportSender {
-    context: Context,
+    service: Service,
     serving: Serving<ReportChunk>,
     runtime: Handle,
     order: SortOrder,
@@ -50,9 +50,9 @@ pub(super) struct ReportSender {
 }
 
 impl ReportSender {
-    pub fn new(context: Context, serving: Serving<ReportChunk>, order: SortOrder) -> Self {
+    pub fn new(service: Service, serving: Serving<ReportChunk>, order: SortOrder) -> Self {
         Self {
-            context,
+            service,
             serving,
             runtime: Handle::current(),
             order,
@@ -64,15 +64,15 @@ impl ReportSender {
 
     /// Copies the data that the report needs, and sends the report from the copy.
     pub async fn run(self, query: ReportQuery, freshness: Freshness) {
-        let spool = self.context.node.upkeep.reports.spool();
+        let spool = self.service.node.upkeep.reports.spool();
         let source = tokio::select! {
-            // The client is gone: stop reading the base too.
+            // The client is gone: stop reading the database too.
             () = self.serving.abandoned() => return,
-            source = self.context.report_source(&query, &spool) => source,
+            source = self.service.report_source(&query, &spool) => source,
         };
         let source = match source {
             Ok(source) => source,
-            Err(status) => return self.serving.end(status),
+            Err(why) => return self.serving.end(why),
         };
         let header = super::header(&query.machines, &source, freshness);
         let span = tracing::Span::current();
@@ -174,7 +174,7 @@ impl ReportSender {
     ) -> Result<(), ReportError> {
         while !window.is_empty() {
             self.check()?;
-            let view = self.context.node.view()?;
+            let view = self.service.node.view()?;
             if window.is_overtaken(&view).map_err(NodeError::State)? {
                 return Err(ReportError(overtaken()));
             }
@@ -243,10 +243,10 @@ impl ReportSender {
         self.runtime.block_on(self.serving.send(ReportChunk { part: Some(part) })).map_err(ReportError)
     }
 
-    /// Checks whether the report may continue. It can last long after its client was admitted.
+    /// Checks whether the report may continue. It can last long after its client was authorised.
     fn check(&self) -> Result<(), ReportError> {
         if self.serving.is_abandoned() {
-            return Err(ReportError(Status::cancelled("nobody reads it any more")));
+            return Err(ReportError(ServiceError::cancelled("nobody reads it any more")));
         }
         self.serving.check().map_err(ReportError)
     }

@@ -5,7 +5,6 @@ use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, json_response};
 use crate::domain::policy::Operation;
-use crate::proto::access_service_server::AccessService as _;
 use crate::proto::{
     ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, MachineFacts, PersonFacts,
     ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
@@ -16,9 +15,9 @@ use crate::proto::{
     params(("id" = String, Path, description = "Any name of the machine, or its serial number.", example = "PC-0001")),
     responses((status = OK, description = "The machine.", body = MachineFacts)))]
 pub(super) async fn show_machine(call: ApiCall) -> ApiResult {
-    let request =
-        call.request(Operation::ReadAssignments, ShowMachineRequest { machine: call.incoming.id.clone() });
-    Ok(json_response(call.context().show_machine(request).await?.get_ref()))
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ShowMachineRequest { machine: call.http.id.clone() };
+    Ok(json_response(&call.service().show_machine(&caller, request).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -44,12 +43,12 @@ struct ChangeBody {
     request_body = ChangeBody,
     responses((status = OK, description = "The machine after the change.", body = MachineFacts)))]
 pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
-    let ChangeBody { change, target, reason, dry_run } = call.incoming.json()?;
-    let (request_id, machine) = (call.request_id(), call.incoming.id.clone());
+    let ChangeBody { change, target, reason, dry_run } = call.http.json()?;
+    let (request_id, machine) = (call.request_id(), call.http.id.clone());
     let (target, reason) = (target.unwrap_or_default(), reason.unwrap_or_default());
     let message = ChangeMachineRequest { request_id, machine, change, target, reason, dry_run };
     Ok(json_response(
-        call.context().change_machine(call.request(Operation::ChangeAssignments, message)).await?.get_ref(),
+        &call.service().change_machine(&call.caller(Operation::ChangeAssignments), message).await?,
     ))
 }
 
@@ -59,9 +58,9 @@ pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
     responses((status = OK, description = "Those of 256 machines. Go on until next is null.", body = ListLapsedResponse)))]
 pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
     let [after] = call.parameters(["after"])?;
-    let request =
-        call.request(Operation::ReadAssignments, ListLapsedRequest { after: after.unwrap_or_default() });
-    Ok(json_response(call.context().list_lapsed(request).await?.get_ref()))
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ListLapsedRequest { after: after.unwrap_or_default() };
+    Ok(json_response(&call.service().list_lapsed(&caller, request).await?))
 }
 
 /// The names, the account and the machines of a person
@@ -69,9 +68,9 @@ pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
     params(("id" = String, Path, description = "Any name of the person.", example = "user1@corp.example")),
     responses((status = OK, description = "The person.", body = PersonFacts)))]
 pub(super) async fn show_person(call: ApiCall) -> ApiResult {
-    let request =
-        call.request(Operation::ReadAssignments, ShowPersonRequest { name: call.incoming.id.clone() });
-    Ok(json_response(call.context().show_person(request).await?.get_ref()))
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ShowPersonRequest { name: call.http.id.clone() };
+    Ok(json_response(&call.service().show_person(&caller, request).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -88,10 +87,10 @@ struct ReleaseBody {
     request_body = ReleaseBody,
     responses((status = OK, description = "What is left under the name.", body = PersonFacts)))]
 pub(super) async fn release_person(call: ApiCall) -> ApiResult {
-    let ReleaseBody { keep_machines } = call.incoming.json()?;
+    let ReleaseBody { keep_machines } = call.http.json()?;
     let message =
-        ReleasePersonRequest { request_id: call.request_id(), name: call.incoming.id.clone(), keep_machines };
+        ReleasePersonRequest { request_id: call.request_id(), name: call.http.id.clone(), keep_machines };
     Ok(json_response(
-        call.context().release_person(call.request(Operation::ChangeAssignments, message)).await?.get_ref(),
+        &call.service().release_person(&call.caller(Operation::ChangeAssignments), message).await?,
     ))
 }

@@ -5,7 +5,6 @@ use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, json_response};
 use crate::domain::policy::Operation;
-use crate::proto::correction_service_server::CorrectionService as _;
 use crate::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ListDeparturesRequest, ListDeparturesResponse,
     MachineFacts,
@@ -31,11 +30,11 @@ struct KeyChangeBody {
     request_body = KeyChangeBody,
     responses((status = OK, description = "The machine of the key after the change.", body = MachineFacts)))]
 pub(super) async fn change_key(call: ApiCall) -> ApiResult {
-    let KeyChangeBody { change, machine, reason, dry_run } = call.incoming.json()?;
-    let (request_id, key_id) = (call.request_id(), call.incoming.id.clone());
+    let KeyChangeBody { change, machine, reason, dry_run } = call.http.json()?;
+    let (request_id, key_id) = (call.request_id(), call.http.id.clone());
     let (machine, reason) = (machine.unwrap_or_default(), reason.unwrap_or_default());
     let message = ChangeKeyRequest { request_id, key_id, change, machine, reason, dry_run };
-    Ok(json_response(call.context().change_key(call.request(Operation::Correct, message)).await?.get_ref()))
+    Ok(json_response(&call.service().change_key(&call.caller(Operation::Correct), message).await?))
 }
 
 /// List the machines that are retired or lost
@@ -44,9 +43,9 @@ pub(super) async fn change_key(call: ApiCall) -> ApiResult {
     responses((status = OK, description = "A page, which may be empty. Go on until next is null.", body = ListDeparturesResponse)))]
 pub(super) async fn list_departures(call: ApiCall) -> ApiResult {
     let [after] = call.parameters(["after"])?;
-    let request =
-        call.request(Operation::ReadAssignments, ListDeparturesRequest { after: after.unwrap_or_default() });
-    Ok(json_response(call.context().list_departures(request).await?.get_ref()))
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ListDeparturesRequest { after: after.unwrap_or_default() };
+    Ok(json_response(&call.service().list_departures(&caller, request).await?))
 }
 
 /// One step of a correction that may concern every machine.
@@ -66,10 +65,8 @@ pub(super) struct StepBody {
     request_body = StepBody,
     responses((status = OK, description = "One step. Go on until next is null.", body = CorrectionStep)))]
 pub(super) async fn forget_person(call: ApiCall) -> ApiResult {
-    let StepBody { after, dry_run } = call.incoming.json()?;
+    let StepBody { after, dry_run } = call.http.json()?;
     let message =
-        ForgetPersonRequest { name: call.incoming.id.clone(), after: after.unwrap_or_default(), dry_run };
-    Ok(json_response(
-        call.context().forget_person(call.request(Operation::Correct, message)).await?.get_ref(),
-    ))
+        ForgetPersonRequest { name: call.http.id.clone(), after: after.unwrap_or_default(), dry_run };
+    Ok(json_response(&call.service().forget_person(&call.caller(Operation::Correct), message).await?))
 }

@@ -2,7 +2,6 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
@@ -12,17 +11,15 @@ use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::tally::DAY_MS;
 use crate::proto::json::{JournalReport, RevealDetails};
-use crate::proto::policy_service_server::PolicyService as _;
-use crate::proto::recovery_service_server::RecoveryService as _;
 use crate::proto::{
     Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
 };
-use crate::rpc::desk::ListedRequest;
-use crate::rpc::{now, wire};
 use crate::seal::receipt::disclosure::DisclosureReceipt;
 use crate::secret::Secret;
+use crate::service::desk::ListedRequest;
+use crate::service::{ServiceError, now, wire};
 
-/// Room for a reveal without its secret and package: the users of the machine, and the receipt.
+/// Bytes for a reveal without its secret and package: the users of the machine, and the receipt.
 const DETAILS_BYTES: usize = 32 * 1024;
 
 #[derive(Serialize, ToSchema)]
@@ -40,9 +37,10 @@ struct CallerAnswer {
 /// Who the caller is, and which reasons it may give
 #[utoipa::path(get, path = "/api/v1/me", responses((status = OK, description = "The caller.", body = CallerAnswer)))]
 pub(super) async fn me(call: ApiCall) -> ApiResult {
-    let caller = call.context().admit(&call.request(Operation::Find, ()), Operation::Find)?;
-    call.context().catch_up().await;
-    let view = call.context().node.view()?;
+    let caller = call.caller(Operation::Find);
+    call.service().authorize(&caller, Operation::Find)?;
+    call.service().catch_up().await;
+    let view = call.service().node.view()?;
     let reasons = lookup::policy(&view)?.reasons;
     Ok(json_response(&CallerAnswer {
         identities: call.account.identities().map(ToString::to_string).collect(),
@@ -82,9 +80,9 @@ pub(super) async fn find(call: ApiCall) -> ApiResult {
         min_index: 0,
     };
     if consistency.is_none() {
-        call.context().catch_up().await;
+        call.service().catch_up().await;
     }
-    Ok(json_response(call.context().find(call.request(Operation::Find, message)).await?.get_ref()))
+    Ok(json_response(&call.service().find(&call.caller(Operation::Find), message).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -120,12 +118,13 @@ struct RevealAnswer<'a> {
     request_body = RevealBody,
     responses((status = OK, description = "The key.", body = RevealAnswer<'_>)))]
 pub(super) async fn reveal(call: ApiCall) -> ApiResult {
-    let RevealBody { reason, user, package } = call.incoming.json()?;
-    let (request_id, key_id, user) = (call.request_id(), call.incoming.id.clone(), user.unwrap_or_default());
-    let request =
-        call.request(Operation::Recover, RecoverRequest { request_id, key_id, reason, user, package });
-    let revealed = call.context().recover(request).await?.into_inner();
-    let secret = str::from_utf8(&revealed.secret).map_err(|_| Status::internal("the secret is not text"))?;
+    let RevealBody { reason, user, package } = call.http.json()?;
+    let (request_id, key_id, user) = (call.request_id(), call.http.id.clone(), user.unwrap_or_default());
+    let caller = call.caller(Operation::Recover);
+    let request = RecoverRequest { request_id, key_id, reason, user, package };
+    let revealed = call.service().recover(&caller, request).await?;
+    let secret =
+        str::from_utf8(&revealed.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
     let package = Zeroizing::new(BASE64.encode(&revealed.package));
     let answer = RevealAnswer {
         secret,
@@ -202,18 +201,21 @@ impl From<ListedRequest> for RequestObject {
 /// List the caller's own requests for keys
 #[utoipa::path(get, path = "/api/v1/requests", responses((status = OK, description = "The requests.", body = RequestsAnswer)))]
 pub(super) async fn requests(call: ApiCall) -> ApiResult {
-    list(&call, call.account.requests(&call.incoming)).await
+    list(&call, call.account.requests(&call.http)).await
 }
 
 /// List the requests that need or needed a second person
 #[utoipa::path(get, path = "/api/v1/approvals", responses((status = OK, description = "The requests.", body = RequestsAnswer)))]
 pub(super) async fn approvals(call: ApiCall) -> ApiResult {
-    list(&call, call.context().approval_requests(call.request(Operation::Approve, ()))).await
+    list(&call, call.service().approval_requests(&call.caller(Operation::Approve))).await
 }
 
-async fn list(call: &ApiCall, read: impl Future<Output = Result<Vec<ListedRequest>, Status>>) -> ApiResult {
-    let consistency = if call.context().catch_up().await { "quorum" } else { "local" };
-    let freshness = wire::freshness(&call.context().node, consistency);
+async fn list(
+    call: &ApiCall,
+    read: impl Future<Output = Result<Vec<ListedRequest>, ServiceError>>,
+) -> ApiResult {
+    let consistency = if call.service().catch_up().await { "quorum" } else { "local" };
+    let freshness = wire::freshness(&call.service().node, consistency);
     Ok(json_response(&RequestsAnswer {
         requests: read.await?.into_iter().map(Into::into).collect(),
         freshness,
@@ -239,11 +241,11 @@ struct DecisionAnswer<'a> {
     request_body = DecisionBody,
     responses((status = OK, description = "The decision is on record.", body = DecisionAnswer<'_>)))]
 pub(super) async fn decide(call: ApiCall) -> ApiResult {
-    let DecisionBody { granted } = call.incoming.json()?;
+    let DecisionBody { granted } = call.http.json()?;
     let message =
-        DecideApprovalRequest { request_id: call.request_id(), approval: call.incoming.id.clone(), granted };
-    let request = call.incoming.request(call.account.approver(call.context())?, message);
-    let decided = call.context().decide_approval(request).await?.into_inner();
+        DecideApprovalRequest { request_id: call.request_id(), approval: call.http.id.clone(), granted };
+    let caller = call.http.caller(call.account.approver(call.service())?);
+    let decided = call.service().decide_approval(&caller, message).await?;
     let journal = JournalReport::of(&decided.journal, decided.journal_sequence);
     Ok(json_response(&DecisionAnswer { granted, journal, freshness: decided.freshness }))
 }

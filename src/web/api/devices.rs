@@ -5,22 +5,19 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 use utoipa::ToSchema;
 
-use super::{ApiCall, ApiResult, Incoming, Web, json_response, number};
+use super::{ApiCall, ApiResult, HttpRequest, Web, json_response, number};
 use crate::domain::ids::{Invalid, Timestamp};
 use crate::domain::policy::Operation;
-use crate::proto::compliance_service_server::ComplianceService as _;
-use crate::proto::enrolment_service_server::EnrolmentService as _;
-use crate::proto::escrow_service_server::EscrowService as _;
 use crate::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, PutComplianceRequest, RotationRequest, RotationResponse,
 };
-use crate::rpc::refusals::{DeviceAttempt, DeviceRequest};
 use crate::seal::receipt::{EscrowStatement, Receipt};
 use crate::secret::Secret;
+use crate::service::ServiceError;
+use crate::service::refusals::{DeviceAttempt, DeviceRequest};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -49,21 +46,21 @@ struct EnrolAnswer {
 #[utoipa::path(post, path = "/api/v1/enrolments", request_body = EnrolBody, security(()),
     responses((status = OK, description = "The device is enrolled.", body = EnrolAnswer)))]
 pub(super) async fn enrol(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
-    let incoming = Incoming::read(web, request).await;
-    let (context, source) = (&incoming.web.context, incoming.source());
-    let message = enrol_request(&incoming).map_err(Status::from).inspect_err(|error| {
+    let http = HttpRequest::read(web, request).await;
+    let (service, source) = (&http.web.service, http.source());
+    let message = enrol_request(&http).map_err(ServiceError::from).inspect_err(|error| {
         let (request, source) = (DeviceRequest::Enrolment, &source);
-        context
+        service
             .record_refusal(&DeviceAttempt { request, machine: "", source, is_authenticated: false }, error);
     })?;
-    let issued = context.enrol_device(source, message).await?;
+    let issued = service.enrol_device(source, message).await?;
     let [certificates, authorities] = [issued.certificates, issued.authorities]
         .map(|list| list.iter().map(|der| BASE64.encode(der)).collect());
     Ok(json_response(&EnrolAnswer { certificates, authorities }))
 }
 
-fn enrol_request(incoming: &Incoming) -> Result<EnrolRequest, Invalid> {
-    let EnrolBody { machine, request, enrolment_key } = incoming.json()?;
+fn enrol_request(http: &HttpRequest) -> Result<EnrolRequest, Invalid> {
+    let EnrolBody { machine, request, enrolment_key } = http.json()?;
     // In PEM, the label stands between two runs of hyphens, and the content follows.
     let base64: String = request.split("-----").nth(2).unwrap_or(&request).split_whitespace().collect();
     let request = BASE64.decode(base64.as_bytes()).map_err(|_| Invalid::new("request", "PEM or base64"))?;
@@ -76,8 +73,9 @@ fn enrol_request(incoming: &Incoming) -> Result<EnrolRequest, Invalid> {
 #[utoipa::path(get, path = "/api/v1/enrolments/refused",
     responses((status = OK, description = "The list of this node.", body = ListRefusalsResponse)))]
 pub(super) async fn list_refusals(call: ApiCall) -> ApiResult {
-    let request = call.request(Operation::ReadAssignments, ListRefusalsRequest {});
-    Ok(json_response(call.context().list_refusals(request).await?.get_ref()))
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ListRefusalsRequest {};
+    Ok(json_response(&call.service().list_refusals(&caller, request).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -125,8 +123,7 @@ struct ReceiptSchema {
 #[utoipa::path(post, path = "/api/v1/keys", request_body = EscrowBody,
     responses((status = OK, description = "The key is stored.", body = ReceiptSchema)))]
 pub(super) async fn escrow(call: ApiCall) -> ApiResult {
-    let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } =
-        call.incoming.json()?;
+    let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } = call.http.json()?;
     let (secret, package) = (Secret::from(secret), Secret::from(package.unwrap_or_default()));
     let message = EscrowRequest {
         package: BASE64.decode(package.expose()).map_err(|_| Invalid::new("package", "base64"))?,
@@ -140,9 +137,11 @@ pub(super) async fn escrow(call: ApiCall) -> ApiResult {
         pending,
         ..EscrowRequest::default()
     };
-    let receipt = call.context().escrow(call.request(Operation::Escrow, message)).await?.into_inner().receipt;
+    let receipt = call.service().escrow(&call.caller(Operation::Escrow), message).await?.receipt;
     let receipt = receipt.and_then(|receipt| Receipt::try_from(receipt).ok());
-    Ok(json_response(&receipt.ok_or_else(|| Status::internal("the key is stored, but it has no receipt"))?))
+    Ok(json_response(
+        &receipt.ok_or_else(|| ServiceError::internal("the key is stored, but it has no receipt"))?,
+    ))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -160,10 +159,9 @@ struct ConfirmBody {
     request_body = ConfirmBody,
     responses((status = OK, description = "The key is the one in use.", body = ConfirmKeyResponse)))]
 pub(super) async fn confirm(call: ApiCall) -> ApiResult {
-    let ConfirmBody { machine } = call.incoming.json()?;
-    let message =
-        ConfirmKeyRequest { request_id: call.request_id(), machine, key_id: call.incoming.id.clone() };
-    Ok(json_response(call.context().confirm_key(call.request(Operation::Escrow, message)).await?.get_ref()))
+    let ConfirmBody { machine } = call.http.json()?;
+    let message = ConfirmKeyRequest { request_id: call.request_id(), machine, key_id: call.http.id.clone() };
+    Ok(json_response(&call.service().confirm_key(&call.caller(Operation::Escrow), message).await?))
 }
 
 /// Ask which keys the device must replace or confirm
@@ -176,8 +174,8 @@ pub(super) async fn confirm(call: ApiCall) -> ApiResult {
 pub(super) async fn rotation(call: ApiCall) -> ApiResult {
     let [min_index] = call.parameters(["min_index"])?;
     let message =
-        RotationRequest { machine: call.incoming.id.clone(), min_index: number("min_index", min_index)? };
-    Ok(json_response(call.context().rotation(call.request(Operation::Escrow, message)).await?.get_ref()))
+        RotationRequest { machine: call.http.id.clone(), min_index: number("min_index", min_index)? };
+    Ok(json_response(&call.service().rotation(&call.caller(Operation::Escrow), message).await?))
 }
 
 #[derive(Serialize, ToSchema)]
@@ -200,8 +198,8 @@ struct ReportAnswer {
     request_body(content = ref("#/components/schemas/ComplianceDocument"), content_type = "application/json"),
     responses((status = OK, description = "The document is stored.", body = ReportAnswer)))]
 pub(super) async fn report(call: ApiCall) -> ApiResult {
-    let message = PutComplianceRequest { document: call.incoming.text()?.to_string() };
-    let stored = call.context().put(call.request(Operation::ReportCompliance, message)).await?.into_inner();
+    let message = PutComplianceRequest { document: call.http.text()?.to_string() };
+    let stored = call.service().put_compliance(&call.caller(Operation::ReportCompliance), message).await?;
     let outcome = stored.outcome.unwrap_or_default();
     Ok(json_response(&ReportAnswer {
         machine: outcome.machine,

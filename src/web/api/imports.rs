@@ -12,7 +12,6 @@ use crate::domain::ids::{Invalid, MachineId, RequestId, Timestamp};
 use crate::domain::policy::Operation;
 use crate::domain::reports::ReportKind;
 use crate::metadata::TraceId;
-use crate::proto::correction_service_server::CorrectionService as _;
 use crate::proto::escrow_many_answer::Answer;
 use crate::proto::{
     CorrectionStep, EscrowManyAnswer, EscrowManyRequest, EscrowRequest, ImportNotes, ListImportsRequest,
@@ -126,8 +125,8 @@ impl KeysBody {
 #[utoipa::path(post, path = "/api/v1/imports", request_body = KeysBody,
     responses((status = OK, description = "The answer to each key.", body = ImportAnswer)))]
 pub(super) async fn import_keys(call: ApiCall) -> ApiResult {
-    let message = EscrowManyRequest { records: call.incoming.json::<KeysBody>()?.records()? };
-    let answers = call.context().import_some_keys(call.request(Operation::EscrowMany, message)).await?;
+    let message = EscrowManyRequest { records: call.http.json::<KeysBody>()?.records()? };
+    let answers = call.service().import_some_keys(&call.caller(Operation::EscrowMany), message).await?;
     let answer = |EscrowManyAnswer { answer }| match answer {
         Some(Answer::Kept(kept)) => ImportedKeyAnswer {
             key_id: Some(kept.key_id),
@@ -150,10 +149,7 @@ pub(super) async fn import_keys(call: ApiCall) -> ApiResult {
 pub(super) async fn list_imports(call: ApiCall) -> ApiResult {
     call.parameters([])?;
     Ok(json_response(
-        call.context()
-            .list_imports(call.request(Operation::ListImports, ListImportsRequest {}))
-            .await?
-            .get_ref(),
+        &call.service().list_imports(&call.caller(Operation::ListImports), ListImportsRequest {}).await?,
     ))
 }
 
@@ -163,22 +159,18 @@ pub(super) async fn list_imports(call: ApiCall) -> ApiResult {
     request_body = StepBody,
     responses((status = OK, description = "One step. Go on until next is null.", body = CorrectionStep)))]
 pub(super) async fn undo_import(call: ApiCall) -> ApiResult {
-    let StepBody { after, dry_run } = call.incoming.json()?;
+    let StepBody { after, dry_run } = call.http.json()?;
     let message =
-        UndoImportRequest { import: call.incoming.id.clone(), after: after.unwrap_or_default(), dry_run };
-    Ok(json_response(
-        call.context().undo_import(call.request(Operation::UndoImport, message)).await?.get_ref(),
-    ))
+        UndoImportRequest { import: call.http.id.clone(), after: after.unwrap_or_default(), dry_run };
+    Ok(json_response(&call.service().undo_import(&call.caller(Operation::UndoImport), message).await?))
 }
 
 /// Prove that the cluster has these keys
 #[utoipa::path(post, path = "/api/v1/verifications", request_body = KeysBody,
     responses((status = OK, description = "The answer to each key. Nothing is changed.", body = VerifyKeysResponse)))]
 pub(super) async fn verify_keys(call: ApiCall) -> ApiResult {
-    let message = VerifyKeysRequest { records: call.incoming.json::<KeysBody>()?.records()? };
-    Ok(json_response(
-        call.context().verify_keys(call.request(Operation::EscrowMany, message)).await?.get_ref(),
-    ))
+    let message = VerifyKeysRequest { records: call.http.json::<KeysBody>()?.records()? };
+    Ok(json_response(&call.service().verify_keys(&call.caller(Operation::EscrowMany), message).await?))
 }
 
 /// The machines with imported keys as CSV, and whether their devices have proved them

@@ -1,4 +1,5 @@
-//! The JSON API under `/api/v1`. Its answers and errors have the fields that the command line prints as JSON.
+//! The JSON API under `/api/v1`. Its OpenAPI document describes the answers. Some of their fields differ from
+//! those that the command line prints as JSON; both forms are released.
 //!
 //! A caller shows a client certificate or a bearer token. Cookies do not count here.
 
@@ -21,7 +22,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tonic::Status;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -30,14 +30,14 @@ use uuid::Uuid;
 use super::Web;
 use super::account::Account;
 use super::failure::{classify, failed};
-use super::incoming::Incoming;
+use super::http_request::HttpRequest;
 use super::oidc::OidcError;
 use crate::domain::ids::{Invalid, RequestId};
 use crate::domain::json;
 use crate::domain::policy::Operation;
-use crate::metadata::{APPROVAL_KEY, HINT_KEY, TraceId};
-use crate::rpc::Context;
-use crate::rpc::status::detail;
+use crate::metadata::TraceId;
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError};
 use crate::text::Utf8;
 
 /// The header that makes a repeated request take effect once.
@@ -86,17 +86,17 @@ pub(super) fn router() -> Router<Arc<Web>> {
     router
         .route("/api/v1/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async move || {
-            ApiError(Status::unimplemented(format!("no such method: {see}")))
+            ApiError(ServiceError::unimplemented(format!("no such method: {see}")))
         })
         .route(
             "/api/{*rest}",
-            any(async move || ApiError(Status::not_found(format!("no such route: {see}")))),
+            any(async move || ApiError(ServiceError::not_found(format!("no such route: {see}")))),
         )
 }
 
 /// A request by an authenticated caller. The operation decides whether the caller may make it.
 struct ApiCall {
-    incoming: Incoming,
+    http: HttpRequest,
     account: Account,
 }
 
@@ -105,53 +105,56 @@ impl FromRequest<Arc<Web>> for ApiCall {
 
     fn from_request(request: Request, web: &Arc<Web>) -> impl Future<Output = Result<Self, ApiError>> + Send {
         futures_util::FutureExt::boxed(async {
-            let incoming = Incoming::read(web.clone(), request).await;
-            Ok(Self { account: authenticate(&incoming).await?, incoming })
+            let http = HttpRequest::read(web.clone(), request).await;
+            Ok(Self { account: authenticate(&http).await?, http })
         })
     }
 }
 
-async fn authenticate(incoming: &Incoming) -> Result<Account, Status> {
-    if incoming.is_from_another_site() {
-        return Err(Status::permission_denied("pages of other sites may not call this API"));
+async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
+    if http.is_from_another_site() {
+        return Err(ServiceError::permission_denied("pages of other sites may not call this API"));
     }
     let missing =
-        || Status::unauthenticated("show a client certificate, or send Authorization: Bearer TOKEN");
-    let Some(authorization) = incoming.header("authorization") else {
-        return incoming.certified()?.cloned().map(Account::from).ok_or_else(missing);
+        || ServiceError::unauthenticated("show a client certificate, or send Authorization: Bearer TOKEN");
+    let Some(authorization) = http.header("authorization") else {
+        return http.certified()?.cloned().map(Account::from).ok_or_else(missing);
     };
     let (_, token) = authorization
         .split_once(' ')
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
         .ok_or_else(missing)?;
-    let Web { context, provider: Some(provider), .. } = &*incoming.web else {
-        return Err(Status::unauthenticated("this node has no identity provider: show a client certificate"));
+    let Web { service, provider: Some(provider), .. } = &*http.web else {
+        return Err(ServiceError::unauthenticated(
+            "this node has no identity provider: show a client certificate",
+        ));
     };
     let account =
-        provider.bearer(token.trim(), &context.tls.identity().cluster).await.map_err(
+        provider.bearer(token.trim(), &service.tls.identity().cluster).await.map_err(
             |error| match error {
-                OidcError::Down(_) => Status::unavailable(error.to_string()),
-                OidcError::Clock | OidcError::Refused(_) => Status::unauthenticated(error.to_string()),
+                OidcError::Down(_) => ServiceError::unavailable(error.to_string()),
+                OidcError::Clock | OidcError::Refused(_) => ServiceError::unauthenticated(error.to_string()),
                 OidcError::Name(_) | OidcError::NoRole(_) | OidcError::TooManyGroups => {
-                    Status::permission_denied(error.to_string())
+                    ServiceError::permission_denied(error.to_string())
                 }
             },
         )?;
-    Ok(account.bound(incoming).await??)
+    Ok(account.bound(http).await??)
 }
 
 impl ApiCall {
-    fn context(&self) -> &Context {
-        &self.incoming.web.context
+    fn service(&self) -> &Service {
+        &self.http.web.service
     }
 
-    fn request<T>(&self, operation: Operation, message: T) -> tonic::Request<T> {
-        self.incoming.request(self.account.acting(operation), message)
+    /// The client, in the role for `operation`.
+    fn caller(&self, operation: Operation) -> Caller {
+        self.http.caller(self.account.acting(operation))
     }
 
     /// The id of the request. An idempotency key counts for one caller, so two callers may choose the same one.
     fn request_id(&self) -> String {
-        match self.incoming.head.headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty()) {
+        match self.http.head.headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty()) {
             Some(key) => RequestId::derived(&[self.account.first.to_string().as_bytes(), key.as_bytes()]),
             None => RequestId(Uuid::new_v4()),
         }
@@ -161,7 +164,7 @@ impl ApiCall {
     /// The values of these parameters in the query. Any other is refused: a misspelt filter must not be ignored.
     fn parameters<const N: usize>(&self, names: [&str; N]) -> Result<[Option<String>; N], Invalid> {
         let mut values = [const { None }; N];
-        for (name, value) in self.incoming.query() {
+        for (name, value) in self.http.query() {
             let place =
                 names.iter().position(|known| *known == name).filter(|place| values[*place].is_none());
             let place = place
@@ -172,7 +175,7 @@ impl ApiCall {
     }
 }
 
-impl Incoming {
+impl HttpRequest {
     /// The body as text. It may be a file that Windows PowerShell has written, in UTF-16.
     fn text(&self) -> Result<zeroize::Zeroizing<String>, Invalid> {
         let text = std::io::read_to_string(Utf8::new(&self.body.clone()?[..]));
@@ -202,9 +205,9 @@ fn json_bytes(body: Bytes) -> Response {
     ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-struct ApiError(Status);
+struct ApiError(ServiceError);
 
-impl<E: Into<Status>> From<E> for ApiError {
+impl<E: Into<ServiceError>> From<E> for ApiError {
     fn from(error: E) -> Self {
         Self(error.into())
     }
@@ -234,12 +237,12 @@ struct ErrorObject {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let approval = detail(&self.0, APPROVAL_KEY).map(str::to_owned);
+        let approval = self.0.approval().map(|approval| approval.to_string());
         let hint = match approval {
             Some(_) => {
                 Some("once it is approved, send the same body again, with a new Idempotency-Key or none")
             }
-            None => detail(&self.0, HINT_KEY),
+            None => self.0.hint(),
         };
         let error = ErrorObject {
             code: classify(&self.0).1,

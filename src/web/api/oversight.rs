@@ -5,7 +5,6 @@ use std::time::Duration;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tonic::Status;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
@@ -13,7 +12,8 @@ use super::{ApiCall, ApiResult, json_response};
 use crate::domain::ids::Invalid;
 use crate::domain::policy::Operation;
 use crate::proto::ListExemptionsResponse;
-use crate::rpc::chain::ChainState;
+use crate::service::ServiceError;
+use crate::service::chain::ChainState;
 use crate::web::oversight::audit::TrailAnswer;
 use crate::web::oversight::cluster::ClusterAnswer;
 use crate::web::oversight::fleet::FleetAnswer;
@@ -27,21 +27,21 @@ const COUNT_PATIENCE: Duration = Duration::from_secs(120);
 
 impl ApiCall {
     pub(super) fn overseer(&self) -> Overseer<'_> {
-        Overseer { incoming: &self.incoming, account: &self.account }
+        Overseer { http: &self.http, account: &self.account }
     }
 
     /// Makes the answer once this node has caught up as far as it can. A header says whether a quorum confirms that.
     pub(super) async fn caught_up(
         &self,
-        answer: impl Future<Output = Result<Response, Status>>,
+        answer: impl Future<Output = Result<Response, ServiceError>>,
     ) -> ApiResult {
-        let consistency = if self.context().catch_up().await { "quorum" } else { "local" };
+        let consistency = if self.service().catch_up().await { "quorum" } else { "local" };
         Ok(with_header(answer.await?, "strongroom-consistency", consistency))
     }
 
     fn document(
         &self,
-        read: impl Future<Output = Result<impl Serialize, Status>>,
+        read: impl Future<Output = Result<impl Serialize, ServiceError>>,
     ) -> impl Future<Output = ApiResult> {
         self.caught_up(Box::pin(async { Ok(json_response(&read.await?)) }))
     }
@@ -112,8 +112,10 @@ pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
     let [filters @ .., sort, after] = texts(&values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);
     let answer = fleet::list(call.overseer(), filters, sort, after, COUNT_PATIENCE);
-    call.document(async { answer.await?.ok_or_else(|| Status::unavailable("the fleet is being counted")) })
-        .await
+    call.document(async {
+        answer.await?.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))
+    })
+    .await
 }
 
 /// The machines as CSV
@@ -132,7 +134,7 @@ pub(super) async fn export_fleet(call: ApiCall) -> ApiResult {
     responses((status = OK, description = "The machine.", body = MachineAnswer)))]
 pub(super) async fn describe_machine(call: ApiCall) -> ApiResult {
     let at = call.parameters(["at"])?;
-    call.document(machine::describe(call.overseer(), &call.incoming.id, texts(&at)[0])).await
+    call.document(machine::describe(call.overseer(), &call.http.id, texts(&at)[0])).await
 }
 
 /// Records of the audit trail, the newest first
@@ -174,7 +176,7 @@ pub(super) async fn describe_cluster(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/policies/{id}", params(("id" = String, Path, pattern = "^(reveals|compliance)$")),
     responses((status = OK, description = "The policy in force.", body = PolicyAnswer)))]
 pub(super) async fn show_policy(call: ApiCall) -> ApiResult {
-    call.document(PolicyKind::named(&call.incoming.id)?.show(call.overseer())).await
+    call.document(PolicyKind::named(&call.http.id)?.show(call.overseer())).await
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -196,8 +198,7 @@ struct VersionAnswer {
 #[utoipa::path(post, path = "/api/v1/policies/{id}", params(("id" = String, Path, pattern = "^(reveals|compliance)$")),
     request_body = PolicyBody, responses((status = OK, description = "The new version.", body = VersionAnswer)))]
 pub(super) async fn set_policy(call: ApiCall) -> ApiResult {
-    let (kind, PolicyBody { policy, replaces }) =
-        (PolicyKind::named(&call.incoming.id)?, call.incoming.json()?);
+    let (kind, PolicyBody { policy, replaces }) = (PolicyKind::named(&call.http.id)?, call.http.json()?);
     let version = kind.set(call.overseer(), call.request_id(), json!(policy).to_string(), replaces).await?;
     Ok(json_response(&VersionAnswer { version }))
 }
@@ -213,7 +214,7 @@ struct PreviewAnswer {
 #[utoipa::path(post, path = "/api/v1/policies/{id}/preview", params(("id" = String, Path, pattern = "^(reveals|compliance)$")),
     request_body = Object, responses((status = OK, description = "The effects.", body = PreviewAnswer)))]
 pub(super) async fn preview_policy(call: ApiCall) -> ApiResult {
-    let (kind, policy) = (PolicyKind::named(&call.incoming.id)?, Value::Object(call.incoming.json()?));
+    let (kind, policy) = (PolicyKind::named(&call.http.id)?, Value::Object(call.http.json()?));
     call.document(async {
         Ok(PreviewAnswer { effects: kind.preview(call.overseer(), &policy.to_string()).await? })
     })
@@ -252,7 +253,7 @@ struct ExemptionAnswer {
 #[utoipa::path(post, path = "/api/v1/exemptions", request_body = ExemptionBody,
     responses((status = OK, description = "It waits for an officer.", body = ExemptionAnswer)))]
 pub(super) async fn request_exemption(call: ApiCall) -> ApiResult {
-    let ExemptionBody { machine, reason, until } = call.incoming.json()?;
+    let ExemptionBody { machine, reason, until } = call.http.json()?;
     let fields = [&machine, &reason, until.as_deref().unwrap_or_default()];
     let exemption = rules::request_exemption(call.overseer(), call.request_id(), fields).await?;
     Ok(json_response(&ExemptionAnswer { exemption }))
@@ -276,12 +277,12 @@ struct RulingBody {
     request_body = RulingBody, responses((status = OK, description = "It is decided.", body = ExemptionAnswer)))]
 pub(super) async fn decide_exemption(call: ApiCall) -> ApiResult {
     let (RulingBody { machine, decision, until, for_good }, exemption) =
-        (call.incoming.json()?, call.incoming.id.clone());
+        (call.http.json()?, call.http.id.clone());
     let until = match until.as_deref().filter(|until| !until.is_empty()) {
         Some(_) if for_good => return Err(Invalid::new("until", "not together with for_good").into()),
         until => until.or(for_good.then_some("")),
     };
-    call.context().catch_up().await;
+    call.service().catch_up().await;
     rules::decide_exemption(call.overseer(), call.request_id(), [&machine, &exemption, &decision], until)
         .await?;
     Ok(json_response(&ExemptionAnswer { exemption }))

@@ -12,7 +12,7 @@ use crate::domain::credential::Subject;
 use crate::domain::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
 use crate::domain::people::STATED_NAMES_MAX;
 use crate::domain::typed::{composed, lower};
-use crate::rpc::bindings::SignIn;
+use crate::service::bindings::SignIn;
 use crate::web::account::{Account, PERSONAL_ROLES};
 
 /// The hosts in the issuers of Entra's clouds.

@@ -16,7 +16,7 @@ use crate::config::provider_url;
 use crate::domain::ids::Timestamp;
 use crate::error::chain;
 use crate::mutex::lock;
-use crate::rpc::now;
+use crate::service::now;
 use crate::web::https;
 
 /// A key that the provider has withdrawn is accepted for this long, or until the provider answers again.

@@ -22,8 +22,8 @@ use super::account::Account;
 use super::form_encoded;
 use crate::config::OidcSettings;
 use crate::domain::ids::{ClusterName, Timestamp};
-use crate::rpc::now;
 use crate::seal::Token;
+use crate::service::now;
 use crate::text::Utf8;
 use crate::tls::{TlsError, read_private};
 

@@ -6,20 +6,20 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use serde_json::Value;
-use tonic::Status;
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, moment, words};
 use crate::domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
 use crate::domain::audit::line;
+use crate::domain::audit::readers::Reader;
 use crate::domain::ids::{Invalid, MachineId, UserName};
 use crate::domain::policy::Operation;
 use crate::domain::tally::DAY_MS;
 use crate::proto::audit_part::Part;
-use crate::proto::audit_service_server::AuditService as _;
 use crate::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
-use crate::rpc::chain::ChainState;
+use crate::service::ServiceError;
+use crate::service::chain::ChainState;
 
 /// The parameters that select records, in the order in which they are passed.
 pub const FILTERS: [&str; 8] = ["since", "until", "actor", "machine", "user", "key", "outcome", "source"];
@@ -61,8 +61,8 @@ pub struct RecordAnswer {
 }
 
 impl RecordAnswer {
-    fn of(stored: &AuditLine) -> Result<Self, Status> {
-        let unreadable = || Status::internal(format!("record {} cannot be read", stored.seq));
+    fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
+        let unreadable = || ServiceError::internal(format!("record {} cannot be read", stored.seq));
         let parsed = line::parse(&stored.line).map_err(|_| unreadable())?.record;
         let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
         let (facts, details) = (Facts::of(&parsed.event), &record["details"]);
@@ -108,11 +108,12 @@ impl RecordAnswer {
 }
 
 /// The newest records up to number `to`, which may be empty.
-pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<TrailAnswer, Status> {
+pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<TrailAnswer, ServiceError> {
     let to =
         given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of a record")))?.unwrap_or(0);
     let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filters)? };
-    let mut parts = by.context().read(by.request(Operation::ReadAudit, message)).await?.into_inner();
+    let mut parts =
+        by.service().read_audit(&by.caller(Operation::ReadAudit), message, Reader::Current).await?;
     let (began, mut answer) = (Instant::now(), TrailAnswer::default());
     while let Some(part) = parts.try_next().await? {
         if let Some(Part::Begin(begin)) = &part.part {
@@ -131,7 +132,7 @@ pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<Trai
 }
 
 /// The selected records as CSV, or the whole trail with its signature, which `audit verify` checks.
-pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Result<Response, Status> {
+pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Result<Response, ServiceError> {
     let is_csv = match format {
         "csv" => true,
         "" | "jsonl" if filters.concat().is_empty() => false,
@@ -141,8 +142,10 @@ pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Resul
             );
         }
     };
-    let parts =
-        by.context().read(by.request(Operation::ReadAudit, read_filter(filters)?)).await?.into_inner();
+    let parts = by
+        .service()
+        .read_audit(&by.caller(Operation::ReadAudit), read_filter(filters)?, Reader::Current)
+        .await?;
     let mut head = 0;
     let pieces = parts.map(move |part| {
         let part = part?.part;
@@ -155,7 +158,7 @@ pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Resul
     download(by, if is_csv { "audit.csv" } else { "audit.jsonl" }, pieces.boxed()).await
 }
 
-fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, Status> {
+fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, ServiceError> {
     match part {
         Some(Part::Begin(_)) if is_csv => Ok(csv_heading(CSV_COLUMNS.map(str::to_owned).into())),
         Some(Part::Page(page)) if is_csv => {
@@ -170,8 +173,8 @@ fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, Status> {
     }
 }
 
-pub async fn chain(by: Overseer<'_>) -> Result<ChainState, Status> {
-    by.context().chain_state(by.request(Operation::ReadAudit, CheckpointsRequest {})).await
+pub async fn chain(by: Overseer<'_>) -> Result<ChainState, ServiceError> {
+    by.service().chain_state(&by.caller(Operation::ReadAudit), CheckpointsRequest {}).await
 }
 
 fn read_filter(

@@ -1,14 +1,13 @@
 //! The nodes, and what to do about each warning.
 
 use serde::Serialize;
-use tonic::Status;
 use utoipa::ToSchema;
 
 use super::{Overseer, UtcTime};
 use crate::domain::policy::Operation;
 use crate::proto::{BackupStatus, NodeStatus, StatusRequest};
-use crate::rpc::now;
-use crate::rpc::remedy::{Concern, advice};
+use crate::service::remedy::{Concern, advice};
+use crate::service::{ServiceError, now};
 
 #[derive(Serialize, ToSchema)]
 pub struct ClusterAnswer {
@@ -54,9 +53,9 @@ pub struct RunningMember {
     pub keys_opened: Option<u64>,
 }
 
-pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, Status> {
+pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
     let (status, warnings) =
-        by.context().status_with_concerns(by.request(Operation::Status, StatusRequest {})).await?;
+        by.service().status_with_concerns(&by.caller(Operation::Status), StatusRequest {}).await?;
     let committed = status.nodes.iter().map(|node| node.committed).max().unwrap_or(0);
     let away = status.nodes.iter().filter(|node| node.voter && !node.reachable).count();
     let member = |node: NodeStatus| MemberAnswer {

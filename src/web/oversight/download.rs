@@ -4,25 +4,25 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, iter, try_unfold};
-use tonic::Status;
 
 use super::Overseer;
 use crate::proto::ReportColumn;
 use crate::proto::csv::{csv_cell, csv_writer};
+use crate::service::ServiceError;
 
 /// Sends `pieces` as a file, up to the one that is marked as the last. An error in the first one is the answer. A later
 /// one breaks the connection, so that nobody takes a part of the file for the whole.
 pub(super) async fn download(
     by: Overseer<'_>,
     name: &str,
-    pieces: BoxStream<'static, Result<(Vec<u8>, bool), Status>>,
-) -> Result<Response, Status> {
-    by.incoming.announce_long_answer();
+    pieces: BoxStream<'static, Result<(Vec<u8>, bool), ServiceError>>,
+) -> Result<Response, ServiceError> {
+    by.http.announce_long_answer();
     let mut pieces = try_unfold(Some(pieces), |rest| async {
         let Some(mut rest) = rest else { return Ok(None) };
         let (piece, is_last) =
-            rest.try_next().await?.ok_or_else(|| Status::internal("the file ends early"))?;
-        Ok::<_, Status>(Some((piece, (!is_last).then_some(rest))))
+            rest.try_next().await?.ok_or_else(|| ServiceError::internal("the file ends early"))?;
+        Ok::<_, ServiceError>(Some((piece, (!is_last).then_some(rest))))
     })
     .boxed();
     let first = pieces.try_next().await?;

@@ -7,7 +7,6 @@ use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use tonic::Status;
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
@@ -18,11 +17,11 @@ use crate::domain::policy::Operation;
 use crate::domain::reports::ReportKind;
 use crate::domain::reports::census::{BY_URGENCY, LineOrder, MachineLine};
 use crate::domain::secrets::check_is_none;
-use crate::proto::compliance_service_server::ComplianceService as _;
 use crate::proto::report_chunk::Part;
 use crate::proto::{ReportFilter, ReportRequest};
-use crate::rpc::report::census::FleetQuery;
-use crate::rpc::report::machine_filter;
+use crate::service::ServiceError;
+use crate::service::report::census::FleetQuery;
+use crate::service::report::machine_filter;
 
 /// The parameters that select computers, in the order in which they are passed.
 pub const FILTERS: [&str; 5] = ["at", "name", "status", "finding", "user"];
@@ -110,7 +109,7 @@ pub async fn list(
     sort: &str,
     after: &str,
     patience: Duration,
-) -> Result<Option<FleetAnswer>, Status> {
+) -> Result<Option<FleetAnswer>, ServiceError> {
     let (filter, order) = (read_filter(filters)?, given(sort, str::parse)?.unwrap_or(LineOrder::Urgency));
     let query = FleetQuery {
         past: past(filters[0])?,
@@ -122,7 +121,7 @@ pub async fn list(
         limit: PAGE_LINES + 1,
         patience,
     };
-    let Some((census, lines)) = by.context().fleet(by.request(Operation::ReadCompliance, query)).await?
+    let Some((census, lines)) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
     else {
         return Ok(None);
     };
@@ -143,7 +142,7 @@ pub async fn list(
     Ok(Some(FleetAnswer {
         at: UtcTime(census.at),
         index: census.index,
-        outdated: by.context().why_outdated(&census)?,
+        outdated: by.service().why_outdated(&census)?,
         total: figures.course.last().map_or(0, |(_, counts)| counts.values().sum()),
         findings: BY_URGENCY.map(count).into(),
         course: course.collect(),
@@ -154,7 +153,7 @@ pub async fn list(
 }
 
 /// A fresh `report enterprise --details` of the selected computers.
-pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, Status> {
+pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, ServiceError> {
     export_report(by, (ReportKind::EnterpriseDetails, "computers.csv"), filters).await
 }
 
@@ -163,14 +162,14 @@ pub async fn export_report(
     by: Overseer<'_>,
     (kind, name): (ReportKind, &str),
     filters: [&str; 5],
-) -> Result<Response, Status> {
+) -> Result<Response, ServiceError> {
     let message = ReportRequest {
         report: kind.to_string(),
         filter: Some(read_filter(filters)?),
         as_of_ms: past(filters[0])?.map(|at| at.0),
         ..ReportRequest::default()
     };
-    let chunks = by.context().report(by.request(Operation::ReadCompliance, message)).await?.into_inner();
+    let chunks = by.service().report(&by.caller(Operation::ReadCompliance), message).await?;
     let pieces = chunks.map_ok(|chunk| match chunk.part {
         Some(Part::Header(header)) => {
             (csv_heading(header.columns.into_iter().map(|column| column.name).collect()), false)

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use futures_util::future::join_all;
 use serde::Serialize;
-use tonic::Status;
 use utoipa::ToSchema;
 
 use super::fleet::MachineSummary;
@@ -18,7 +17,7 @@ use crate::domain::records::{KeyRecord, KeyState};
 use crate::domain::reports::Bundle;
 use crate::domain::reports::census::{MachineLine, MachinePortrait};
 use crate::proto::CustodyRequest;
-use crate::proto::recovery_service_server::RecoveryService as _;
+use crate::service::ServiceError;
 
 /// Most keys and most events in an answer. An earlier `at` shows older ones.
 const LISTED_MAX: usize = 100;
@@ -77,11 +76,12 @@ pub struct HistoryEvent {
     pub detail: String,
 }
 
-pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineAnswer, Status> {
+pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineAnswer, ServiceError> {
     let past = past(at)?;
-    let request = by.request(Operation::ReadCompliance, (MachineId::called(name)?, past));
+    let caller = by.caller(Operation::ReadCompliance);
+    let request = (MachineId::called(name)?, past);
     let (MachinePortrait { line, description, state, mut keys }, bundle) =
-        by.context().portrait(request).await?;
+        by.service().portrait(&caller, request).await?;
     keys.sort_by_key(|(key, state)| (*state == KeyState::Retired, Reverse(key.escrowed_at)));
     let keys = keys.iter().take(LISTED_MAX).enumerate();
     let keys: Vec<_> =
@@ -104,17 +104,17 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
 }
 
 /// The line of the machine with this id, as of now.
-pub async fn summary(by: Overseer<'_>, id: &str) -> Result<MachineSummary, Status> {
+pub async fn summary(by: Overseer<'_>, id: &str) -> Result<MachineSummary, ServiceError> {
     let (portrait, _) =
-        by.context().portrait(by.request(Operation::ReadCompliance, (id.parse()?, None))).await?;
+        by.service().portrait(&by.caller(Operation::ReadCompliance), (id.parse()?, None)).await?;
     Ok(MachineSummary::of(&portrait.line))
 }
 
 async fn describe_key(by: Overseer<'_>, key: &KeyRecord, state: KeyState, is_tried: bool) -> KeptKeyAnswer {
-    let request =
-        by.request(Operation::Custody, CustodyRequest { key_id: key.id.to_string(), secret: Vec::new() });
-    let custody = if is_tried { by.context().custody(request).await.ok() } else { None };
-    let nodes = custody.map(|custody| custody.into_inner().nodes).unwrap_or_default();
+    let caller = by.caller(Operation::Custody);
+    let request = CustodyRequest { key_id: key.id.to_string(), secret: Vec::new() };
+    let custody = if is_tried { by.service().custody(&caller, request).await.ok() } else { None };
+    let nodes = custody.map(|custody| custody.nodes).unwrap_or_default();
     KeptKeyAnswer {
         key_id: key.id.to_string(),
         volume: key.volume.to_string(),
@@ -142,14 +142,18 @@ fn describe_volume(volume: &VolumeState, line: &MachineLine) -> VolumeAnswer {
 }
 
 /// It names no person: who saw a key is in the audit trail, which fewer roles may read.
-fn history(by: Overseer<'_>, bundle: &Bundle, past: Option<Timestamp>) -> Result<Vec<HistoryEvent>, Status> {
+fn history(
+    by: Overseer<'_>,
+    bundle: &Bundle,
+    past: Option<Timestamp>,
+) -> Result<Vec<HistoryEvent>, ServiceError> {
     let event =
         |at, what: &str, detail: String| HistoryEvent { at: UtcTime(at), what: what.to_owned(), detail };
     let mut events = vec![event(bundle.machine.first_seen, "First known to the cluster", String::new())];
     for known in &bundle.keys {
         let (key, history) = (&known.key, &known.history);
         let detail = format!("Key {:.8} of disk {}", key.id.to_string().to_uppercase(), key.volume);
-        let shown_at = by.context().shown_at(known)?;
+        let shown_at = by.service().shown_at(known)?;
         let steps = [
             (Some(key.escrowed_at), "Key stored"),
             (

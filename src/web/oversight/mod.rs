@@ -1,6 +1,6 @@
 //! The fleet, the audit trail, the rules and the cluster, for those who answer for the whole.
 //!
-//! Each function reads the parameters of a request, calls operations of [`rpc`](crate::rpc), and returns a document.
+//! Each function reads the parameters of a request, calls operations of [`service`](crate::service), and returns a document.
 //! The API sends it as JSON, and the portal makes a page of it, so the two cannot disagree.
 
 pub mod access;
@@ -16,35 +16,36 @@ use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
 use super::account::Account;
-use super::incoming::Incoming;
+use super::http_request::HttpRequest;
 use crate::domain::ids::{Invalid, Role, Timestamp};
 use crate::domain::policy::{Operation, allows};
 use crate::domain::tally::DAY_MS;
-use crate::rpc::{Context, now};
+use crate::service::authz::Caller;
+use crate::service::{Service, now};
 
 /// An authenticated request. The operation decides whether the caller may make it.
 #[derive(Clone, Copy)]
 pub struct Overseer<'a> {
-    pub(super) incoming: &'a Incoming,
+    pub(super) http: &'a HttpRequest,
     pub(super) account: &'a Account,
 }
 
 impl<'a> Overseer<'a> {
-    fn context(self) -> &'a Context {
-        &self.incoming.web.context
+    fn service(self) -> &'a Service {
+        &self.http.web.service
     }
 
     /// The plain help desk is shown no users, so any other role of the caller comes first.
-    fn request<T>(self, operation: Operation, message: T) -> tonic::Request<T> {
+    fn caller(self, operation: Operation) -> Caller {
         let wider =
             self.account.identities().find(|own| own.role != Role::Helpdesk && allows(own.role, operation));
-        self.incoming.request(wider.unwrap_or_else(|| self.account.acting(operation)), message)
+        self.http.caller(wider.unwrap_or_else(|| self.account.acting(operation)))
     }
 
     /// Gives the connection more time, unless the operation will refuse the caller.
     pub fn announce_long_answer(self, operation: Operation) {
         if self.may(operation) {
-            self.incoming.announce_long_answer();
+            self.http.announce_long_answer();
         }
     }
 

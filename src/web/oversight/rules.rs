@@ -2,7 +2,6 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use tonic::Status;
 use utoipa::ToSchema;
 
 use super::{Overseer, UtcTime, given, moment, words};
@@ -11,13 +10,12 @@ use crate::domain::ids::MachineId;
 use crate::domain::policy::Operation;
 use crate::domain::policy::document::Policy;
 use crate::domain::tally::DAY_MS;
-use crate::proto::compliance_service_server::ComplianceService as _;
-use crate::proto::policy_service_server::PolicyService as _;
 use crate::proto::{
     DecideExemptionRequest, ListExemptionsRequest, ListExemptionsResponse, RequestExemptionRequest,
     SetCompliancePolicyRequest, SetPolicyRequest,
 };
-use crate::rpc::report::preview::PolicyEffect;
+use crate::service::ServiceError;
+use crate::service::report::preview::PolicyEffect;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PolicyKind {
@@ -48,11 +46,11 @@ pub struct EffectAnswer {
 impl PolicyKind {
     pub const ALL: [Self; 2] = [Self::Reveals, Self::Compliance];
 
-    pub fn named(name: &str) -> Result<Self, Status> {
+    pub fn named(name: &str) -> Result<Self, ServiceError> {
         Self::ALL
             .into_iter()
             .find(|kind| kind.name() == name)
-            .ok_or_else(|| Status::not_found("the policies are reveals and compliance"))
+            .ok_or_else(|| ServiceError::not_found("the policies are reveals and compliance"))
     }
 
     pub fn name(self) -> &'static str {
@@ -62,23 +60,22 @@ impl PolicyKind {
         }
     }
 
-    pub async fn show(self, by: Overseer<'_>) -> Result<PolicyAnswer, Status> {
+    pub async fn show(self, by: Overseer<'_>) -> Result<PolicyAnswer, ServiceError> {
         let (version, policy, set_at_ms, set_by) = match self {
             Self::Reveals => {
-                let shown = by
-                    .context()
-                    .show_policy(by.request(Operation::ShowPolicy, Default::default()))
-                    .await?
-                    .into_inner();
+                let shown =
+                    by.service().show_policy(&by.caller(Operation::ShowPolicy), Default::default()).await?;
                 (shown.version, shown.policy, shown.set_at_ms, shown.set_by)
             }
             Self::Compliance => {
-                let request = by.request(Operation::ReadCompliance, Default::default());
-                let shown = by.context().show_compliance_policy(request).await?.into_inner();
+                let caller = by.caller(Operation::ReadCompliance);
+                let request = Default::default();
+                let shown = by.service().show_compliance_policy(&caller, request).await?;
                 (shown.version, shown.policy, shown.set_at_ms, shown.set_by)
             }
         };
-        let policy = serde_json::from_str(&policy).map_err(|error| Status::internal(error.to_string()))?;
+        let policy =
+            serde_json::from_str(&policy).map_err(|error| ServiceError::internal(error.to_string()))?;
         Ok(PolicyAnswer {
             version,
             policy,
@@ -88,18 +85,18 @@ impl PolicyKind {
     }
 
     /// What `policy` would do to the fleet. Changes nothing.
-    pub async fn preview(self, by: Overseer<'_>, policy: &str) -> Result<Vec<EffectAnswer>, Status> {
+    pub async fn preview(self, by: Overseer<'_>, policy: &str) -> Result<Vec<EffectAnswer>, ServiceError> {
         by.announce_long_answer(Operation::SetPolicy);
         let effects = match self {
             Self::Reveals => {
-                by.context()
-                    .preview_reveals(by.request(Operation::SetPolicy, Policy::from_json(policy)?))
+                by.service()
+                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?)
                     .await?
             }
             Self::Compliance => {
-                let request =
-                    by.request(Operation::SetCompliancePolicy, CompliancePolicy::from_json(policy)?);
-                by.context().preview_compliance(request).await?
+                let caller = by.caller(Operation::SetCompliancePolicy);
+                let request = CompliancePolicy::from_json(policy)?;
+                by.service().preview_compliance(&caller, request).await?
             }
         };
         let in_words = |effect| match effect {
@@ -128,19 +125,18 @@ impl PolicyKind {
         request_id: String,
         policy: String,
         replaces: u64,
-    ) -> Result<u64, Status> {
+    ) -> Result<u64, ServiceError> {
         Ok(match self {
             Self::Reveals => {
-                let request =
-                    by.request(Operation::SetPolicy, SetPolicyRequest { request_id, policy, replaces });
-                by.context().set_policy(request).await?.get_ref().version
+                let caller = by.caller(Operation::SetPolicy);
+                let request = SetPolicyRequest { request_id, policy, replaces };
+                by.service().set_policy(&caller, request).await?.version
             }
             Self::Compliance => {
                 let message = SetCompliancePolicyRequest { request_id, policy, replaces };
-                by.context()
-                    .set_compliance_policy(by.request(Operation::SetCompliancePolicy, message))
+                by.service()
+                    .set_compliance_policy(&by.caller(Operation::SetCompliancePolicy), message)
                     .await?
-                    .get_ref()
                     .version
             }
         })
@@ -153,7 +149,7 @@ pub async fn exemptions(
     machine: &str,
     after: &str,
     waiting: bool,
-) -> Result<ListExemptionsResponse, Status> {
+) -> Result<ListExemptionsResponse, ServiceError> {
     let machine = given(machine, MachineId::called)?.map(String::from).unwrap_or_default();
     let message = ListExemptionsRequest {
         machine,
@@ -162,7 +158,7 @@ pub async fn exemptions(
         revoked: true,
         ..Default::default()
     };
-    Ok(by.context().list_exemptions(by.request(Operation::ReadCompliance, message)).await?.into_inner())
+    by.service().list_exemptions(&by.caller(Operation::ReadCompliance), message).await
 }
 
 /// Returns the id of the request. A day as `until` stands for its end, and an empty text for no end.
@@ -170,15 +166,10 @@ pub async fn request_exemption(
     by: Overseer<'_>,
     request_id: String,
     [machine, reason, until]: [&str; 3],
-) -> Result<String, Status> {
+) -> Result<String, ServiceError> {
     let (machine, until_ms) = (MachineId::called(machine)?.into(), end(until)?);
     let message = RequestExemptionRequest { request_id, machine, reason: reason.to_owned(), until_ms };
-    Ok(by
-        .context()
-        .request_exemption(by.request(Operation::RequestExemption, message))
-        .await?
-        .into_inner()
-        .exemption)
+    Ok(by.service().request_exemption(&by.caller(Operation::RequestExemption), message).await?.exemption)
 }
 
 /// A grant ends as requested if `until` is `None`, or the last day of the request. An empty text stands for no end.
@@ -187,12 +178,13 @@ pub async fn decide_exemption(
     request_id: String,
     [machine, exemption, decision]: [&str; 3],
     until: Option<&str>,
-) -> Result<(), Status> {
+) -> Result<(), ServiceError> {
     let mut until_ms = end(until.unwrap_or_default())?;
     if decision == "grant" && by.may(Operation::DecideExemption) {
         let known = exemptions(by, machine, "", false).await?.exemptions;
         let request = known.iter().find(|known| known.exemption.eq_ignore_ascii_case(exemption));
-        let requested = request.ok_or_else(|| Status::not_found("the machine has no such request"))?.until_ms;
+        let requested =
+            request.ok_or_else(|| ServiceError::not_found("the machine has no such request"))?.until_ms;
         if until.is_none_or(|day| requested.is_some_and(|at| UtcTime::of_ms(at).last_day() == day)) {
             until_ms = requested;
         }
@@ -205,9 +197,9 @@ pub async fn decide_exemption(
         decision: decision.to_owned(),
         until_ms,
     };
-    by.context().decide_exemption(by.request(Operation::DecideExemption, message)).await.map(drop)
+    by.service().decide_exemption(&by.caller(Operation::DecideExemption), message).await.map(drop)
 }
 
-fn end(until: &str) -> Result<Option<u64>, Status> {
+fn end(until: &str) -> Result<Option<u64>, ServiceError> {
     Ok(moment("until", until, DAY_MS)?.map(|at| at.0))
 }

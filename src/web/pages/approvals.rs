@@ -3,20 +3,17 @@
 
 use askama::Template;
 use axum::response::Response;
-use tonic::{Code, Status};
 
 use super::frame::{error_page_titled, render};
+use super::page_request::PageRequest;
 use super::texts::Text;
-use super::visit::Visit;
 use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
 use crate::domain::command::Reveal;
 use crate::domain::ids::{Identity, Role};
 use crate::domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
-use crate::domain::lookup;
-use crate::domain::policy::document::Policy;
-use crate::proto::policy_service_server::PolicyService as _;
 use crate::proto::{DecideApprovalRequest, ListApprovalsRequest};
-use crate::rpc::desk::ListedRequest;
+use crate::service::desk::ListedRequest;
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::with_header;
 
@@ -28,28 +25,29 @@ const ENDED_SHOWN_MAX: usize = 8;
 #[derive(Template)]
 #[template(path = "request.html", config = "src/web/askama.toml")]
 struct RequestPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     listed: &'a ListedRequest,
     steps: &'a ApprovalSteps,
     approvers: Vec<Role>,
 }
 
 /// Shows how the visitor's own request stands.
-pub(super) async fn follow(v: &Visit) -> PageResult {
-    let own = v.signed_in()?.account.requests(&v.incoming).await?;
+pub(super) async fn follow(v: &PageRequest) -> PageResult {
+    let own = v.signed_in()?.account.requests(&v.http).await?;
     let mut own = own.iter().filter_map(|listed| Some((listed, listed.request.approval.as_ref()?)));
-    let found = own.find(|(_, steps)| steps.id.to_string() == v.incoming.id);
+    let found = own.find(|(_, steps)| steps.id.to_string() == v.http.id);
     let Some((listed, steps)) = found else {
-        let unknown = Status::not_found("no such request");
+        let unknown = ServiceError::not_found("no such request");
         return Ok(error_page_titled(v, &unknown, v.t("wait.unknown")));
     };
-    let page = render(&RequestPage { v, listed, steps, approvers: policy(v)?.approval.approvers })?;
+    let page =
+        render(&RequestPage { v, listed, steps, approvers: v.service().policy()?.approval.approvers })?;
     Ok(if listed.request.state == RequestState::Waiting { reloading(v, page) } else { page })
 }
 
 /// Repeats a request word for word, as an approval demands. The form has all of it, so the key can still be saved
 /// when the request is no longer listed.
-pub(super) async fn repeat(v: &Visit) -> PageResult {
+pub(super) async fn repeat(v: &PageRequest) -> PageResult {
     let identity =
         v.identity(if v.field("role") == Role::SelfService.as_str() { END_USER } else { ASKERS })?;
     let (key_id, user) = (v.field("key").parse()?, v.field("user").parse().ok());
@@ -59,20 +57,20 @@ pub(super) async fn repeat(v: &Visit) -> PageResult {
 #[derive(Template)]
 #[template(path = "approvals.html", config = "src/web/askama.toml")]
 struct ApprovalsPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     /// Each request, with the reason why the visitor cannot decide it.
     waiting: Vec<(ListedRequest, Option<Text>)>,
     decided: Vec<ListedRequest>,
     problem: Option<Text>,
 }
 
-pub(super) async fn list(v: &Visit) -> PageResult {
+pub(super) async fn list(v: &PageRequest) -> PageResult {
     list_with(v, None).await
 }
 
-async fn list_with(v: &Visit, problem: Option<Text>) -> PageResult {
-    let (approver, policy) = (v.signed_in()?.account.approver(v.context())?, policy(v)?);
-    let all = v.context().approval_requests(v.incoming.request(approver, ())).await?;
+async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
+    let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
+    let all = v.service().approval_requests(&v.http.caller(approver)).await?;
     let (waiting, mut decided): (Vec<_>, _) =
         all.into_iter().partition(|listed| listed.request.state == RequestState::Waiting);
     decided.truncate(ENDED_SHOWN_MAX);
@@ -87,51 +85,46 @@ async fn list_with(v: &Visit, problem: Option<Text>) -> PageResult {
     Ok(reloading(v, render(&ApprovalsPage { v, waiting: waiting.collect(), decided, problem })?))
 }
 
-pub(super) async fn decide(v: &Visit) -> PageResult {
+pub(super) async fn decide(v: &PageRequest) -> PageResult {
     let (approval, decision) = (v.field("approval"), v.field("granted"));
-    let granted = decision.parse().map_err(|_| Status::invalid_argument("the form has no decision"))?;
+    let granted = decision.parse().map_err(|_| ServiceError::invalid_argument("the form has no decision"))?;
     let message = DecideApprovalRequest {
         request_id: v.request_id(&[approval, decision]),
         approval: approval.to_owned(),
         granted,
     };
-    let request = v.incoming.request(v.signed_in()?.account.approver(v.context())?, message);
-    let Err(error) = v.context().decide_approval(request).await else {
+    let caller = v.http.caller(v.signed_in()?.account.approver(v.service())?);
+    let Err(error) = v.service().decide_approval(&caller, message).await else {
         return Ok(redirect(if v.reloads() { "/approvals" } else { "/approvals?still=1" }));
     };
-    let problem = match error.code() {
-        Code::AlreadyExists | Code::NotFound => "approvals.gone",
-        Code::PermissionDenied => "approvals.not_yours",
+    let problem = match error.kind() {
+        ErrorKind::AlreadyExists | ErrorKind::NotFound => "approvals.gone",
+        ErrorKind::PermissionDenied => "approvals.not_yours",
         _ => return Err(error),
     };
     Ok(failed(list_with(v, Some(v.t(problem))).await?, &error))
 }
 
 /// How many requests wait for a decision that the visitor may make.
-pub(super) async fn count_to_decide(v: &Visit) -> Result<usize, Status> {
+pub(super) async fn count_to_decide(v: &PageRequest) -> Result<usize, ServiceError> {
     if v.identity(APPROVERS).is_err() {
         return Ok(0);
     }
-    let (approver, policy) = (v.signed_in()?.account.approver(v.context())?, policy(v)?);
-    let open =
-        v.context().list_approvals(v.incoming.request(approver, ListApprovalsRequest::default())).await?;
-    let waiting = open.get_ref().approvals.iter().filter(|approval| approval.granted_by.is_empty());
+    let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
+    let open = v.service().list_approvals(&v.http.caller(approver), ListApprovalsRequest::default()).await?;
+    let waiting = open.approvals.iter().filter(|approval| approval.granted_by.is_empty());
     let askers = waiting.filter_map(|approval| approval.asked_by.parse::<Identity>().ok());
     Ok(askers.filter(|asker| policy.may_approve(approver, &asker.person()).is_ok()).count())
 }
 
 /// The open requests of `identity`, then the last few others.
-pub(super) async fn recent(v: &Visit, identity: &Identity) -> Result<Vec<ListedRequest>, Status> {
-    let own = v.context().own_requests(v.incoming.request(identity, ())).await?;
+pub(super) async fn recent(v: &PageRequest, identity: &Identity) -> Result<Vec<ListedRequest>, ServiceError> {
+    let own = v.service().own_requests(&v.http.caller(identity)).await?;
     let (open, ended): (Vec<_>, _) = own.into_iter().partition(|listed| listed.request.state.is_open());
     Ok(open.into_iter().chain(ended.into_iter().take(ENDED_SHOWN_MAX)).collect())
 }
 
-fn policy(v: &Visit) -> Result<Policy, Status> {
-    Ok(lookup::policy(&v.context().node.view()?)?)
-}
-
-fn reloading(v: &Visit, page: Response) -> Response {
+fn reloading(v: &PageRequest, page: Response) -> Response {
     if v.reloads() {
         with_header(page, "refresh", &format!("{RELOAD_SECONDS}; url={}", v.path()))
     } else {
@@ -139,7 +132,7 @@ fn reloading(v: &Visit, page: Response) -> Response {
     }
 }
 
-impl Visit {
+impl PageRequest {
     /// A visitor can stop it: a screen reader begins anew with each reload.
     fn reloads(&self) -> bool {
         self.field("still").is_empty()

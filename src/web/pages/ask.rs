@@ -3,22 +3,21 @@
 //! A form is sent to its own address. It comes back with its problems, or the key does.
 
 use askama::Template;
-use tonic::Status;
 
 use super::frame::render;
+use super::page_request::PageRequest;
 use super::search::find;
 use super::texts::{Language, Text};
-use super::visit::Visit;
 use super::{DESK, END_USER, PageResult, approvals, key};
 use crate::domain::apply::check_reason;
 use crate::domain::command::Reveal;
 use crate::domain::ids::{KeyId, Role, UserName};
-use crate::domain::lookup;
 use crate::domain::policy::document::Reasons;
 use crate::domain::policy::must_name_user;
 use crate::domain::secrets::check_is_none;
 use crate::proto::{FindRequest, Key};
-use crate::rpc::desk::ListedRequest;
+use crate::service::ServiceError;
+use crate::service::desk::ListedRequest;
 use crate::web::failure::failed;
 use crate::web::form_encoded;
 
@@ -28,7 +27,7 @@ const END_USER_REASONS: [&str; 3] = ["self.why_pin", "self.why_update", "self.wh
 #[derive(Template)]
 #[template(path = "ask.html", config = "src/web/askama.toml")]
 struct DeskForm<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     key: Key,
     needs_user: bool,
     lacks_user: bool,
@@ -37,10 +36,10 @@ struct DeskForm<'a> {
     back: String,
 }
 
-pub(super) async fn at_the_desk(v: &Visit) -> PageResult {
-    let (identity, unknown) = (v.identity(DESK)?, || Status::not_found("no such key"));
-    let key_id: KeyId = v.incoming.id.parse().map_err(|_| unknown())?;
-    let reason = ReasonField::read(v, lookup::policy(&v.context().node.view()?)?.reasons, &[]);
+pub(super) async fn at_the_desk(v: &PageRequest) -> PageResult {
+    let (identity, unknown) = (v.identity(DESK)?, || ServiceError::not_found("no such key"));
+    let key_id: KeyId = v.http.id.parse().map_err(|_| unknown())?;
+    let reason = ReasonField::read(v, v.service().policy()?.reasons, &[]);
     let (user, needs_user) = (v.field("user").parse::<UserName>().ok(), must_name_user(identity.role));
     let lacks_user = v.is_post() && user.is_none() && (needs_user || !v.field("user").is_empty());
     if let Some(reason) = reason.given.clone().filter(|_| !lacks_user) {
@@ -54,7 +53,7 @@ pub(super) async fn at_the_desk(v: &Visit) -> PageResult {
 #[derive(Template)]
 #[template(path = "self.html", config = "src/web/askama.toml")]
 struct EndUserForm<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     user: String,
     current: Vec<Key>,
     older: Vec<Key>,
@@ -66,8 +65,8 @@ struct EndUserForm<'a> {
     open: Vec<ListedRequest>,
 }
 
-pub(super) async fn as_end_user(v: &Visit) -> PageResult {
-    let (identity, policy) = (v.identity(END_USER)?, lookup::policy(&v.context().node.view()?)?);
+pub(super) async fn as_end_user(v: &PageRequest) -> PageResult {
+    let (identity, policy) = (v.identity(END_USER)?, v.service().policy()?);
     let reason = ReasonField::read(v, policy.reasons.clone(), &END_USER_REASONS);
     let key_id = v.field("key").parse::<KeyId>().ok();
     if let Some((key_id, reason)) = key_id.zip(reason.given.clone()).filter(|_| !v.field("notice").is_empty())
@@ -84,9 +83,13 @@ pub(super) async fn as_end_user(v: &Visit) -> PageResult {
     form(v, &EndUserForm { v, user: v.name(identity), current, older, is_by_id, lacks_key, reason, open })
 }
 
-fn form(v: &Visit, page: &dyn askama::DynTemplate) -> PageResult {
+fn form(v: &PageRequest, page: &dyn askama::DynTemplate) -> PageResult {
     let page = render(page)?;
-    Ok(if v.is_post() { failed(page, &Status::invalid_argument("the form has problems")) } else { page })
+    Ok(if v.is_post() {
+        failed(page, &ServiceError::invalid_argument("the form has problems"))
+    } else {
+        page
+    })
 }
 
 /// The part of a form that asks why.
@@ -101,7 +104,7 @@ struct ReasonField {
 
 impl ReasonField {
     /// `defaults` are the texts to choose from if the policy lists no reasons.
-    fn read(v: &Visit, rules: Reasons, defaults: &[&'static str]) -> Self {
+    fn read(v: &PageRequest, rules: Reasons, defaults: &[&'static str]) -> Self {
         let mut choices: Vec<_> =
             rules.listed.iter().map(|reason| (reason.clone(), Text::quote(reason))).collect();
         if choices.is_empty() {
@@ -131,7 +134,7 @@ impl ReasonField {
     }
 }
 
-impl Visit {
+impl PageRequest {
     /// A field, to fill its input again. A recovery key in the wrong field is not repeated.
     pub fn echo(&self, name: &str) -> &str {
         Some(self.field(name)).filter(|text| check_is_none(name, text).is_ok()).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! What all pages share: the head with the visitor's pages, the foot with the state of the cluster, and errors.
 //!
-//! Templates know the visit as `v`.
+//! Templates know the [`PageRequest`] as `v`.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -8,16 +8,15 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
-use tonic::Status;
 use uuid::Uuid;
 
+use super::page_request::PageRequest;
 use super::texts::Text;
-use super::visit::Visit;
 use super::{APPROVERS, AUDITORS, DESK, END_USER, OVERSEERS, PageResult, STAFF};
 use crate::domain::ids::{Identity, Timestamp};
 use crate::domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use crate::metadata::TraceId;
-use crate::rpc::{now, wire};
+use crate::service::{ServiceError, now, wire};
 use crate::web::failure::{classify, failed};
 
 /// A member counts as down after this long without a message. Members compare their states every two seconds.
@@ -27,11 +26,11 @@ pub(super) fn render(page: &dyn DynTemplate) -> PageResult {
     Ok(Html(page.dyn_render().map_err(unrendered)?).into_response())
 }
 
-pub(super) fn unrendered(error: askama::Error) -> Status {
-    Status::internal(format!("making the page: {error}"))
+pub(super) fn unrendered(error: askama::Error) -> ServiceError {
+    ServiceError::internal(format!("making the page: {error}"))
 }
 
-impl Visit {
+impl PageRequest {
     /// A text in the visitor's language.
     pub fn t(&self, key: &'static str) -> Text {
         self.language.text(key)
@@ -52,14 +51,14 @@ impl Visit {
         own.map(|(_, path, name)| (path, self.t(name))).collect()
     }
 
-    /// Tells one form from another: see [`Visit::request_id`].
+    /// Tells one form from another: see [`PageRequest::request_id`].
     pub fn new_form(&self) -> Uuid {
         Uuid::new_v4()
     }
 
     /// How fresh the page is, in one sentence.
     pub fn cluster_state(&self) -> Text {
-        let node = &self.context().node;
+        let node = &self.service().node;
         let is_down = |age: Option<Duration>| age.is_none_or(|age| age > DOWN_AFTER);
         let down: Vec<_> = node
             .peers()
@@ -81,7 +80,7 @@ impl Visit {
     /// The age of the last verified backup, for those who answer for the cluster.
     pub fn backup_state(&self) -> Option<Text> {
         self.identity(OVERSEERS).ok()?;
-        Some(match self.context().backup_status().ok()?.0 {
+        Some(match self.service().backup_status().ok()?.0 {
             Some(backup) => self.t("common.backup").nested("age", &self.ago(&Timestamp(backup.at_ms))),
             None => self.t("common.no_backup"),
         })
@@ -89,12 +88,12 @@ impl Visit {
 
     /// Whether this node has lost its quorum, and is not merely slow.
     pub fn is_alone(&self) -> bool {
-        !self.is_current && self.context().node.leader_in_contact().is_none()
+        !self.is_current && self.service().has_no_leader()
     }
 
     /// When this node last knew of a quorum, if it has since it started.
     pub fn last_quorum(&self) -> Option<Timestamp> {
-        self.context().node.quorum_age().map(|age| Timestamp(now().0.saturating_sub(wire::millis(age))))
+        self.service().node.quorum_age().map(|age| Timestamp(now().0.saturating_sub(wire::millis(age))))
     }
 
     /// Where anybody gets help.
@@ -138,7 +137,7 @@ impl Visit {
 #[derive(Template)]
 #[template(path = "error.html", config = "src/web/askama.toml")]
 struct ErrorPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     title: Text,
     is_busy: bool,
     /// Whether a key was not found without a quorum.
@@ -147,7 +146,7 @@ struct ErrorPage<'a> {
     request: Option<String>,
 }
 
-pub(super) fn error_page(v: &Visit, error: &Status) -> Response {
+pub(super) fn error_page(v: &PageRequest, error: &ServiceError) -> Response {
     let title = v.t(match classify(error).0 {
         StatusCode::SERVICE_UNAVAILABLE => "error.busy_title",
         StatusCode::NOT_FOUND => "error.missing_title",
@@ -158,7 +157,7 @@ pub(super) fn error_page(v: &Visit, error: &Status) -> Response {
     error_page_titled(v, error, title)
 }
 
-pub(super) fn error_page_titled(v: &Visit, error: &Status, title: Text) -> Response {
+pub(super) fn error_page_titled(v: &PageRequest, error: &ServiceError, title: Text) -> Response {
     let (status, _) = classify(error);
     let request = TraceId::current()
         .filter(|_| status.is_server_error())

@@ -7,24 +7,21 @@ use axum::body::Bytes;
 use axum::response::{Html, IntoResponse as _, Response};
 use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
-use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
 use super::frame::{render, unrendered};
+use super::page_request::PageRequest;
 use super::session::{EXPIRED, SESSION_COOKIE, with_cookie};
 use super::texts::Text;
-use super::visit::Visit;
 use super::{PageResult, redirect};
 use crate::domain::command::Reveal;
 use crate::domain::disclosure::DenialCause;
 use crate::domain::ids::{Identity, KeyId, Role, Timestamp};
 use crate::domain::lookup;
 use crate::domain::secrets::SecretKind;
-use crate::metadata::APPROVAL_KEY;
-use crate::proto::recovery_service_server::RecoveryService as _;
 use crate::proto::{FindRequest, RecoverRequest, RecoverResponse};
-use crate::rpc::status::detail;
 use crate::secret::Secret;
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::{form_encoded, with_header};
 
@@ -32,7 +29,7 @@ use crate::web::{form_encoded, with_header};
 const SHOWN_MINUTES: u64 = 5;
 /// Longest secret that gets a QR code. A denser code is hard to scan from a screen.
 const QR_MAX_BYTES: usize = 256;
-/// Room for the page without its secret.
+/// Bytes for the page without its secret.
 const PAGE_BYTES: usize = 64 * 1024;
 /// The spelling alphabet of radio operators.
 const SPELLING: &str = "Alfa Bravo Charlie Delta Echo Foxtrot Golf Hotel India Juliett Kilo Lima Mike November Oscar \
@@ -41,7 +38,7 @@ const SPELLING: &str = "Alfa Bravo Charlie Delta Echo Foxtrot Golf Hotel India J
 #[derive(Template)]
 #[template(path = "key.html", config = "src/web/askama.toml")]
 struct KeyPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     to: &'a Identity,
     asked: &'a Reveal,
     key: &'a RecoverResponse,
@@ -53,7 +50,7 @@ struct KeyPage<'a> {
 #[derive(Template)]
 #[template(path = "denied.html", config = "src/web/askama.toml")]
 struct DeniedPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     key_id: KeyId,
     why: Text,
     is_end_user: bool,
@@ -62,27 +59,29 @@ struct DeniedPage<'a> {
 }
 
 /// Reveals a key to `to`: as a page, or as the file that the field `save` names.
-pub(super) async fn reveal(v: &Visit, to: &Identity, asked: Reveal) -> PageResult {
+pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> PageResult {
     let (key_id, user) = (asked.key_id.to_string(), asked.user.clone().map(String::from).unwrap_or_default());
-    if !v.is_current && v.signed_in()?.is_in_doubt(v.context()) {
+    if !v.is_current && v.signed_in()?.may_be_signed_out(v.service()) {
         return Ok(with_cookie(redirect(v.path()), SESSION_COOKIE, EXPIRED));
     }
     let request_id = v.request_id(&[&key_id, &user, &asked.reason]);
     let (reason, package) = (asked.reason.clone(), v.field("save") == "package");
-    let request = v.incoming.request(to, RecoverRequest { request_id, key_id, reason, user, package });
-    let key = match v.context().recover(request).await {
-        Ok(key) => key.into_inner(),
+    let caller = v.http.caller(to);
+    let request = RecoverRequest { request_id, key_id, reason, user, package };
+    let key = match v.service().recover(&caller, request).await {
+        Ok(key) => key,
         Err(error) => return denied(v, to, &asked, error),
     };
-    let secret = str::from_utf8(&key.secret).map_err(|_| Status::internal("the secret is not text"))?;
+    let secret = str::from_utf8(&key.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
     let kind = key.kind.parse()?;
     let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
     let page = KeyPage { v, to, asked: &asked, key: &key, kind, secret, has_package };
     match v.field("save") {
         "" => page.show(),
         "package" if page.kind == SecretKind::BitlockerPackage => {
-            let package =
-                BASE64.decode(&key.secret).map_err(|_| Status::internal("the package is not base64"))?;
+            let package = BASE64
+                .decode(&key.secret)
+                .map_err(|_| ServiceError::internal("the package is not base64"))?;
             Ok(page.file("KeyPackage", Secret::new(package).into_bytes()))
         }
         "package" => Ok(page.file("KeyPackage", key.package.clone())),
@@ -92,29 +91,29 @@ pub(super) async fn reveal(v: &Visit, to: &Identity, asked: Reveal) -> PageResul
 }
 
 /// Whether a package is stored with a key. If this replica lacks the key, another node has revealed it.
-async fn stores_package(v: &Visit, to: &Identity, key_id: KeyId) -> bool {
-    if let Some(key) = v.context().node.view().ok().and_then(|view| lookup::key(&view, key_id).ok()?) {
+async fn stores_package(v: &PageRequest, to: &Identity, key_id: KeyId) -> bool {
+    if let Some(key) = v.service().node.view().ok().and_then(|view| lookup::key(&view, key_id).ok()?) {
         return key.sealed_package.is_some();
     }
     let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
     super::search::find(v, to, query).await.is_ok_and(|found| found.keys.iter().any(|key| key.has_package))
 }
 
-fn denied(v: &Visit, to: &Identity, asked: &Reveal, error: Status) -> PageResult {
-    if let Some(approval) = detail(&error, APPROVAL_KEY) {
+fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -> PageResult {
+    if let Some(approval) = error.approval() {
         return Ok(redirect(&format!("/requests/{approval}")));
     }
     let (is_end_user, mut again) = (to.role == Role::SelfService, None);
-    let why = match (error.code(), DenialCause::of(error.message())) {
-        (Code::PermissionDenied, Some(DenialCause::User)) if is_end_user => v.t("denied.not_yours"),
-        (Code::PermissionDenied, Some(DenialCause::User)) => {
+    let why = match (error.kind(), error.denial_cause()) {
+        (ErrorKind::PermissionDenied, Some(DenialCause::User)) if is_end_user => v.t("denied.not_yours"),
+        (ErrorKind::PermissionDenied, Some(DenialCause::User)) => {
             again = Some(form_encoded(&["user", "reason", "words", "q"].map(|name| (name, v.field(name)))));
             v.t("denied.user").code("user", asked.user.clone().map(String::from).unwrap_or_default())
         }
-        (Code::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
-        (Code::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
-        (Code::PermissionDenied, _) => v.t("denied.role"),
-        (Code::AlreadyExists, _) => v.t("denied.too_many"),
+        (ErrorKind::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
+        (ErrorKind::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
+        (ErrorKind::PermissionDenied, _) => v.t("denied.role"),
+        (ErrorKind::AlreadyExists, _) => v.t("denied.too_many"),
         _ => return Err(error),
     };
     Ok(failed(render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, again })?, &error))

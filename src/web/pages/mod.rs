@@ -2,7 +2,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`visit`], [`session`] | who asks for a page |
+//! | [`page_request`], [`session`] | who asks for a page |
 //! | [`frame`], [`texts`] | what all pages share, in the visitor's language |
 //! | [`sign_in`] | begins and ends sessions |
 //! | [`search`], [`ask`], [`key`] | the three steps to a key: find it, give a reason, read it |
@@ -14,11 +14,11 @@ mod ask;
 mod frame;
 mod key;
 mod oversight;
+mod page_request;
 mod search;
 mod session;
 mod sign_in;
 mod texts;
-mod visit;
 
 use std::sync::{Arc, LazyLock};
 
@@ -28,14 +28,14 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
-use tonic::Status;
 
 use self::oversight::{audit, cluster, exemptions, fleet, machine, person, rules};
-use self::visit::Visit;
+use self::page_request::PageRequest;
 use super::Web;
 use super::account::PERSONAL_ROLES;
-use super::incoming::Incoming;
+use super::http_request::HttpRequest;
 use crate::domain::ids::Role;
+use crate::service::ServiceError;
 
 const DESK: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk];
 const END_USER: &[Role] = &[Role::SelfService];
@@ -51,12 +51,12 @@ const SEE_USERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer, Role::Audito
 /// No session is needed.
 const ANYONE: &[Role] = &[];
 
-type PageResult = Result<Response, Status>;
-type PageHandler = for<'a> fn(&'a Visit) -> BoxFuture<'a, PageResult>;
+type PageResult = Result<Response, ServiceError>;
+type PageHandler = for<'a> fn(&'a PageRequest) -> BoxFuture<'a, PageResult>;
 
 macro_rules! pages {
     ($($method:ident $path:literal, $roles:expr, $handler:path;)+) => {
-        &[$((MethodFilter::$method, $path, $roles, |visit| Box::pin($handler(visit)))),+]
+        &[$((MethodFilter::$method, $path, $roles, |v| Box::pin($handler(v)))),+]
     };
 }
 
@@ -106,11 +106,11 @@ pub(super) fn router() -> Router<Arc<Web>> {
     LazyLock::force(&texts::TEXTS);
     let page = |roles, handler: PageHandler| {
         move |State(web): State<Arc<Web>>, request: Request| async move {
-            Visit::serve(Incoming::read(web, request).await, roles, handler).await
+            PageRequest::serve(HttpRequest::read(web, request).await, roles, handler).await
         }
     };
-    let mut router =
-        Router::new().fallback(page(ANYONE, |_| Box::pin(async { Err(Status::not_found("no such page")) })));
+    let mut router = Router::new()
+        .fallback(page(ANYONE, |_| Box::pin(async { Err(ServiceError::not_found("no such page")) })));
     for &(method, path, roles, handler) in PAGES {
         router = router.route(path, on(method, page(roles, handler)));
     }
@@ -124,11 +124,11 @@ pub(super) fn router() -> Router<Arc<Web>> {
 }
 
 /// The first page of the visitor's role.
-async fn home(visit: &Visit) -> PageResult {
-    match visit.pages().first() {
-        Some(("/", _)) => search::page(visit).await,
+async fn home(v: &PageRequest) -> PageResult {
+    match v.pages().first() {
+        Some(("/", _)) => search::page(v).await,
         Some((path, _)) => Ok(redirect(path)),
-        None => Err(Status::permission_denied("no page")),
+        None => Err(ServiceError::permission_denied("no page")),
     }
 }
 

@@ -2,21 +2,20 @@
 
 use axum::http::{Method, header};
 use axum::response::Response;
-use tonic::Status;
 
 use super::session::{NoSession, SESSION_COOKIE, Session, sealed, with_cookie};
 use super::texts::Language;
 use super::{PageHandler, PageResult, approvals, frame, sign_in};
 use crate::config::WebSettings;
 use crate::domain::ids::{Identity, RequestId, Role};
-use crate::rpc::Context;
-use crate::web::incoming::Incoming;
+use crate::service::{Service, ServiceError};
+use crate::web::http_request::HttpRequest;
 
 /// Most fields of a form or query that are read. That of the rules has up to 43.
 const FIELDS_MAX: usize = 128;
 
-pub(super) struct Visit {
-    pub incoming: Incoming,
+pub(super) struct PageRequest {
+    pub http: HttpRequest,
     pub language: Language,
     /// The fields of the form, or of the query.
     pub fields: Vec<(String, String)>,
@@ -27,27 +26,27 @@ pub(super) struct Visit {
     pub to_decide: usize,
 }
 
-impl Visit {
+impl PageRequest {
     /// Answers with `handler` if the visitor has one of `roles`, or if the page needs none.
-    pub async fn serve(incoming: Incoming, roles: &[Role], handler: PageHandler) -> Response {
-        let fields = match &incoming.body {
-            Ok(body) if incoming.head.method == Method::POST => form_urlencoded::parse(body),
-            _ => incoming.query(),
+    pub async fn serve(http: HttpRequest, roles: &[Role], handler: PageHandler) -> Response {
+        let fields = match &http.body {
+            Ok(body) if http.head.method == Method::POST => form_urlencoded::parse(body),
+            _ => http.query(),
         };
-        let mut visit = Self {
+        let mut page = Self {
             fields: fields.into_owned().take(FIELDS_MAX).collect(),
-            language: Language::accepted(incoming.header("accept-language").unwrap_or_default()),
-            incoming,
+            language: Language::accepted(http.header("accept-language").unwrap_or_default()),
+            http,
             session: Err(NoSession::New),
             is_current: false,
             to_decide: 0,
         };
         let response =
-            visit.answer(roles, handler).await.unwrap_or_else(|error| frame::error_page(&visit, &error));
+            page.answer(roles, handler).await.unwrap_or_else(|error| frame::error_page(&page, &error));
         // Each page renews the session, unless it has begun or ended one.
         let session =
-            visit.session.as_ref().ok().filter(|_| !response.headers().contains_key(header::SET_COOKIE));
-        match session.and_then(|session| sealed(visit.context(), session).ok()) {
+            page.session.as_ref().ok().filter(|_| !response.headers().contains_key(header::SET_COOKIE));
+        match session.and_then(|session| sealed(page.service(), session).ok()) {
             Some(cookie) => with_cookie(response, SESSION_COOKIE, &cookie),
             None => response,
         }
@@ -55,13 +54,13 @@ impl Visit {
 
     async fn answer(&mut self, roles: &[Role], handler: PageHandler) -> PageResult {
         // First of all: a page about any other error offers to send the same form again.
-        if self.is_post() && (self.incoming.is_from_another_site() || self.incoming.body.is_err()) {
-            return Err(Status::invalid_argument("the form is not one of the portal"));
+        if self.is_post() && (self.http.is_from_another_site() || self.http.body.is_err()) {
+            return Err(ServiceError::invalid_argument("the form is not one of the portal"));
         }
-        self.context().check_serves()?;
+        self.service().check_serves()?;
         // Before the session is read: its person may just have signed out at another node.
-        self.is_current = self.context().catch_up().await;
-        self.session = Session::resume(&self.incoming)?;
+        self.is_current = self.service().catch_up().await;
+        self.session = Session::resume(&self.http)?;
         if roles.is_empty() {
             return handler(self).await;
         }
@@ -70,26 +69,26 @@ impl Visit {
         }
         self.identity(roles)?;
         if self.is_post() && self.field("session") != self.session_id() {
-            return Err(Status::invalid_argument("the form belongs to another session"));
+            return Err(ServiceError::invalid_argument("the form belongs to another session"));
         }
         self.to_decide = approvals::count_to_decide(self).await?;
         handler(self).await
     }
 
-    pub fn context(&self) -> &Context {
-        &self.incoming.web.context
+    pub fn service(&self) -> &Service {
+        &self.http.web.service
     }
 
     pub fn settings(&self) -> &WebSettings {
-        &self.incoming.web.settings
+        &self.http.web.settings
     }
 
     pub fn path(&self) -> &str {
-        self.incoming.head.uri.path()
+        self.http.head.uri.path()
     }
 
     pub fn is_post(&self) -> bool {
-        self.incoming.head.method == Method::POST
+        self.http.head.method == Method::POST
     }
 
     /// A field without white space around it; empty if it is missing.
@@ -97,8 +96,8 @@ impl Visit {
         self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
     }
 
-    pub fn signed_in(&self) -> Result<&Session, Status> {
-        self.session.as_ref().map_err(|_| Status::unauthenticated("nobody is signed in"))
+    pub fn signed_in(&self) -> Result<&Session, ServiceError> {
+        self.session.as_ref().map_err(|_| ServiceError::unauthenticated("nobody is signed in"))
     }
 
     pub fn session_id(&self) -> String {
@@ -106,11 +105,11 @@ impl Visit {
     }
 
     /// The visitor in one of `roles`.
-    pub fn identity(&self, roles: &[Role]) -> Result<&Identity, Status> {
+    pub fn identity(&self, roles: &[Role]) -> Result<&Identity, ServiceError> {
         self.signed_in()?
             .account
             .in_role(roles)
-            .ok_or_else(|| Status::permission_denied("the page is for another role"))
+            .ok_or_else(|| ServiceError::permission_denied("the page is for another role"))
     }
 
     /// The id of the request that this form makes with `content`. Sending the same form again, to any node, makes

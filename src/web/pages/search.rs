@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use tonic::Status;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::frame::render;
+use super::page_request::PageRequest;
 use super::texts::Text;
-use super::visit::Visit;
 use super::{DESK, PageResult, approvals, redirect};
 use crate::domain::ids::{Identity, MachineId, Timestamp, UserName};
 use crate::domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use crate::domain::secrets::{SecretKind, check_is_none};
-use crate::proto::recovery_service_server::RecoveryService as _;
 use crate::proto::{FindRequest, FindResponse, Key};
-use crate::rpc::desk::ListedRequest;
+use crate::service::ServiceError;
+use crate::service::desk::ListedRequest;
 use crate::web::form_encoded;
 
 /// Most domains in which a user name without a domain is tried.
@@ -24,7 +23,7 @@ const DOMAINS_MAX: usize = 16;
 #[derive(Template)]
 #[template(path = "search.html", config = "src/web/askama.toml")]
 struct SearchPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     search: &'a str,
     problem: Option<Text>,
     computers: Vec<FoundComputer>,
@@ -51,7 +50,7 @@ struct KeyCandidate {
     user: String,
 }
 
-pub(super) async fn page(v: &Visit) -> PageResult {
+pub(super) async fn page(v: &PageRequest) -> PageResult {
     let (identity, search) = (v.identity(DESK)?, v.field("q"));
     let mut page = SearchPage {
         v,
@@ -104,8 +103,12 @@ pub(super) async fn page(v: &Visit) -> PageResult {
     render(&page)
 }
 
-pub(super) async fn find(v: &Visit, identity: &Identity, query: FindRequest) -> Result<FindResponse, Status> {
-    Ok(v.context().find(v.incoming.request(identity, query)).await?.into_inner())
+pub(super) async fn find(
+    v: &PageRequest,
+    identity: &Identity,
+    query: FindRequest,
+) -> Result<FindResponse, ServiceError> {
+    v.service().find(&v.http.caller(identity), query).await
 }
 
 /// Everything that `search` can mean: `DEADBEEF` is a key id and the name of a computer, and `CORP\ADA` is a user
@@ -126,8 +129,8 @@ fn readings(search: &str, domains: &[String]) -> Vec<FindRequest> {
 }
 
 /// The domains in which a user name without one is tried: those of the policy, then those of recorded users.
-async fn domains(v: &Visit) -> Result<Vec<String>, Status> {
-    let domains = v.context().read_state(|view| {
+async fn domains(v: &PageRequest) -> Result<Vec<String>, ServiceError> {
+    let domains = v.service().read_state(|view| {
         let policy = lookup::policy(view)?;
         let named: BTreeSet<String> = policy.domains.iter().map(|(_, domain)| domain.clone()).collect();
         Ok(named.into_iter().chain(lookup::user_domains(view, DOMAINS_MAX)?).take(DOMAINS_MAX).collect())
@@ -141,8 +144,11 @@ fn spellings(search: &str) -> BTreeSet<String> {
     BTreeSet::from([search.to_owned(), narrow.replace('¥', r"\")])
 }
 
-async fn by_computer(v: &Visit, mut candidates: Vec<KeyCandidate>) -> Result<Vec<FoundComputer>, Status> {
-    let computers = v.context().read_state(move |view| {
+async fn by_computer(
+    v: &PageRequest,
+    mut candidates: Vec<KeyCandidate>,
+) -> Result<Vec<FoundComputer>, ServiceError> {
+    let computers = v.service().read_state(move |view| {
         let mut computers = Vec::new();
         while let Some(name) = candidates.first().map(|first| first.key.machine.clone()) {
             let own = candidates.extract_if(.., |candidate| candidate.key.machine == name);
@@ -178,7 +184,7 @@ impl Key {
     }
 
     /// What it opens, and when.
-    pub(super) fn purpose(&self, v: &Visit) -> Text {
+    pub(super) fn purpose(&self, v: &PageRequest) -> Text {
         let text = match (self.kind.parse(), self.retired_at_ms) {
             (Ok(SecretKind::TpmOwner), _) => v.t("found.tpm"),
             (Ok(SecretKind::BitlockerPackage), _) => v.t("key.package"),

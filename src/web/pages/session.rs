@@ -2,16 +2,15 @@
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 use uuid::Uuid;
 
 use crate::config::WebSettings;
 use crate::domain::ids::Timestamp;
 use crate::raft::NodeError;
-use crate::rpc::{Context, now};
 use crate::seal::Token;
+use crate::service::{Service, ServiceError, now};
 use crate::web::account::Account;
-use crate::web::incoming::Incoming;
+use crate::web::http_request::HttpRequest;
 use crate::web::with_header;
 
 /// With this prefix, a browser takes the cookie only from this very host, over HTTPS.
@@ -26,7 +25,7 @@ pub(super) struct Session {
     /// Random. Every form repeats it, which a page of another site cannot do.
     pub id: Uuid,
     pub account: Account,
-    /// See [`Context::session_generation`].
+    /// See [`Service::session_generation`].
     pub generation: u64,
     /// Every request must show the certificate again, so that revoking it ends the session.
     needs_certificate: bool,
@@ -50,9 +49,9 @@ pub(super) enum NoSession {
 }
 
 impl Session {
-    pub fn begin(context: &Context, account: Account, needs_certificate: bool) -> Result<Self, Status> {
-        let (mut generation, began) = (context.session_generation(&account.first)?, now());
-        let began_alone = context.node.leader_in_contact().is_none();
+    pub fn begin(service: &Service, account: Account, needs_certificate: bool) -> Result<Self, ServiceError> {
+        let (mut generation, began) = (service.session_generation(&account.first)?, now());
+        let began_alone = service.has_no_leader();
         if began_alone {
             // This node may have missed sign-outs. None has ended more than the generation of its own time.
             generation = generation.max(began.0);
@@ -69,41 +68,40 @@ impl Session {
     }
 
     /// The session in the cookie of a request, even if it has expired; `None` after a sign-out.
-    pub fn in_cookie(incoming: &Incoming) -> Result<Option<Self>, Status> {
-        let (context, cookie) = (&incoming.web.context, incoming.cookie(SESSION_COOKIE).unwrap_or_default());
-        let Some(session) = context.node.keyring()?.open_token::<Self>(cookie) else { return Ok(None) };
-        Ok((session.generation >= context.session_generation(&session.account.first)?).then_some(session))
+    pub fn in_cookie(http: &HttpRequest) -> Result<Option<Self>, ServiceError> {
+        let (service, cookie) = (&http.web.service, http.cookie(SESSION_COOKIE).unwrap_or_default());
+        let Some(session) = service.node.keyring()?.open_token::<Self>(cookie) else { return Ok(None) };
+        Ok((session.generation >= service.session_generation(&session.account.first)?).then_some(session))
     }
 
     /// Whether its person may have signed out at other nodes without this one knowing.
-    pub fn is_in_doubt(&self, context: &Context) -> bool {
-        !self.began_alone && context.may_have_missed_sign_outs()
+    pub fn may_be_signed_out(&self, service: &Service) -> bool {
+        !self.began_alone && service.may_have_missed_sign_outs()
     }
 
     /// A new session for the person in the client's certificate, if there is one.
-    pub fn of_certificate(incoming: &Incoming) -> Result<Option<Self>, Status> {
-        let account =
-            incoming.certified().ok().flatten().cloned().map(Account::from).filter(Account::is_person);
-        account.map(|account| Self::begin(&incoming.web.context, account, true)).transpose()
+    pub fn of_certificate(http: &HttpRequest) -> Result<Option<Self>, ServiceError> {
+        let account = http.certified().ok().flatten().cloned().map(Account::from).filter(Account::is_person);
+        account.map(|account| Self::begin(&http.web.service, account, true)).transpose()
     }
 
     /// The session of a request. A new visitor with a certificate gets one at once.
-    pub fn resume(incoming: &Incoming) -> Result<Result<Self, NoSession>, Status> {
-        let context = &incoming.web.context;
-        let session: Option<Self> = match incoming.cookie(SESSION_COOKIE) {
-            None => return Ok(Self::of_certificate(incoming)?.ok_or(NoSession::New)),
+    pub fn resume(http: &HttpRequest) -> Result<Result<Self, NoSession>, ServiceError> {
+        let service = &http.web.service;
+        let session: Option<Self> = match http.cookie(SESSION_COOKIE) {
+            None => return Ok(Self::of_certificate(http)?.ok_or(NoSession::New)),
             Some(SIGNED_OUT) => return Ok(Err(NoSession::SignedOut)),
-            Some(cookie) => context.node.keyring()?.open_token(cookie),
+            Some(cookie) => service.node.keyring()?.open_token(cookie),
         };
         let Some(session) = session else { return Ok(Err(NoSession::Expired)) };
-        if session.generation < context.session_generation(&session.account.first)? {
+        if session.generation < service.session_generation(&session.account.first)? {
             return Ok(Err(NoSession::SignedOut));
         }
         let is_proved =
-            !session.needs_certificate || incoming.certified().ok().flatten() == Some(&session.account.first);
+            !session.needs_certificate || http.certified().ok().flatten() == Some(&session.account.first);
         if !is_proved
-            || session.has_expired(&incoming.web.settings, now())
-            || !session.account.is_still_bound(incoming)?
+            || session.has_expired(&http.web.settings, now())
+            || !session.account.is_still_bound(http)?
         {
             return Ok(Err(NoSession::Expired));
         }
@@ -118,8 +116,8 @@ impl Session {
 }
 
 /// `value` as the text of a cookie.
-pub(super) fn sealed(context: &Context, value: &impl Token) -> Result<String, NodeError> {
-    Ok(context.node.keyring()?.seal_token(value)?)
+pub(super) fn sealed(service: &Service, value: &impl Token) -> Result<String, NodeError> {
+    Ok(service.node.keyring()?.seal_token(value)?)
 }
 
 /// Sets a cookie until the browser is closed. It is `Lax`, because the way back from the identity provider begins

@@ -1,16 +1,15 @@
 //! The three ways in: the identity provider, a certificate, and a link. And the way out.
 
 use askama::Template;
-use tonic::Status;
 
 use super::frame::render;
+use super::page_request::PageRequest;
 use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, with_cookie};
 use super::texts::Text;
-use super::visit::Visit;
 use super::{PageResult, redirect};
 use crate::domain::ids::Timestamp;
-use crate::rpc::now;
-use crate::rpc::sessions::{LINK_LIFETIME_MS, SignInTicket};
+use crate::service::sessions::{LINK_LIFETIME_MS, SignInTicket};
+use crate::service::{ServiceError, now};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
 use crate::web::oidc::{OidcError, PendingSignIn, Provider, SIGN_IN_MAX_SECONDS};
@@ -21,7 +20,7 @@ const NEXT_MAX_BYTES: usize = 1_024;
 #[derive(Template)]
 #[template(path = "sign_in.html", config = "src/web/askama.toml")]
 struct SignInPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     note: Option<Text>,
     /// The note is about an attempt that failed.
     is_problem: bool,
@@ -31,7 +30,7 @@ struct SignInPage<'a> {
     logout_url: Option<&'a str>,
 }
 
-fn page(v: &Visit, note: Option<Text>, is_problem: bool, next: &str) -> PageResult {
+fn page(v: &PageRequest, note: Option<Text>, is_problem: bool, next: &str) -> PageResult {
     let oidc = v.settings().oidc.as_ref().filter(|_| has_ended(v));
     render(&SignInPage {
         v,
@@ -44,52 +43,56 @@ fn page(v: &Visit, note: Option<Text>, is_problem: bool, next: &str) -> PageResu
 }
 
 /// The answer to a visitor without a session, at the address of the page that was wanted.
-pub(super) fn required(v: &Visit) -> PageResult {
+pub(super) fn required(v: &PageRequest) -> PageResult {
     let note = match v.session {
         Err(NoSession::Expired) => Some(v.t("signin.expired")),
         Err(NoSession::SignedOut) if v.field("signed-out") == "here" => Some(v.t("signin.signed_out_here")),
         Err(NoSession::SignedOut) => Some(v.t("signin.signed_out")),
         _ => None,
     };
-    let page = page(v, note, false, v.incoming.head.uri.path_and_query().map_or("/", |next| next.as_str()))?;
-    Ok(if v.path() == "/" { page } else { failed(page, &Status::unauthenticated("nobody is signed in")) })
+    let page = page(v, note, false, v.http.head.uri.path_and_query().map_or("/", |next| next.as_str()))?;
+    Ok(if v.path() == "/" {
+        page
+    } else {
+        failed(page, &ServiceError::unauthenticated("nobody is signed in"))
+    })
 }
 
-pub(super) async fn by_certificate(v: &Visit) -> PageResult {
-    match Session::of_certificate(&v.incoming)? {
+pub(super) async fn by_certificate(v: &PageRequest) -> PageResult {
+    match Session::of_certificate(&v.http)? {
         Some(session) => enter(v, &session, v.field("next")),
         None => refuse(v, Some(v.t("signin.cert_missing")), v.field("next")),
     }
 }
 
-pub(super) async fn by_link(v: &Visit) -> PageResult {
-    let ticket = v.context().node.keyring()?.open_token(v.field("t")).filter(|_| v.settings().sign_in_links);
+pub(super) async fn by_link(v: &PageRequest) -> PageResult {
+    let ticket = v.service().node.keyring()?.open_token(v.field("t")).filter(|_| v.settings().sign_in_links);
     if let Some(SignInTicket(identity, generation, expires_at)) = ticket
         // The upper bound is for a link from a node whose clock is far ahead.
         && (now().0..now().0 + 2 * LINK_LIFETIME_MS).contains(&expires_at.0)
-        && generation >= v.context().session_generation(&identity)?
+        && generation >= v.service().session_generation(&identity)?
     {
-        return enter(v, &Session::begin(v.context(), identity.into(), false)?, "/");
+        return enter(v, &Session::begin(v.service(), identity.into(), false)?, "/");
     }
     refuse(v, Some(v.t("signin.link_expired")), "/")
 }
 
-pub(super) async fn to_provider(v: &Visit) -> PageResult {
-    let callback = format!("{}/signin/callback", v.incoming.origin());
+pub(super) async fn to_provider(v: &PageRequest) -> PageResult {
+    let callback = format!("{}/signin/callback", v.http.origin());
     // Once a session has ended, the next person at this browser must not get in on the provider's old one.
     let max_age = if has_ended(v) { 0 } else { v.settings().session_timeout_ms / 1_000 };
     let pending = PendingSignIn::new(callback, own_page(v.field("next")).to_owned(), max_age);
-    let cookie = format!("{}; Max-Age={SIGN_IN_MAX_SECONDS}", sealed(v.context(), &pending)?);
+    let cookie = format!("{}; Max-Age={SIGN_IN_MAX_SECONDS}", sealed(v.service(), &pending)?);
     match provider(v)?.sign_in_url(&pending).await {
         Ok(url) => Ok(with_cookie(redirect(&url), &pending_cookie(pending.state), &cookie)),
         Err(error) => explain(v, &error, &pending.next),
     }
 }
 
-pub(super) async fn from_provider(v: &Visit) -> PageResult {
-    let keyring = v.context().node.keyring()?;
+pub(super) async fn from_provider(v: &PageRequest) -> PageResult {
+    let keyring = v.service().node.keyring()?;
     let pending = v
-        .incoming
+        .http
         .cookie(&pending_cookie(v.field("state")))
         .and_then(|cookie| keyring.open_token::<PendingSignIn>(cookie));
     let Some(pending) = pending.filter(|pending| pending.is_answered_by(v.field("state"))) else {
@@ -97,11 +100,11 @@ pub(super) async fn from_provider(v: &Visit) -> PageResult {
     };
     let account = match v.field("code") {
         "" => Err(OidcError::Refused(format!("the provider answered {:.64}", v.field("error")))),
-        code => provider(v)?.sign_in(&pending, code, &v.context().tls.identity().cluster).await,
+        code => provider(v)?.sign_in(&pending, code, &v.service().tls.identity().cluster).await,
     };
     let response = match account {
-        Ok(account) if account.is_person() => match account.bound(&v.incoming).await? {
-            Ok(account) => enter(v, &Session::begin(v.context(), account, false)?, &pending.next),
+        Ok(account) if account.is_person() => match account.bound(&v.http).await? {
+            Ok(account) => enter(v, &Session::begin(v.service(), account, false)?, &pending.next),
             Err(refusal) => {
                 tracing::warn!(error = refusal.to_string(), "single sign-on failed");
                 refuse(v, Some(v.t("signin.name_taken")), &pending.next)
@@ -114,24 +117,24 @@ pub(super) async fn from_provider(v: &Visit) -> PageResult {
 }
 
 /// A session that has expired may sign out too: its person's other sessions may not have.
-pub(super) async fn sign_out(v: &Visit) -> PageResult {
-    let Some(session) = Session::in_cookie(&v.incoming)? else { return required(v) };
+pub(super) async fn sign_out(v: &PageRequest) -> PageResult {
+    let Some(session) = Session::in_cookie(&v.http)? else { return required(v) };
     if v.field("session") != session.id.to_string() {
-        return Err(Status::invalid_argument("the form belongs to another session"));
+        return Err(ServiceError::invalid_argument("the form belongs to another session"));
     }
     // Sessions that began without a quorum have their time as their generation.
     let ended = session.generation.max(now().0);
-    let everywhere = v.context().sign_out(v.incoming.caller(&session.account.first), ended).await;
+    let everywhere = v.service().sign_out(v.http.caller(&session.account.first), ended).await;
     tracing::info!(by = %session.account.first, everywhere, "signed out");
     Ok(with_cookie(redirect(if everywhere { "/" } else { "/?signed-out=here" }), SESSION_COOKIE, SIGNED_OUT))
 }
 
-fn enter(v: &Visit, session: &Session, next: &str) -> PageResult {
+fn enter(v: &PageRequest, session: &Session, next: &str) -> PageResult {
     tracing::info!(by = %session.account.first, way = v.path(), "signed in");
-    Ok(with_cookie(redirect(own_page(next)), SESSION_COOKIE, &sealed(v.context(), session)?))
+    Ok(with_cookie(redirect(own_page(next)), SESSION_COOKIE, &sealed(v.service(), session)?))
 }
 
-fn explain(v: &Visit, error: &OidcError, next: &str) -> PageResult {
+fn explain(v: &PageRequest, error: &OidcError, next: &str) -> PageResult {
     tracing::warn!(error = error.to_string(), "single sign-on failed");
     let problem = match error {
         OidcError::Down(_) => None,
@@ -144,16 +147,16 @@ fn explain(v: &Visit, error: &OidcError, next: &str) -> PageResult {
     refuse(v, problem, next)
 }
 
-fn refuse(v: &Visit, problem: Option<Text>, next: &str) -> PageResult {
-    Ok(failed(page(v, problem, true, next)?, &Status::unauthenticated("signing in failed")))
+fn refuse(v: &PageRequest, problem: Option<Text>, next: &str) -> PageResult {
+    Ok(failed(page(v, problem, true, next)?, &ServiceError::unauthenticated("signing in failed")))
 }
 
-fn provider(v: &Visit) -> Result<&Provider, Status> {
-    v.incoming.web.provider.as_ref().ok_or_else(|| Status::not_found("this node has no identity provider"))
+fn provider(v: &PageRequest) -> Result<&Provider, ServiceError> {
+    v.http.web.provider.as_ref().ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
 }
 
 /// Whether this browser had a session.
-fn has_ended(v: &Visit) -> bool {
+fn has_ended(v: &PageRequest) -> bool {
     matches!(v.session, Err(NoSession::Expired | NoSession::SignedOut))
 }
 

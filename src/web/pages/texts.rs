@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use askama::filters::{Html, HtmlSafe, escape};
 
 use crate::domain::ids::{Timestamp, is_plain};
-use crate::rpc::now;
+use crate::service::now;
 
 const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];
 

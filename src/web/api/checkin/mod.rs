@@ -14,7 +14,6 @@ use axum::extract::{Path, Request, State};
 use axum::routing::{get, post};
 use serde::Serialize;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
 use utoipa::openapi::OpenApi;
 use utoipa::{PartialSchema as _, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -25,13 +24,14 @@ use self::sender::{Credentials, has_credential};
 use super::{ApiError, ApiResult, ErrorDocument, json_bytes, json_response};
 use crate::domain::ids::{Invalid, LOCAL_DOMAIN, UserName};
 use crate::domain::secrets::SecretKind;
-use crate::rpc::checkin::serial::stand_in_for_envelope;
-use crate::rpc::checkin::{CheckinOutcome, CheckinSender};
-use crate::rpc::refusals::{DeviceAttempt, DeviceRequest};
 use crate::seal::envelope::FileVaultEnvelope;
 use crate::secret::Secret;
+use crate::service::checkin::serial::stand_in_for_envelope;
+use crate::service::checkin::{CheckinOutcome, CheckinSender};
+use crate::service::refusals::{DeviceAttempt, DeviceRequest};
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::Web;
-use crate::web::incoming::Incoming;
+use crate::web::http_request::HttpRequest;
 
 pub(in crate::web) fn router() -> Router<Arc<Web>> {
     let (router, document) = OpenApiRouter::new()
@@ -49,7 +49,7 @@ pub(in crate::web) fn router() -> Router<Arc<Web>> {
         .route("/checkin/filevault/", post(upload_envelope))
         .route("/checkin/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async || {
-            ApiError::from(Status::unimplemented("no such method: see /checkin/openapi.json"))
+            ApiError::from(ServiceError::unimplemented("no such method: see /checkin/openapi.json"))
         })
 }
 
@@ -90,13 +90,13 @@ struct CheckinAnswer {
     request_body(content = CheckinForm, content_type = "application/x-www-form-urlencoded"),
     responses((status = OK, description = "A quorum has the key on disk.", body = CheckinAnswer)))]
 async fn check_in(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
-    let incoming = Incoming::read(web, request).await;
-    let serial = incoming.body.as_ref().ok().and_then(|body| field(body, "serial").ok()).unwrap_or_default();
-    recorded(&incoming, DeviceRequest::Checkin, &serial, store_form(&incoming).await)
+    let http = HttpRequest::read(web, request).await;
+    let serial = http.body.as_ref().ok().and_then(|body| field(body, "serial").ok()).unwrap_or_default();
+    recorded(&http, DeviceRequest::Checkin, &serial, store_form(&http).await)
 }
 
-async fn store_form(incoming: &Incoming) -> ApiResult {
-    let (body, checkins) = (incoming.body.clone()?, &incoming.web.checkins);
+async fn store_form(http: &HttpRequest) -> ApiResult {
+    let (body, checkins) = (http.body.clone()?, &http.web.checkins);
     let form = CheckinForm {
         serial: field(&body, "serial")?,
         recovery_password: field(&body, "recovery_password")?.into(),
@@ -105,7 +105,7 @@ async fn store_form(incoming: &Incoming) -> ApiResult {
         macname: field(&body, "macname").unwrap_or_default(),
         secret_type: field(&body, "secret_type").unwrap_or_default(),
     };
-    let credentials = Credentials::of(incoming)?;
+    let credentials = Credentials::of(http)?;
     let (kind, secret) = read_secret(&form.recovery_password)?;
     let sender = credentials.sender(&form.serial, || checkins.stand_in_for_secret(&secret))?;
     let sender = CheckinSender { name: form.macname, ..sender };
@@ -126,19 +126,19 @@ async fn store_form(incoming: &Incoming) -> ApiResult {
     request_body(content(("application/pkcs7-mime"))),
     responses((status = OK, description = "A quorum has the key on disk.", body = CheckinAnswer)))]
 async fn upload_envelope(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
-    let incoming = Incoming::read(web, request).await;
-    recorded(&incoming, DeviceRequest::Envelope, &incoming.id, store_envelope(&incoming).await)
+    let http = HttpRequest::read(web, request).await;
+    recorded(&http, DeviceRequest::Envelope, &http.id, store_envelope(&http).await)
 }
 
-async fn store_envelope(incoming: &Incoming) -> ApiResult {
-    let credentials = Credentials::of(incoming)?;
-    let query = incoming.head.uri.query().unwrap_or_default().as_bytes();
+async fn store_envelope(http: &HttpRequest) -> ApiResult {
+    let credentials = Credentials::of(http)?;
+    let query = http.head.uri.query().unwrap_or_default().as_bytes();
     let [username, name] = ["username", "macname"].map(|name| field(query, name).unwrap_or_default());
-    let envelope = FileVaultEnvelope::parse(&incoming.body.clone()?)?;
-    let sender = credentials.sender(&incoming.id, || Ok(stand_in_for_envelope(&envelope)))?;
+    let envelope = FileVaultEnvelope::parse(&http.body.clone()?)?;
+    let sender = credentials.sender(&http.id, || Ok(stand_in_for_envelope(&envelope)))?;
     let sender = CheckinSender { name, ..sender };
-    let outcome = incoming.web.checkins.upload(&sender, envelope, user(&username)).await?;
-    answer(incoming.id.clone(), username, &outcome)
+    let outcome = http.web.checkins.upload(&sender, envelope, user(&username)).await?;
+    answer(http.id.clone(), username, &outcome)
 }
 
 #[derive(Serialize, ToSchema)]
@@ -162,32 +162,30 @@ async fn verify(
     path: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> ApiResult {
-    let incoming = Incoming::read(web, request).await;
+    let http = HttpRequest::read(web, request).await;
     let Path((serial, secret_type)) = path.map_err(|_| Invalid::new("path", "text in UTF-8"))?;
-    match find_escrow(&incoming, &serial, &secret_type).await {
+    match find_escrow(&http, &serial, &secret_type).await {
         // An unknown machine is an answer to the question, and no refusal.
-        Err(unknown) if unknown.0.code() == Code::NotFound => Err(unknown),
-        result => recorded(&incoming, DeviceRequest::Verify, &serial, result),
+        Err(unknown) if unknown.0.kind() == ErrorKind::NotFound => Err(unknown),
+        result => recorded(&http, DeviceRequest::Verify, &serial, result),
     }
 }
 
-async fn find_escrow(incoming: &Incoming, serial: &str, secret_type: &str) -> ApiResult {
-    let unknown =
-        || Err(Status::not_found("this serial number names no machine, so its keys cannot be verified"));
-    let sender = Credentials::of(incoming)?.sender(serial, unknown)?;
-    let at = incoming.web.checkins.last_escrow_on(volume_of_type(secret_type), &sender).await?;
+async fn find_escrow(http: &HttpRequest, serial: &str, secret_type: &str) -> ApiResult {
+    let unknown = || {
+        Err(ServiceError::not_found("this serial number names no machine, so its keys cannot be verified"))
+    };
+    let sender = Credentials::of(http)?.sender(serial, unknown)?;
+    let at = http.web.checkins.last_escrow_on(volume_of_type(secret_type), &sender).await?;
     let date_escrowed = at.map(|at| at.to_string());
     Ok(json_response(&EscrowedAnswer { escrowed: date_escrowed.is_some(), date_escrowed }))
 }
 
 /// Returns `result`, and records it if it is a refusal.
-fn recorded(incoming: &Incoming, request: DeviceRequest, machine: &str, result: ApiResult) -> ApiResult {
+fn recorded(http: &HttpRequest, request: DeviceRequest, machine: &str, result: ApiResult) -> ApiResult {
     result.inspect_err(|ApiError(error)| {
-        let (source, is_authenticated) = (&incoming.source(), has_credential(incoming));
-        incoming
-            .web
-            .context
-            .record_refusal(&DeviceAttempt { request, machine, source, is_authenticated }, error);
+        let (source, is_authenticated) = (&http.source(), has_credential(http));
+        http.web.service.record_refusal(&DeviceAttempt { request, machine, source, is_authenticated }, error);
     })
 }
 

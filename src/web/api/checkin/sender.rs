@@ -4,14 +4,14 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
-use tonic::Status;
 
 use crate::domain::ids::{DeviceId, Identity, MachineId, Role};
-use crate::rpc::checkin::serial::exact_machine;
-use crate::rpc::checkin::{CheckinProof, CheckinSender};
 use crate::secret::Secret;
+use crate::service::ServiceError;
+use crate::service::checkin::serial::exact_machine;
+use crate::service::checkin::{CheckinProof, CheckinSender};
 use crate::tls::ForeignDevice;
-use crate::web::incoming::Incoming;
+use crate::web::http_request::HttpRequest;
 
 /// Shortest fleet key, in bytes. Wrong keys are not limited, because many devices may share an address.
 const FLEET_KEY_MIN_BYTES: usize = 20;
@@ -20,23 +20,23 @@ const IPV6_NETWORK_MASK: u128 = u128::MAX << 64;
 
 /// The credentials of a request. It has at least one.
 pub(super) struct Credentials<'a> {
-    incoming: &'a Incoming,
+    http: &'a HttpRequest,
     certified: Option<&'a Identity>,
     fleet: Option<&'a str>,
 }
 
 impl<'a> Credentials<'a> {
-    pub fn of(incoming: &'a Incoming) -> Result<Self, Status> {
-        if incoming.is_from_another_site() {
-            return Err(Status::permission_denied("pages of other sites may not check in"));
+    pub fn of(http: &'a HttpRequest) -> Result<Self, ServiceError> {
+        if http.is_from_another_site() {
+            return Err(ServiceError::permission_denied("pages of other sites may not check in"));
         }
-        if !has_credential(incoming) {
-            return Err(Status::unauthenticated(format!(
+        if !has_credential(http) {
+            return Err(ServiceError::unauthenticated(format!(
                 "show a client certificate, or send a fleet key of at least {FLEET_KEY_MIN_BYTES} characters in \
                  X-API-Key or as the password"
             )));
         }
-        Ok(Self { incoming, certified: incoming.certified()?, fleet: fleet(incoming) })
+        Ok(Self { http, certified: http.certified()?, fleet: fleet(http) })
     }
 
     /// The sender of a request about `serial`, by its strongest credential. If neither the serial number nor a
@@ -44,12 +44,12 @@ impl<'a> Credentials<'a> {
     pub fn sender(
         &self,
         serial: &str,
-        stand_in: impl FnOnce() -> Result<MachineId, Status>,
-    ) -> Result<CheckinSender, Status> {
-        let Self { incoming, certified, fleet } = *self;
-        let (cluster, exact) = (incoming.web.context.tls.identity().cluster, exact_machine(serial));
-        let device = incoming.connection.device.as_ref();
-        let any_machine = || incoming.web.checkins.machine_of_serial(serial);
+        stand_in: impl FnOnce() -> Result<MachineId, ServiceError>,
+    ) -> Result<CheckinSender, ServiceError> {
+        let Self { http, certified, fleet } = *self;
+        let (cluster, exact) = (http.web.service.tls.identity().cluster, exact_machine(serial));
+        let device = http.connection.device.as_ref();
+        let any_machine = || http.web.checkins.machine_of_serial(serial);
         let as_device = |name: &MachineId| Identity::new(cluster.clone(), Role::Agent, name.as_str());
         let named = device.and_then(|device| certified_name(device, serial));
         let (identity, proof, machine) = match (certified, named, fleet) {
@@ -72,7 +72,7 @@ impl<'a> Credentials<'a> {
                 (as_device(&machine)?, CheckinProof::DeviceCertificate, machine)
             }
             _ => {
-                return Err(Status::permission_denied(
+                return Err(ServiceError::permission_denied(
                     "the certificate has this serial number neither as its common name nor as a DNS name",
                 ));
             }
@@ -82,21 +82,19 @@ impl<'a> Credentials<'a> {
             CheckinProof::DeviceCertificate => device.map(|device| device.id),
             CheckinProof::FleetKey => fleet.map(|fleet| DeviceId::of(fleet.as_bytes())),
         };
-        let network = match incoming.connection.address.ip().to_canonical() {
+        let network = match http.connection.address.ip().to_canonical() {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & IPV6_NETWORK_MASK).into(),
             address => address,
         };
-        let mut caller = incoming.caller(&identity);
-        caller.source = incoming.web.context.with_device(caller.source, device);
+        let mut caller = http.caller(&identity);
+        caller.source = http.web.service.with_device(caller.source, device);
         Ok(CheckinSender { caller, proof, network, serial: machine, name: String::new() })
     }
 }
 
 /// Whether the request has a fleet key, or a certificate that passed the handshake.
-pub(super) fn has_credential(incoming: &Incoming) -> bool {
-    incoming.connection.certificate.is_some()
-        || incoming.connection.device.is_some()
-        || fleet(incoming).is_some()
+pub(super) fn has_credential(http: &HttpRequest) -> bool {
+    http.connection.certificate.is_some() || http.connection.device.is_some() || fleet(http).is_some()
 }
 
 /// The name in the certificate that is `serial`. If no certificate can hold `serial`, it is the first usable name.
@@ -110,18 +108,18 @@ fn certified_name(device: &ForeignDevice, serial: &str) -> Option<MachineId> {
 }
 
 /// The name of the fleet whose key the request has. Hashes are compared, so the time says nothing about a key.
-fn fleet(incoming: &Incoming) -> Option<&str> {
-    let key = sent_key(incoming).filter(|key| key.expose().len() >= FLEET_KEY_MIN_BYTES)?;
+fn fleet(http: &HttpRequest) -> Option<&str> {
+    let key = sent_key(http).filter(|key| key.expose().len() >= FLEET_KEY_MIN_BYTES)?;
     let hash = digest(&SHA256, key.expose());
-    let known = incoming.web.settings.checkin.fleet_keys.iter().find(|known| known.hash == hash.as_ref())?;
+    let known = http.web.settings.checkin.fleet_keys.iter().find(|known| known.hash == hash.as_ref())?;
     Some(&known.fleet)
 }
 
-fn sent_key(incoming: &Incoming) -> Option<Secret> {
-    if let Some(key) = incoming.header("x-api-key") {
+fn sent_key(http: &HttpRequest) -> Option<Secret> {
+    if let Some(key) = http.header("x-api-key") {
         return Some(key.to_owned().into());
     }
-    let (scheme, value) = incoming.header("authorization")?.split_once(' ')?;
+    let (scheme, value) = http.header("authorization")?.split_once(' ')?;
     match scheme.to_ascii_lowercase().as_str() {
         "bearer" => Some(value.trim().to_owned().into()),
         "basic" => {

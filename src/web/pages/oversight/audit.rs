@@ -2,36 +2,36 @@
 
 use askama::Template;
 use serde_json::Value;
-use tonic::Status;
 
 use super::{answer, or_problem};
 use crate::domain::ids::Timestamp;
-use crate::rpc::chain::ChainState;
+use crate::service::ServiceError;
+use crate::service::chain::ChainState;
 use crate::web::oversight::audit::{self, FILTERS, RecordAnswer, TrailAnswer};
 use crate::web::oversight::words;
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 
 #[derive(Template)]
 #[template(path = "oversight/audit.html", config = "src/web/askama.toml")]
 struct TrailPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     chain: ChainState,
     trail: Option<&'a TrailAnswer>,
-    problem: Option<&'a Status>,
+    problem: Option<&'a ServiceError>,
 }
 
 #[derive(Template)]
 #[template(path = "oversight/record.html", config = "src/web/askama.toml")]
 struct RecordPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     record: RecordAnswer,
     /// Names and values.
     details: Vec<(String, String)>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let by = v.overseer()?;
     let trail = or_problem(audit::list(by, FILTERS.map(|name| v.field(name)), v.field("to")).await)?;
     let page = TrailPage {
@@ -43,16 +43,17 @@ pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
     answer(&page, page.problem)
 }
 
-pub(in crate::web::pages) async fn record(v: &Visit) -> PageResult {
-    let number = &v.incoming.id;
+pub(in crate::web::pages) async fn record(v: &PageRequest) -> PageResult {
+    let number = &v.http.id;
     let records = or_problem(audit::list(v.overseer()?, [""; 8], number).await)?.unwrap_or_default().records;
     let record = records.into_iter().find(|record| record.seq.to_string() == *number);
-    let (record, mut details) = (record.ok_or_else(|| Status::not_found("no such record"))?, Vec::new());
+    let (record, mut details) =
+        (record.ok_or_else(|| ServiceError::not_found("no such record"))?, Vec::new());
     add_details("", &record.record["details"], &mut details);
     answer(&RecordPage { v, record, details }, None)
 }
 
-pub(in crate::web::pages) async fn export(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
     audit::export(v.overseer()?, FILTERS.map(|name| v.field(name)), v.field("format")).await
 }
 

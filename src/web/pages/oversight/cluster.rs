@@ -7,17 +7,17 @@ use crate::domain::ids::Timestamp;
 use crate::web::oversight::cluster::{self, ClusterAnswer};
 use crate::web::oversight::words;
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 
 #[derive(Template)]
 #[template(path = "oversight/cluster.html", config = "src/web/askama.toml")]
 struct ClusterPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     cluster: ClusterAnswer,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     answer(&ClusterPage { v, cluster: cluster::describe(v.overseer()?).await? }, None)
 }
 

@@ -1,36 +1,36 @@
 //! The page of exemptions, on which an officer decides.
 
 use askama::Template;
-use tonic::Status;
 
 use super::{answer, or_problem};
 use crate::domain::policy::Operation;
 use crate::proto::{Exemption, ListExemptionsResponse};
+use crate::service::ServiceError;
 use crate::web::oversight::fleet::MachineSummary;
 use crate::web::oversight::{machine, rules, words};
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::redirect;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 
 #[derive(Template)]
 #[template(path = "oversight/exemptions.html", config = "src/web/askama.toml")]
 struct ExemptionsPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     /// Each request with the state of its computer, which an exemption would cover up.
     waiting: Vec<(Exemption, MachineSummary)>,
     /// Where the next page of requests begins; empty if there is none.
     more_waiting: String,
     decided: ListExemptionsResponse,
     may_decide: bool,
-    problem: Option<Status>,
+    problem: Option<ServiceError>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     show(v, None).await
 }
 
-pub(in crate::web::pages) async fn decide(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn decide(v: &PageRequest) -> PageResult {
     let until = if v.field("decision") == "grant" { v.field("until") } else { "" };
     let fields = ["name", "exemption", "decision"].map(|name| v.field(name));
     let id = v.request_id(&[&fields[..], &[until]].concat());
@@ -40,7 +40,7 @@ pub(in crate::web::pages) async fn decide(v: &Visit) -> PageResult {
     }
 }
 
-async fn show(v: &Visit, problem: Option<Status>) -> PageResult {
+async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
     let (by, after, mut waiting) = (v.overseer()?, v.field("after"), Vec::new());
     let ListExemptionsResponse { exemptions: requests, next: more_waiting, .. } =
         rules::exemptions(by, "", v.field("waiting"), true).await?;

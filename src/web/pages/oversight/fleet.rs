@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use askama::Template;
-use tonic::Status;
 
 use super::pictures::FleetPictures;
 use super::{answer, or_problem};
+use crate::service::ServiceError;
 use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer};
 use crate::web::oversight::words;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 use crate::web::pages::{PageResult, SEE_USERS};
 use crate::web::with_header;
 
@@ -26,13 +26,13 @@ const ORDERS: [(&str, &str); 4] = [
 #[derive(Template)]
 #[template(path = "oversight/fleet.html", config = "src/web/askama.toml")]
 struct FleetPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     /// `None` while the node counts.
     counted: Option<(FleetPictures, FleetAnswer)>,
-    problem: Option<&'a Status>,
+    problem: Option<&'a ServiceError>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (by, filters) = (v.overseer()?, FILTERS.map(|name| v.field(name)));
     let (fleet, problem) =
         match or_problem(fleet::list(by, filters, v.field("sort"), v.field("after"), PATIENCE).await)? {
@@ -45,7 +45,7 @@ pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
     Ok(if page.counted.is_some() { response } else { with_header(response, "refresh", "3") })
 }
 
-pub(in crate::web::pages) async fn export(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
     fleet::export(v.overseer()?, FILTERS.map(|name| v.field(name))).await
 }
 

@@ -1,23 +1,23 @@
 //! The page of one computer.
 
 use askama::Template;
-use tonic::Status;
 
 use super::{answer, or_problem, shell_word};
 use crate::domain::policy::Operation;
 use crate::proto::{Exemption, KeyFacts, MachineFacts};
+use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, MachineAnswer, VolumeAnswer};
 use crate::web::oversight::{access, rules, words};
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 use crate::web::pages::{DESK, redirect};
 
 #[derive(Template)]
 #[template(path = "oversight/machine.html", config = "src/web/askama.toml")]
 struct MachinePage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     /// `None` if it is unknown.
     machine: Option<MachineAnswer>,
     /// Its users and devices as of now, for those who may see them.
@@ -25,16 +25,16 @@ struct MachinePage<'a> {
     may_change: bool,
     exemptions: Vec<Exemption>,
     /// Its records, for auditors.
-    trail: Option<Result<TrailAnswer, Status>>,
+    trail: Option<Result<TrailAnswer, ServiceError>>,
     may_request: bool,
-    problem: Option<Status>,
+    problem: Option<ServiceError>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     show(v, None).await
 }
 
-pub(in crate::web::pages) async fn request_exemption(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn request_exemption(v: &PageRequest) -> PageResult {
     let fields = ["name", "reason", "until"].map(|name| v.field(name));
     match or_problem(rules::request_exemption(v.overseer()?, v.request_id(&fields), fields).await)? {
         Ok(_) => Ok(redirect(&(v.machine_link(v.field("name")) + "#exemption"))),
@@ -42,7 +42,7 @@ pub(in crate::web::pages) async fn request_exemption(v: &Visit) -> PageResult {
     }
 }
 
-pub(in crate::web::pages) async fn change_access(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn change_access(v: &PageRequest) -> PageResult {
     let fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
     match or_problem(access::change_machine(v.overseer()?, v.request_id(&fields), fields).await)? {
         Ok(()) => {
@@ -54,7 +54,7 @@ pub(in crate::web::pages) async fn change_access(v: &Visit) -> PageResult {
     }
 }
 
-async fn show(v: &Visit, problem: Option<Status>) -> PageResult {
+async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
     let (by, at) = (v.overseer()?, v.field("at"));
     let (may_request, may_change) =
         (by.may(Operation::RequestExemption), by.may(Operation::ChangeAssignments));

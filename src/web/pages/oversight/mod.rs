@@ -15,21 +15,21 @@ use std::borrow::Borrow;
 use std::fmt::Display;
 
 use askama::DynTemplate;
-use tonic::{Code, Status};
 
 use super::PageResult;
 use super::frame::render;
+use super::page_request::PageRequest;
 use super::texts::Text;
-use super::visit::Visit;
 use crate::domain::compliance::{self, FindingKind};
 use crate::domain::ids::Timestamp;
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
 use crate::web::oversight::{Overseer, UtcTime};
 
-impl Visit {
-    fn overseer(&self) -> Result<Overseer<'_>, Status> {
-        Ok(Overseer { incoming: &self.incoming, account: &self.signed_in()?.account })
+impl PageRequest {
+    fn overseer(&self) -> Result<Overseer<'_>, ServiceError> {
+        Ok(Overseer { http: &self.http, account: &self.signed_in()?.account })
     }
 
     /// A link to `path` with those fields of this request that are `kept`, and one more.
@@ -89,12 +89,15 @@ impl UtcTime {
 }
 
 /// Separates a refusal that the visitor can do something about, which the page shows beside its form.
-fn or_problem<T>(result: Result<T, Status>) -> Result<Result<T, Status>, Status> {
+fn or_problem<T>(result: Result<T, ServiceError>) -> Result<Result<T, ServiceError>, ServiceError> {
     match result {
         Err(error)
             if !matches!(
-                error.code(),
-                Code::AlreadyExists | Code::InvalidArgument | Code::NotFound | Code::PermissionDenied
+                error.kind(),
+                ErrorKind::AlreadyExists
+                    | ErrorKind::InvalidArgument
+                    | ErrorKind::NotFound
+                    | ErrorKind::PermissionDenied
             ) =>
         {
             Err(error)
@@ -104,7 +107,7 @@ fn or_problem<T>(result: Result<T, Status>) -> Result<Result<T, Status>, Status>
 }
 
 /// The page, with the status of its problem.
-fn answer(page: &dyn DynTemplate, problem: Option<&Status>) -> PageResult {
+fn answer(page: &dyn DynTemplate, problem: Option<&ServiceError>) -> PageResult {
     Ok(problem.into_iter().fold(render(page)?, failed))
 }
 

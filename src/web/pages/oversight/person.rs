@@ -1,28 +1,28 @@
 //! The page of one person.
 
 use askama::Template;
-use tonic::Status;
 
 use super::{answer, or_problem};
 use crate::domain::policy::Operation;
 use crate::proto::PersonFacts;
+use crate::service::ServiceError;
 use crate::web::oversight::{access, words};
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 
 #[derive(Template)]
 #[template(path = "oversight/person.html", config = "src/web/askama.toml")]
 struct PersonPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     /// `None` if nobody was asked for, or nobody has the name.
     person: Option<PersonFacts>,
     is_released: bool,
     may_change: bool,
-    problem: Option<Status>,
+    problem: Option<ServiceError>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (by, name) = (v.overseer()?, v.echo("name"));
     let may_change = by.may(Operation::ChangeAssignments);
     let mut page = PersonPage { v, person: None, is_released: false, may_change, problem: None };

@@ -2,25 +2,23 @@
 
 use askama::Template;
 use serde_json::Value;
-use tonic::Status;
 
 use super::settings::{RuleSetting, SettingControl, settings_of};
 use super::{answer, or_problem};
 use crate::domain::ids::Invalid;
 use crate::domain::policy::Operation;
-use crate::metadata::FIELD_KEY;
-use crate::rpc::status::detail;
+use crate::service::ServiceError;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
 use crate::web::oversight::words;
 use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::redirect;
 use crate::web::pages::texts::Text;
-use crate::web::pages::visit::Visit;
 
 #[derive(Template)]
 #[template(path = "oversight/rules.html", config = "src/web/askama.toml")]
 struct RulesPage<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     policies: Vec<(PolicyKind, PolicyAnswer, Vec<RuleSetting>)>,
     may_change: bool,
 }
@@ -28,26 +26,26 @@ struct RulesPage<'a> {
 #[derive(Template)]
 #[template(path = "oversight/rules_form.html", config = "src/web/askama.toml")]
 struct RulesForm<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     kind: PolicyKind,
     /// The version that the entries began with.
     version: u64,
     fields: Vec<(RuleSetting, Vec<String>)>,
-    problem: Option<Status>,
+    problem: Option<ServiceError>,
 }
 
 #[derive(Template)]
 #[template(path = "oversight/rules_preview.html", config = "src/web/askama.toml")]
 struct RulesPreview<'a> {
-    v: &'a Visit,
+    v: &'a PageRequest,
     kind: PolicyKind,
     /// Label, old value and new value.
     changes: Vec<[String; 3]>,
     /// A node that is busy or short of disk cannot count them, which must not stop a change.
-    effects: Result<Vec<EffectAnswer>, Status>,
+    effects: Result<Vec<EffectAnswer>, ServiceError>,
 }
 
-pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (by, mut policies) = (v.overseer()?, Vec::new());
     for kind in PolicyKind::ALL {
         policies.push((kind, kind.show(by).await?, settings_of(kind)));
@@ -55,8 +53,8 @@ pub(in crate::web::pages) async fn page(v: &Visit) -> PageResult {
     answer(&RulesPage { v, policies, may_change: by.may(Operation::SetPolicy) }, None)
 }
 
-pub(in crate::web::pages) async fn change(v: &Visit) -> PageResult {
-    let kind = PolicyKind::named(&v.incoming.id)?;
+pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
+    let kind = PolicyKind::named(&v.http.id)?;
     let stored = kind.show(v.overseer()?).await?;
     let problem = match v.field("step") {
         "preview" | "save" if v.is_post() => match or_problem(take_step(v, kind, &stored).await)? {
@@ -82,7 +80,7 @@ pub(in crate::web::pages) async fn change(v: &Visit) -> PageResult {
     answer(&form, form.problem.as_ref())
 }
 
-async fn take_step(v: &Visit, kind: PolicyKind, stored: &PolicyAnswer) -> PageResult {
+async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> PageResult {
     let (by, policy) = (v.overseer()?, typed_policy(v, kind, stored.policy.clone())?);
     let (text, saves) = (policy.to_string(), v.field("step") == "save");
     let saved = || Ok(redirect(&format!("/rules?saved={}", kind.name())));
@@ -111,21 +109,23 @@ async fn take_step(v: &Visit, kind: PolicyKind, stored: &PolicyAnswer) -> PageRe
     answer(&RulesPreview { v, kind, changes, effects }, None)
 }
 
-fn changed_meanwhile() -> Status {
-    Status::already_exists("somebody has changed these rules meanwhile, and the form now shows their version")
+fn changed_meanwhile() -> ServiceError {
+    ServiceError::already_exists(
+        "somebody has changed these rules meanwhile, and the form now shows their version",
+    )
 }
 
-fn is_of(v: &Visit, stored: &PolicyAnswer) -> bool {
+fn is_of(v: &PageRequest, stored: &PolicyAnswer) -> bool {
     v.field("version") == stored.version.to_string()
 }
 
-fn typed_policy(v: &Visit, kind: PolicyKind, mut policy: Value) -> Result<Value, Invalid> {
+fn typed_policy(v: &PageRequest, kind: PolicyKind, mut policy: Value) -> Result<Value, Invalid> {
     settings_of(kind).iter().try_for_each(|setting| setting.write(&entries(v, setting), &mut policy))?;
     Ok(policy)
 }
 
 /// The lines and choices that the form has for a setting.
-fn entries(v: &Visit, setting: &RuleSetting) -> Vec<String> {
+fn entries(v: &PageRequest, setting: &RuleSetting) -> Vec<String> {
     let lines = v.fields.iter().filter(|(name, _)| name == setting.path).flat_map(|(_, value)| value.lines());
     lines.map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
@@ -143,7 +143,7 @@ impl RulesForm<'_> {
     /// What is expected of this setting, if the problem is with it.
     fn problem_of(&self, setting: &RuleSetting) -> Option<&str> {
         let problem = self.problem.as_ref()?;
-        let field = detail(problem, FIELD_KEY).filter(|field| setting.is_named_by(field))?;
+        let field = problem.field().filter(|field| setting.is_named_by(field))?;
         problem.message().strip_prefix(field).map(|rest| rest.trim_start_matches([':', ' ']))
     }
 }

@@ -1,0 +1,65 @@
+//! The released names of the methods that authorise a gRPC request.
+
+use tonic::{Request, Status};
+
+use super::connection;
+use super::peer_authz::PeerCaller;
+use crate::domain::ids::NodeId;
+use crate::domain::policy::Operation;
+use crate::service::Service;
+use crate::service::authz::Caller;
+
+impl Service {
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize`")]
+    pub fn admit<T>(&self, request: &Request<T>, operation: Operation) -> Result<Caller, Status> {
+        let caller = self.released_caller(request)?;
+        self.authorize(&caller, operation)?;
+        Ok(caller)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize_or_deny`")]
+    pub fn admit_or_deny<T>(
+        &self,
+        request: &Request<T>,
+        operation: Operation,
+    ) -> Result<(Caller, Option<Status>), Status> {
+        let caller = self.released_caller(request)?;
+        let denied = self.authorize_or_deny(&caller, operation)?;
+        Ok((caller, denied.map(Status::from)))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize_peer`")]
+    pub fn admit_peer<T>(&self, request: &Request<T>) -> Result<PeerCaller, Status> {
+        Ok(self.authorize_peer(request)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize_stranger`")]
+    pub fn admit_stranger<T>(&self, request: &Request<T>) -> Result<PeerCaller, Status> {
+        Ok(self.authorize_stranger(request)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize_reporter`")]
+    pub fn admit_reporter<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
+        Ok(self.authorize_reporter(request)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `authorize_member`")]
+    pub fn admit_member<T>(&self, request: &Request<T>) -> Result<PeerCaller, Status> {
+        Ok(self.authorize_member(request)?)
+    }
+
+    /// A caller in the extensions stands in for the certificate. Nothing on the wire can set an extension.
+    fn released_caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        if let Some(caller) = request.extensions().get::<Caller>() {
+            return Ok(caller.clone());
+        }
+        let connection = connection(request)?.clone();
+        Ok(self.caller_with(connection.certificate, connection.address))
+    }
+}

@@ -1,0 +1,47 @@
+//! The gRPC side of the [service](crate::service): thin adapters for clients, and the calls between nodes.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `adapters` | one line or a few for each method: finds the caller and calls the operation |
+//! | [`status`] | errors as gRPC statuses |
+//! | `audit_reader` | recognises old programs that read the audit trail |
+//! | [`peer`] | the service for other nodes |
+//! | [`peer_authz`] | which node calls, and whether it may |
+
+mod adapters;
+mod audit_reader;
+mod deprecated;
+pub mod peer;
+pub mod peer_authz;
+pub mod status;
+
+use std::net::SocketAddr;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use tonic::{Request, Response, Status};
+
+use crate::service::authz::no_certificate;
+use crate::service::{ResponseStream, ServiceError};
+use crate::tls::PeerCertificate;
+
+/// The other end of a connection. Every request on the connection carries it as an extension.
+#[derive(Clone)]
+pub struct CallerConnection {
+    /// The certificate proved in the handshake.
+    pub certificate: PeerCertificate,
+    /// The remote address.
+    pub address: SocketAddr,
+}
+
+/// What a streaming method returns.
+type StatusStream<T> = BoxStream<'static, Result<T, Status>>;
+
+fn connection<T>(request: &Request<T>) -> Result<&CallerConnection, ServiceError> {
+    request.extensions().get().ok_or_else(no_certificate)
+}
+
+/// The stream of an operation as a gRPC response.
+fn streamed<T: 'static>(answers: ResponseStream<T>) -> Response<StatusStream<T>> {
+    Response::new(answers.map_err(Status::from).boxed())
+}

@@ -1,0 +1,167 @@
+//! Authorisation on the peer port: which node calls, and whether it may.
+
+use std::sync::Once;
+
+use tonic::Request;
+
+use super::connection;
+use crate::domain::ids::NodeId;
+use crate::raft::admission::call_back::MemberCall;
+use crate::raft::admission::{removed, succession};
+use crate::raft::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
+use crate::service::authz::check_certificate;
+use crate::service::{Service, ServiceError};
+use crate::tls::{PeerCertificate, Tls};
+
+/// A node that calls on the peer port.
+#[derive(Debug, Clone)]
+pub struct PeerCaller {
+    /// The id in its certificate. Being a node does not make it a member: see [`Service::authorize_member`].
+    pub id: NodeId,
+    certificate: PeerCertificate,
+}
+
+impl PeerCaller {
+    /// Checks whether a stream of the node may continue.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` if its certificate has expired or been revoked since it was authorised.
+    pub fn check(&self, tls: &Tls) -> Result<(), ServiceError> {
+        check_certificate(tls, &self.certificate)
+    }
+}
+
+impl Service {
+    /// The caller of `request`, if it is a node and its call names this node's data directory. A node that
+    /// does not name the directory could belong to another cluster, so this node could not tell whether it
+    /// has left.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` for anyone but a node, and for a node that was removed; `FAILED_PRECONDITION` if
+    /// the call names no data directory, another node's, or another cluster.
+    pub fn authorize_peer<T>(&self, request: &Request<T>) -> Result<PeerCaller, ServiceError> {
+        self.authorize_node(request, true)
+    }
+
+    /// As [`Service::authorize_peer`], for calls that are made before the data directory is known: to a node
+    /// that is to be added, to survivors whose register is out of reach, and between related clusters.
+    ///
+    /// # Errors
+    /// As [`Service::authorize_peer`], except for a call that names no data directory.
+    pub fn authorize_stranger<T>(&self, request: &Request<T>) -> Result<PeerCaller, ServiceError> {
+        self.authorize_node(request, false)
+    }
+
+    fn authorize_node<T>(
+        &self,
+        request: &Request<T>,
+        must_name_storage: bool,
+    ) -> Result<PeerCaller, ServiceError> {
+        let caller = self.node_caller(request)?;
+        let id = caller.id;
+        let refused = |why: String| {
+            // The other nodes call again and again. This node's log says once why it refuses them.
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| tracing::error!(from = id, "calls from the cluster are refused: {why}"));
+            ServiceError::failed_precondition(why)
+        };
+        let storage = header(request, STORAGE_HEADER);
+        if let Err(why) = self.node.check_addressee(None, storage) {
+            self.check_is_not_replaced(header(request, CLUSTER_HEADER))?;
+            return Err(refused(why));
+        }
+        // Before the cluster is checked: a node that a recovery left behind still names the old one. Without
+        // the name of this directory, the caller may be a node of another cluster with the id of one that
+        // left this one.
+        if storage.is_some() {
+            self.check_has_not_left(id)?;
+            self.node.check_takes_part()?;
+        } else if must_name_storage {
+            return Err(ServiceError::failed_precondition(format!(
+                "the call does not say which data directory it is for (metadata {STORAGE_HEADER})"
+            )));
+        }
+        self.node.check_addressee(header(request, CLUSTER_HEADER), None).map_err(refused)?;
+        if storage.is_some() {
+            self.node.heard_from(id);
+        }
+        Ok(caller)
+    }
+
+    /// Tells a node that was removed that it was.
+    fn check_has_not_left(&self, id: NodeId) -> Result<(), ServiceError> {
+        if !self.node.has_left(id)? {
+            return Ok(());
+        }
+        if self.node.removal().tells_first(id) {
+            tracing::warn!(node = id, "a removed node calls; it is told that it was removed");
+        }
+        Err(ServiceError::removed(removed::sentence(id)))
+    }
+
+    /// Tells a node that calls for a predecessor of this cluster that it was replaced. This stops released versions too.
+    fn check_is_not_replaced(&self, wanted: Option<&str>) -> Result<(), ServiceError> {
+        let Some(own) = self.node.origin()? else { return Ok(()) };
+        let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
+        if is_predecessor { Err(ServiceError::removed(succession::sentence(own.cluster))) } else { Ok(()) }
+    }
+
+    /// The call of the member `id`, as [`Consensus::call_back`](crate::raft::Consensus::call_back) needs it.
+    pub(super) fn member_call<'a, T>(
+        request: &'a Request<T>,
+        id: NodeId,
+    ) -> Result<MemberCall<'a>, ServiceError> {
+        Ok(MemberCall {
+            id,
+            process: header(request, PROCESS_HEADER),
+            host: connection(request)?.address.ip(),
+        })
+    }
+
+    /// The caller of `request`, if it is a node that knows this data directory, even if it was removed or
+    /// left behind. Such a node may report the keys it showed before it knew, so that they are audited. It is
+    /// told nothing.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` for anyone but a node; `FAILED_PRECONDITION` if the call does not name this data
+    /// directory.
+    pub fn authorize_reporter<T>(&self, request: &Request<T>) -> Result<NodeId, ServiceError> {
+        let id = self.node_caller(request)?.id;
+        // A node that knows this directory was once a member of this cluster.
+        let storage = header(request, STORAGE_HEADER);
+        let storage =
+            storage.ok_or_else(|| ServiceError::failed_precondition("the call names no data directory"))?;
+        self.node.check_addressee(None, Some(storage)).map_err(ServiceError::failed_precondition)?;
+        Ok(id)
+    }
+
+    /// As [`Service::authorize_peer`], if the node is also a member, as far as this node knows.
+    ///
+    /// # Errors
+    /// As [`Service::authorize_peer`]; `PERMISSION_DENIED` for a node that was removed or not added yet.
+    pub fn authorize_member<T>(&self, request: &Request<T>) -> Result<PeerCaller, ServiceError> {
+        let caller = self.authorize_peer(request)?;
+        if !self.node.is_member(caller.id) {
+            tracing::warn!(node = caller.id, "a node that is no member was denied");
+            return Err(ServiceError::permission_denied(format!(
+                "node {} is not a member of this cluster: it was removed, or not added yet; a removed node comes back only under a new id and with an empty data directory",
+                caller.id
+            )));
+        }
+        Ok(caller)
+    }
+
+    fn node_caller<T>(&self, request: &Request<T>) -> Result<PeerCaller, ServiceError> {
+        let certificate = connection(request)?.certificate.clone();
+        self.check_caller_certificate(&certificate)?;
+        let Some(id) = certificate.identity.node_id() else {
+            tracing::warn!(by = %certificate.identity, "denied on the peer port");
+            return Err(ServiceError::permission_denied("only nodes may use the peer service"));
+        };
+        Ok(PeerCaller { id, certificate })
+    }
+}
+
+fn header<'a, T>(request: &'a Request<T>, name: &str) -> Option<&'a str> {
+    request.metadata().get(name)?.to_str().ok()
+}

@@ -1,0 +1,182 @@
+//! The error of every operation. `grpc` turns it into a gRPC status, and `web` into an HTTP status and a page.
+
+mod convert;
+mod kind;
+mod remote;
+#[cfg(test)]
+mod tests;
+
+pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
+pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected};
+pub use kind::ErrorKind;
+pub(super) use remote::{interrupted, is_broken};
+
+use crate::domain::disclosure::DenialCause;
+use crate::domain::ids::RequestId;
+use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY};
+
+/// Why an operation failed. Callers decide by its kind and details; the message is only for people.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.message)]
+pub struct ServiceError(Box<Parts>);
+
+/// Boxed, so that results and the futures that hold them stay small.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Parts {
+    kind: ErrorKind,
+    message: String,
+    cause: Option<DenialCause>,
+    field: Option<String>,
+    hint: Option<String>,
+    approval: Option<RequestId>,
+    is_degraded: bool,
+    is_not_begun: bool,
+    /// The calling node was removed from the cluster.
+    is_removed: bool,
+}
+
+macro_rules! constructors {
+    ($($name:ident: $kind:ident,)*) => {$(
+        #[doc = concat!("An error of the kind [`ErrorKind::", stringify!($kind), "`].")]
+        pub fn $name(message: impl Into<String>) -> Self {
+            Self::new(ErrorKind::$kind, message)
+        }
+    )*};
+}
+
+impl ServiceError {
+    /// An error without details.
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self(Box::new(Parts {
+            kind,
+            message: message.into(),
+            cause: None,
+            field: None,
+            hint: None,
+            approval: None,
+            is_degraded: false,
+            is_not_begun: false,
+            is_removed: false,
+        }))
+    }
+
+    constructors! {
+        aborted: Aborted,
+        already_exists: AlreadyExists,
+        cancelled: Cancelled,
+        failed_precondition: FailedPrecondition,
+        internal: Internal,
+        invalid_argument: InvalidArgument,
+        not_found: NotFound,
+        permission_denied: PermissionDenied,
+        resource_exhausted: ResourceExhausted,
+        unauthenticated: Unauthenticated,
+        unavailable: Unavailable,
+        unimplemented: Unimplemented,
+    }
+
+    /// A denial that the domain or another node worded. It comes as a sentence, so its cause is read from that.
+    fn denied_in_words(why: String) -> Self {
+        let cause = DenialCause::of(&why);
+        let mut denied = Self::permission_denied(why);
+        denied.0.cause = cause;
+        denied
+    }
+
+    /// Tells a calling node that it was removed. That node then serves nobody, for good.
+    pub fn removed(why: String) -> Self {
+        let mut denied = Self::permission_denied(why);
+        denied.0.is_removed = true;
+        denied
+    }
+
+    /// Names the rule behind a denial.
+    pub fn with_cause(mut self, cause: DenialCause) -> Self {
+        self.0.cause = Some(cause);
+        self
+    }
+
+    /// Names the invalid field.
+    pub fn with_field(mut self, field: &str) -> Self {
+        self.0.field = Some(field.to_owned());
+        self
+    }
+
+    /// Says what the caller can do.
+    pub fn with_hint(mut self, hint: &str) -> Self {
+        self.0.hint = Some(hint.to_owned());
+        self
+    }
+
+    /// Names the request for approval that a reveal waits for.
+    pub fn with_approval(mut self, approval: RequestId) -> Self {
+        self.0.approval = Some(approval);
+        self
+    }
+
+    /// Marks an answer without a quorum: a node with a quorum may answer differently.
+    pub fn degraded(mut self) -> Self {
+        self.0.is_degraded = true;
+        self
+    }
+
+    /// Marks a request that had no effect.
+    pub fn not_begun(mut self) -> Self {
+        self.0.is_not_begun = true;
+        self
+    }
+
+    /// What went wrong.
+    pub fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// The error in words.
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// The rule behind a denial, if it is one that callers explain in their own words.
+    pub fn denial_cause(&self) -> Option<DenialCause> {
+        self.0.cause
+    }
+
+    /// The invalid field.
+    pub fn field(&self) -> Option<&str> {
+        self.0.field.as_deref().filter(|field| is_printable(field))
+    }
+
+    /// What the caller can do.
+    pub fn hint(&self) -> Option<&str> {
+        self.0.hint.as_deref().filter(|hint| is_printable(hint))
+    }
+
+    /// The request for approval that a reveal waits for.
+    pub fn approval(&self) -> Option<RequestId> {
+        self.0.approval
+    }
+
+    /// Whether the request is known to have had no effect.
+    pub fn is_not_begun(&self) -> bool {
+        self.0.is_not_begun
+    }
+
+    /// The details as they travel beside the message, under their [keys](crate::metadata).
+    pub fn details(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
+        let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+        let details = [
+            (FIELD_KEY, self.0.field.clone()),
+            (HINT_KEY, self.0.hint.clone()),
+            (APPROVAL_KEY, self.0.approval.map(|approval| approval.to_string())),
+            (DEGRADED_KEY, flag(self.0.is_degraded)),
+            (NOT_BEGUN_KEY, flag(self.0.is_not_begun)),
+            (REMOVED_KEY, flag(self.0.is_removed)),
+        ];
+        details.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+}
+
+/// Whether a gRPC client can read `detail` from a header. Callers on every port are shown the same details.
+fn is_printable(detail: &str) -> bool {
+    detail.bytes().all(|byte| matches!(byte, b'\t' | b' '..=b'~'))
+}
