@@ -131,8 +131,7 @@ impl Service {
 
     /// Answers a request that a member passes on. The peer port has checked that it is one.
     ///
-    /// An error says that this node takes none; a refusal of the
-    /// request itself is an answer.
+    /// An error says that this node takes none; a refusal of the request itself is an answer.
     pub(crate) async fn answer_relayed(&self, request: RelayRequest) -> Result<RelayResponse, ServiceError> {
         self.check_serves()?;
         let RelayRequest { by, source_address, question } = request;

@@ -62,7 +62,9 @@ impl From<NodeError> for ServiceError {
         let failure = Self::new(kind, chain(&error));
         match &error {
             NodeError::Change(refused) => failure.with_hint(&refused.instead),
-            NodeError::Keyring(SealError::Plugin { .. }) => failure.with_hint("every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`"),
+            NodeError::Keyring(SealError::Plugin { .. }) => failure.with_hint(
+                "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
+            ),
             NodeError::NoCluster => failure.with_hint("add this node with: strongroom member add"),
             NodeError::NoRoom(_) => {
                 failure.with_hint("make room on these disks; writes resume by themselves")
@@ -72,7 +74,9 @@ impl From<NodeError> for ServiceError {
             | NodeError::NotLeader(_)
             | NodeError::Overloaded { .. }
             | NodeError::Quarantined(_) => failure.not_begun(),
-            NodeError::Unconfirmed(_) => failure.with_hint("the outcome is unknown; repeating the request with the same id is safe"),
+            NodeError::Unconfirmed(_) => {
+                failure.with_hint("the outcome is unknown; repeating the request with the same id is safe")
+            }
             _ => failure,
         }
     }
