@@ -47,7 +47,7 @@ const NODE_IDS: RangeInclusive<u64> = 1..=i64::MAX as u64;
 /// At most this long, because a client tries the next node after three seconds (`client::attempts`), and
 /// until then this node must have told its peers and answered. A timeout shorter than an election causes a
 /// warning: see [`Config::warnings`].
-const QUORUM_TIMEOUT_MS: RangeInclusive<u64> = 500..=2_400;
+pub const QUORUM_TIMEOUT_MS: RangeInclusive<u64> = 500..=2_400;
 const CONNECTIONS: RangeInclusive<u64> = 1..=65_536;
 const IN_FLIGHT: RangeInclusive<u64> = 1..=65_536;
 const DRAIN_TIMEOUT_MS: RangeInclusive<u64> = 0..=300_000;

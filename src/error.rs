@@ -2,9 +2,6 @@
 
 use std::error::Error;
 
-/// The text of tonic's connection errors, which says nothing without its cause.
-const TRANSPORT_ERROR: &str = "transport error";
-
 /// An error and its causes, the innermost last.
 pub fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |error| (*error).source())
@@ -22,18 +19,8 @@ pub fn chain(error: &dyn Error) -> String {
     text
 }
 
-/// The message of a status and its causes, in one line. Never empty: a status without a message is described
-/// by its code.
-pub fn status(status: &tonic::Status) -> String {
-    let mut text = status.message().to_owned();
-    add_causes(&mut text, status.source(), |cause| {
-        cause.source().is_none() || cause.to_string() != TRANSPORT_ERROR
-    });
-    if text.is_empty() { status.code().description().to_owned() } else { text }
-}
-
 /// Adds `cause` and its own causes to `text`, except those that are not `informative` or already in it.
-fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative: fn(&dyn Error) -> bool) {
+pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative: fn(&dyn Error) -> bool) {
     while let Some(error) = cause {
         let words = error.to_string();
         if informative(error) && !text.contains(&words) {
@@ -54,25 +41,5 @@ mod tests {
         let inner = std::io::Error::other("disk on fire");
         let outer = std::io::Error::other(inner);
         assert_eq!(chain(&outer), "disk on fire");
-    }
-
-    #[test]
-    fn a_status_says_each_cause_once_and_is_never_empty() {
-        #[derive(Debug, thiserror::Error)]
-        #[error("transport error")]
-        struct Transport(#[source] std::io::Error);
-
-        let away = || Transport(std::io::Error::other("connection refused"));
-        for (message, expected) in [
-            ("connection refused", "connection refused"),
-            ("", "connection refused"),
-            ("cannot ask", "cannot ask: connection refused"),
-        ] {
-            let mut answer = tonic::Status::unavailable(message);
-            answer.set_source(std::sync::Arc::new(away()));
-            assert_eq!(status(&answer), expected);
-        }
-        let bare = status(&tonic::Status::unimplemented(""));
-        assert!(bare.contains("not implemented"), "{bare}");
     }
 }

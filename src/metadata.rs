@@ -26,6 +26,8 @@ pub const NOT_BEGUN_KEY: &str = "strongroom-not-begun";
 pub const REMOVED_KEY: &str = "strongroom-removed";
 /// How this program names itself to servers. Nodes rely on it: see `grpc/audit_reader.rs`.
 pub const USER_AGENT: &str = concat!("strongroom/", env!("CARGO_PKG_VERSION"));
+/// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and names.
+pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;
 /// Longest trace id. Clients choose it, and it goes into every log line of the request.
 pub const REQUEST_ID_MAX_BYTES: usize = 64;
 

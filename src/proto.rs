@@ -3,10 +3,14 @@
 
 pub mod csv;
 pub mod json;
+mod notes;
 mod origin;
 mod refusal;
+mod status;
 
 use std::fmt;
+
+pub use self::status::status_text;
 
 tonic::include_proto!("strongroom.v1");
 

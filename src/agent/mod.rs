@@ -43,8 +43,8 @@ pub use self::uplink::{ENROLMENT_KEY_FILE, KeyStanding, Uplink};
 pub use self::volume::Asking;
 use self::volume::{VolumeWork, ask_new_passphrase};
 use crate::client::EndpointAddress;
+use crate::clock::now;
 use crate::config::AgentSettings;
-use crate::raft::now;
 use crate::secret::Secret;
 use crate::tls::Tls;
 

@@ -15,7 +15,7 @@ use super::error::{AgentError, AgentErrorKind, at};
 use super::plain::PlainContent;
 use crate::domain::ids::{KeyId, Timestamp, VolumeId};
 use crate::private_file;
-use crate::seal::receipt::Receipt;
+use crate::signed::receipt::Receipt;
 
 const STATE_FILE: &str = "agent-state.json";
 const LOCK_FILE: &str = "agent.lock";

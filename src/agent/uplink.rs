@@ -13,15 +13,16 @@ use super::error::AgentErrorKind::{Away, Denied, Failed, Invalid};
 use super::error::{AgentError, at};
 use super::{Agent, random_below};
 use crate::client::{Client, ClientError, ClientOptions, Deposit, EndpointAddress, Preference};
+use crate::clock::unix_now;
 use crate::domain::compliance::{ComplianceDocument, MachineReport};
 use crate::domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
 use crate::domain::records::KeyState;
 use crate::domain::secrets::SecretKind;
 use crate::mutex::lock;
-use crate::seal::receipt::Receipt;
 use crate::secret::Secret;
+use crate::signed::receipt::Receipt;
 use crate::text::Utf8;
-use crate::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths, unix_now};
+use crate::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
 
 /// The enrolment key in a profile. The agent deletes it once the device is enrolled.
 pub const ENROLMENT_KEY_FILE: &str = "enrolment.key";

@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::BackupError;
 use crate::raft::{Node, NodeError, now};
-use crate::seal::{Manifest, Signed};
+use crate::signed::{Manifest, Signed};
 use crate::store::snapshot::SnapshotFile;
 use crate::tls::{Tls, TrustAnchors};
 

@@ -15,7 +15,7 @@ use crate::domain::command::{Action, Command, Reply};
 use crate::error::chain;
 use crate::mutex::lock;
 use crate::raft::{Node, NodeError, unexpected};
-use crate::seal::Manifest;
+use crate::signed::Manifest;
 use crate::store::staging::discard;
 use crate::tls::Tls;
 

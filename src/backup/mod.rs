@@ -31,7 +31,8 @@ pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
 use crate::domain::state::StateError;
 use crate::raft::NodeError;
-use crate::seal::{SealError, StatementError};
+use crate::seal::SealError;
+use crate::signed::StatementError;
 use crate::store::StoreError;
 use crate::tls::TlsError;
 

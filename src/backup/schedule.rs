@@ -20,7 +20,7 @@ use crate::domain::state::Rows as _;
 use crate::error::chain;
 use crate::mutex::lock;
 use crate::raft::{Consensus, now};
-use crate::seal::Manifest;
+use crate::signed::Manifest;
 
 /// Between two looks at what is in memory.
 const TICK: Duration = Duration::from_millis(500);

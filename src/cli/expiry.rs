@@ -4,7 +4,8 @@ use std::sync::Once;
 use std::time::Duration;
 
 use super::Printer;
-use crate::tls::{CertificateExpiry, CertificateKind, EXPIRY_WARNING_SHARE, Tls, calendar, unix_now};
+use crate::clock::{calendar, unix_now};
+use crate::tls::{CertificateExpiry, CertificateKind, EXPIRY_WARNING_SHARE, Tls};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The warning begins this long before the end, or at the last third of the certificate's time if that is

@@ -14,9 +14,9 @@ use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer};
 use crate::domain::json::fault;
 use crate::error::chain;
-use crate::seal::StatementError;
-use crate::seal::receipt::Receipt;
-use crate::seal::receipt::disclosure::DisclosureReceipt;
+use crate::signed::StatementError;
+use crate::signed::receipt::Receipt;
+use crate::signed::receipt::disclosure::DisclosureReceipt;
 use crate::tls::{CertificateFault, TlsError};
 
 /// Most bytes of a receipt file: ten times a receipt with a long certificate chain.

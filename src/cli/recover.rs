@@ -18,8 +18,8 @@ use crate::domain::lookup::KeyIdPrefix;
 use crate::domain::secrets::SecretKind;
 use crate::proto;
 use crate::proto::json::RevealDetails;
-use crate::seal::receipt::disclosure::DisclosureReceipt;
 use crate::secret::Secret;
+use crate::signed::receipt::disclosure::DisclosureReceipt;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverCommand {

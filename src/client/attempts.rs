@@ -29,7 +29,7 @@ pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Shortest time of an attempt, if half of the call's time remains for the other endpoints. A survivor
 /// without a quorum waits two seconds for one before it reveals by itself, so a node's waits must end within
 /// this time.
-pub(crate) const ATTEMPT_MIN: Duration = Duration::from_secs(3);
+pub const ATTEMPT_MIN: Duration = Duration::from_secs(3);
 /// The pause after the first round without an answer.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// The longest pause between two rounds.

@@ -4,7 +4,6 @@ use uuid::Uuid;
 
 use super::escrow_many::{MESSAGE_FULL_BYTES, RECORDS_PER_MESSAGE_MAX, bytes, imported_request};
 use super::{Client, ClientError, ImportedDeposit, Label};
-use crate::domain::filing::{Renaming, RowNotes};
 use crate::proto::{self, CorrectionStep};
 
 impl Client {
@@ -77,20 +76,5 @@ impl Client {
             keys = rest;
         }
         Ok(answers)
-    }
-}
-
-impl From<RowNotes> for proto::ImportNotes {
-    fn from(notes: RowNotes) -> Self {
-        let RowNotes { overrules, is_disclosed: disclosed, is_invalid: invalid, is_retired: retired, rename } =
-            notes;
-        Self {
-            overrules,
-            disclosed,
-            invalid,
-            retired,
-            may_rename: rename != Renaming::Never,
-            at_end: rename == Renaming::Now,
-        }
     }
 }

@@ -21,7 +21,7 @@ use crate::metadata::TraceId;
 use crate::proto::escrow_many_answer::Answer;
 use crate::proto::escrow_service_client::EscrowServiceClient;
 use crate::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, RefusedRecord};
-use crate::seal::parse_fingerprint;
+use crate::signed::parse_fingerprint;
 
 /// Most records that may wait for their answers: enough to fill a node's batches.
 pub const UNANSWERED_MAX: usize = 2_048;

@@ -118,7 +118,7 @@ mod tests {
     use crate::domain::compliance::words::MachineType;
     use crate::domain::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
     use crate::domain::inventory::Description;
-    use crate::service::API_MESSAGE_MAX_BYTES;
+    use crate::metadata::API_MESSAGE_MAX_BYTES;
 
     #[test]
     fn a_node_takes_a_message_of_the_longest_machines() {

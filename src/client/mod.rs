@@ -41,8 +41,7 @@ use std::time::Duration;
 use tonic::Status;
 use uuid::Uuid;
 
-#[cfg(test)]
-pub(crate) use self::attempts::ATTEMPT_MIN;
+pub use self::attempts::ATTEMPT_MIN;
 pub use self::attempts::ATTEMPT_TIMEOUT;
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
@@ -67,9 +66,9 @@ use crate::domain::ids::{KeyId, UserName};
 use crate::metadata::TraceId;
 use crate::mutex::lock;
 use crate::proto;
-use crate::seal::receipt::Receipt;
-use crate::seal::receipt::disclosure::DisclosureReceipt;
 use crate::secret::Secret;
+use crate::signed::receipt::Receipt;
+use crate::signed::receipt::disclosure::DisclosureReceipt;
 use crate::tls::Tls;
 
 /// Default bound of a call from end to end.

@@ -6,13 +6,13 @@ use prost::Message as _;
 use super::{BulkRefused, Client, ClientError, Deposit, escrow_request};
 use crate::domain::apply::{SALVAGED_PER_ENTRY_MAX, package_bytes};
 use crate::domain::command::SalvagedKey;
+use crate::domain::deposit::LostKey;
 use crate::domain::ids::KeyId;
 use crate::domain::records::KeyRecord;
+use crate::metadata::API_MESSAGE_MAX_BYTES;
 use crate::metadata::TraceId;
 use crate::proto::salvage_answer::Answer as SalvageResult;
 use crate::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
-use crate::server::offline::LostKey;
-use crate::service::API_MESSAGE_MAX_BYTES;
 
 /// Most bytes of the keys in one message, with room for the rest of it.
 const KEYS_MAX_BYTES: usize = API_MESSAGE_MAX_BYTES - 1_024;
@@ -33,7 +33,7 @@ pub enum Salvaged {
 
 impl Client {
     /// Asks which of `keys` the cluster lacks; answers in their order. Takes everything acknowledged so far
-    /// into account. `keyring` is the [mark](crate::seal::Keyring::mark) of the keyring that seals them.
+    /// into account. `keyring` is the mark of the keyring that seals them.
     ///
     /// # Errors
     /// Any [`ClientError`]; [`ClientError::Conflict`] if the keys belong to another cluster.
@@ -138,13 +138,13 @@ fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::deposit::OpenedKey;
     use crate::domain::ids::{MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
     use crate::domain::records::{
         Fingerprint, KeyHistory, KeyState, LogPosition, Sealed, USERS_PER_MACHINE_MAX,
     };
     use crate::domain::secrets::{SECRET_MAX_BYTES, SecretKind};
     use crate::secret::Secret;
-    use crate::server::offline::OpenedKey;
 
     #[test]
     fn a_node_takes_a_message_of_the_largest_key() {

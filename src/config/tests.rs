@@ -2,8 +2,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::*;
-use crate::client::ATTEMPT_MIN;
-use crate::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
 
 const MINIMAL: &str = r#"
     cluster = "acme"
@@ -100,21 +98,6 @@ fn a_quorum_timeout_shorter_than_an_election_causes_a_warning() {
         assert!(warnings[0].starts_with("recovery.quorum_timeout_ms: "), "{warnings:?}");
         assert!(warnings[0].contains(advice), "{warnings:?}");
     }
-}
-
-/// Otherwise the loss of a leader would be reported as the loss of a quorum, or not at all.
-#[test]
-fn default_timeouts_are_longer_than_an_election_and_shorter_than_a_client_attempt() {
-    let Config { raft, recovery, .. } = parse(MINIMAL).unwrap();
-    let waits = [
-        Duration::from_millis(raft.leaderless_ms()),
-        recovery.quorum_timeout(),
-        Duration::from_millis(*QUORUM_TIMEOUT_MS.end()),
-        READ_TIMEOUT,
-        PROPOSE_TIMEOUT,
-        ATTEMPT_MIN,
-    ];
-    assert!(waits.is_sorted_by(|shorter, longer| shorter < longer), "{waits:?}");
 }
 
 #[test]

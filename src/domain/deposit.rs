@@ -1,5 +1,6 @@
 //! A recovery key before it is sealed: what a client sends, and what the receiving node checks.
 
+use super::command::SalvagedKey;
 use super::filing::RowNotes;
 use super::ids::{KeyId, MachineId, Timestamp, UserName, VolumeId};
 use super::secrets::SecretKind;
@@ -53,4 +54,20 @@ pub struct Label {
     pub name: String,
     /// What the system knows beyond that, and how its word counts.
     pub notes: RowNotes,
+}
+
+/// A key, opened to be restored to its cluster.
+pub struct LostKey {
+    /// The key and its history, as stored on the disk.
+    pub found: SalvagedKey,
+    /// Its plaintext.
+    pub opened: OpenedKey,
+}
+
+/// The plaintext of a key.
+pub struct OpenedKey {
+    /// The secret.
+    pub secret: Secret,
+    /// The key package, if there is one.
+    pub package: Option<Secret>,
 }

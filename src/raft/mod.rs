@@ -28,13 +28,13 @@ pub mod storage;
 pub mod types;
 pub mod upkeep;
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::domain::command::Reply;
-use crate::domain::ids::Timestamp;
 
+pub use crate::clock::now;
 pub use crate::store::quarantine::Quarantine;
 pub use consensus::{Committed, Consensus, NodeOptions, forwarding, leader};
 pub use error::NodeError;
@@ -45,12 +45,6 @@ pub use upkeep::digest_vote::Agreement;
 pub use upkeep::disk_usage::Usage;
 pub use upkeep::rescue::open_storage;
 pub use upkeep::reseal::RotationOrder;
-
-/// The current time of this machine, for timestamps in commands.
-pub fn now() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
-}
 
 /// Runs a long read of the store on a blocking thread. For a few rows, use [`Consensus::read_briefly`].
 pub(crate) async fn on_own_thread<T: Send + 'static>(

@@ -16,7 +16,6 @@
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use zeroize::Zeroizing;
 
-use super::json::parse_hash;
 use super::keyring::Keyring;
 use crate::domain::ids::{ClusterId, KeyId, NodeId, RequestId};
 use crate::domain::records::Fingerprint;
@@ -27,11 +26,6 @@ const CUSTODY_LABEL: &[u8] = b"strongroom/custody/v1\0";
 const KINSHIP_LABEL: &[u8] = b"strongroom/kinship/v1\0";
 const MARK_LABEL: &[u8] = b"strongroom/keyring/v1\0";
 const DEVICES_LABEL: &[u8] = b"strongroom/devices/v1\0";
-
-/// Parses a fingerprint: 64 hexadecimal digits.
-pub fn parse_fingerprint(text: &str) -> Option<Fingerprint> {
-    parse_hash(text).map(Fingerprint)
-}
 
 impl Keyring {
     /// The keyed hash of `secret`. It stays the same when data keys are rotated.

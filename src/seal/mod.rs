@@ -17,38 +17,33 @@
 //! An age file says who can read it, not who wrote it. The keyring in the replicated state is genuine because
 //! only members can propose entries to the log; the guard and TLS ensure that.
 
-pub mod checkpoint;
 pub mod envelope;
 mod error;
 mod fingerprint;
-pub mod group;
 mod identity_command;
-mod json;
 mod keyring;
 mod keyring_format;
-mod manifest;
 mod node_key;
 mod offline_identity;
 mod plugin;
-pub mod receipt;
 mod recipient;
 mod resealed;
 mod sealed;
-mod signed;
 mod token;
 
 pub use error::SealError;
-pub use fingerprint::parse_fingerprint;
 pub use keyring::{DATA_KEYS_MAX, Keyring};
 pub use keyring_format::KEYRING_FORMAT_VERSION;
-pub use manifest::Manifest;
 pub use node_key::{NodeKey, offline_identity};
 pub use offline_identity::{OfflineIdentity, Opener};
 pub use recipient::{is_recipient, missing_plugins, offline_recipient, plugin_of};
 pub use resealed::{Resealed, context_of};
 pub use sealed::{Part, SealContext};
-pub use signed::{Signed, Statement, StatementError};
 pub use token::Token;
+
+pub use crate::signed::{
+    Manifest, Signed, Statement, StatementError, checkpoint, group, parse_fingerprint, receipt,
+};
 
 #[cfg(test)]
 mod tests;

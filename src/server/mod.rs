@@ -421,3 +421,6 @@ async fn release(node: Node) {
 async fn listen(port: &'static str, address: SocketAddr) -> Result<TcpListener, ServerError> {
     TcpListener::bind(address).await.map_err(|source| ServerError::Listen { port, address, source })
 }
+
+#[cfg(test)]
+mod tests;

@@ -13,7 +13,7 @@ use self::keyrings::Keyrings;
 use self::strays::Strays;
 use super::ServerError;
 use crate::domain::apply::salvaged;
-use crate::domain::command::SalvagedKey;
+pub use crate::domain::deposit::{LostKey, OpenedKey};
 use crate::domain::features::FeatureLevel;
 use crate::domain::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use crate::domain::names::find_by_name;
@@ -21,7 +21,6 @@ use crate::domain::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord
 use crate::domain::state::{Rows, StateError};
 use crate::raft::{NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity, Part, SealError, context_of};
-use crate::secret::Secret;
 use crate::store::StoreError;
 use crate::store::remains::Remains;
 
@@ -34,22 +33,6 @@ pub struct OfflineCopy {
     keyrings: Keyrings,
     strays: Strays,
     cluster: Option<ClusterRecord>,
-}
-
-/// A key, opened to be restored to its cluster.
-pub struct LostKey {
-    /// The key and its history, as stored on the disk.
-    pub found: SalvagedKey,
-    /// Its plaintext.
-    pub opened: OpenedKey,
-}
-
-/// The plaintext of a key.
-pub struct OpenedKey {
-    /// The secret.
-    pub secret: Secret,
-    /// The key package, if there is one.
-    pub package: Option<Secret>,
 }
 
 impl OfflineCopy {

@@ -27,7 +27,7 @@ use crate::proto::{
     ReadAuditRequest,
 };
 use crate::raft::NodeError;
-use crate::seal::checkpoint::Checkpoint;
+use crate::signed::checkpoint::Checkpoint;
 use crate::store::view::View;
 
 use super::authz::Caller;
@@ -242,7 +242,7 @@ impl Service {
         let mut client = self.node.member_client(id).ok_or("no longer a member")?;
         match timeout(CHECKPOINT_TIMEOUT, client.audit_checkpoint(AuditCheckpointRequest {})).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().checkpoint),
-            Ok(Err(status)) => Err(crate::error::status(&status)),
+            Ok(Err(status)) => Err(crate::proto::status_text(&status)),
             Err(_) => Err(format!("no answer within {} s", CHECKPOINT_TIMEOUT.as_secs())),
         }
     }

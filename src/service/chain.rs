@@ -14,7 +14,7 @@ use crate::domain::audit::{self, BrokenChain, ChainHead};
 use crate::domain::lookup;
 use crate::mutex::lock;
 use crate::proto::CheckpointsRequest;
-use crate::seal::checkpoint::Checkpoint;
+use crate::signed::checkpoint::Checkpoint;
 use crate::store::view::View;
 
 /// Longest that a request follows the chain.

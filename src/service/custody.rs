@@ -164,7 +164,7 @@ impl Service {
         let mut client = self.node.member_client(node).ok_or("no longer a member")?;
         match timeout(CUSTODY_TIMEOUT, client.prove_custody(challenge)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(crate::error::status(&status)),
+            Ok(Err(status)) => Err(crate::proto::status_text(&status)),
             Err(_) => Err(format!("no answer within {} ms", CUSTODY_TIMEOUT.as_millis())),
         }
     }

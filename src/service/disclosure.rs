@@ -11,7 +11,7 @@ use crate::domain::rotation::MachineKeyState;
 use crate::domain::state::Rows as _;
 use crate::proto::{Freshness, RecoverResponse};
 use crate::raft::{Consensus, NodeError};
-use crate::seal::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord};
+use crate::signed::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord};
 
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};

@@ -16,9 +16,9 @@ use crate::proto::{
 };
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
-use crate::seal::Signed;
-use crate::seal::receipt::EscrowStatement;
 use crate::seal::{Keyring, Part, SealContext};
+use crate::signed::Signed;
+use crate::signed::receipt::EscrowStatement;
 
 use super::authz::Caller;
 use super::error::unexpected;

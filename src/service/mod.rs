@@ -52,19 +52,17 @@ use crate::domain::command::{Command, Reply};
 use crate::domain::ids::NodeId;
 use crate::domain::lookup;
 use crate::domain::policy::document::Policy;
+pub use crate::metadata::API_MESSAGE_MAX_BYTES;
 use crate::mutation::Mutation;
 use crate::proto::Freshness;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
-use crate::seal::group::GroupSigner;
+use crate::signed::group::GroupSigner;
 use crate::store::view::View;
 use crate::tls::Tls;
 use crate::tls::ca::DeviceAuthority;
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
-
-/// Longest request a client may send: a secret of 64 KiB, a key package of 64 KiB, and the names.
-pub const API_MESSAGE_MAX_BYTES: usize = 256 * 1024;
 
 /// The figures of the portal are first made this long after a start, when the node has caught up, and then hourly.
 const FIGURES_AFTER: Duration = Duration::from_secs(120);

@@ -21,9 +21,9 @@ use crate::proto::{
 };
 use crate::raft::upkeep::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
-use crate::seal::receipt::disclosure::OnRecord;
 use crate::seal::{Keyring, Part, context_of};
 use crate::secret::Secret;
+use crate::signed::receipt::disclosure::OnRecord;
 
 use super::authz::Caller;
 use super::disclosure::AllowedReveal;

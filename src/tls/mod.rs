@@ -34,7 +34,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::client::{ClientConfig, Resumption};
@@ -44,6 +44,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
+use crate::clock::{calendar, unix_now};
 use crate::domain::ids::{Identity, NodeId};
 use crate::mutex::lock;
 use credentials::{Acceptor, Credentials, Files};
@@ -431,19 +432,6 @@ pub fn certificates_in(path: &Path) -> Result<Vec<CertificateFacts>, TlsError> {
     };
     let certificates = credentials::certificates(path, &files::read(path)?)?;
     certificates.iter().map(|der| CertificateFacts::parse(der).map_err(unusable)).collect()
-}
-
-/// Unix seconds. A clock before 1970 counts as 1970: every certificate is then not yet valid, and the error
-/// says so.
-pub(crate) fn unix_now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-/// Unix seconds as RFC 3339.
-pub(crate) fn calendar(seconds: u64) -> String {
-    use time::format_description::well_known::Rfc3339;
-    let at = i64::try_from(seconds).ok().and_then(|at| time::OffsetDateTime::from_unix_timestamp(at).ok());
-    at.and_then(|at| at.format(&Rfc3339).ok()).unwrap_or_else(|| format!("@{seconds}"))
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use futures_util::StreamExt as _;
 use strongroom::client::{ClientError, Deposit};
 use strongroom::domain::ids::NodeId;
 use strongroom::proto::FindRequest;
-use strongroom::seal::receipt::Receipt;
 use strongroom::secret::Secret;
+use strongroom::signed::receipt::Receipt;
 
 use super::TestCluster;
 

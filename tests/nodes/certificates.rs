@@ -238,8 +238,8 @@ async fn a_rolling_change_of_ca_under_load_fails_no_request() {
 /// A receipt of the old CA's time verifies with that CA, and one of the new CA's with the profile.
 fn receipts_of_both(
     test: &TestCluster,
-    early: &strongroom::seal::receipt::Receipt,
-    late: &strongroom::seal::receipt::Receipt,
+    early: &strongroom::signed::receipt::Receipt,
+    late: &strongroom::signed::receipt::Receipt,
 ) {
     let verify = |receipt, more: &[&str]| {
         let file = test.path("receipt.json");

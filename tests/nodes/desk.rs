@@ -9,7 +9,7 @@ use strongroom::client::{Client, ClientError, ClientOptions};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{KeyId, NodeId, Role};
 use strongroom::proto::{Consistency, FindRequest, ReadAuditRequest, StatusResponse};
-use strongroom::seal::receipt::Receipt;
+use strongroom::signed::receipt::Receipt;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use strongroom::tls::{Tls, TlsPaths};
 use tokio::task::JoinSet;

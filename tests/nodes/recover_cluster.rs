@@ -15,7 +15,7 @@ use strongroom::domain::lookup;
 use strongroom::domain::records::AuditEvent;
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::seal::receipt::Receipt;
+use strongroom::signed::receipt::Receipt;
 use strongroom::store::directory::DataDir;
 
 const POLL: Duration = Duration::from_millis(100);

@@ -14,7 +14,7 @@ use strongroom::domain::ids::{NodeId, RequestId, Timestamp};
 use strongroom::domain::records::{LogPosition, Source};
 use strongroom::proto::StatusResponse;
 use strongroom::raft::storage::{Storage, StorageOptions};
-use strongroom::seal::receipt::Receipt;
+use strongroom::signed::receipt::Receipt;
 use strongroom::store::directory::{DIRECTORY_FORMAT, DataDir};
 use strongroom::store::format::{self, Payload, VERSION};
 

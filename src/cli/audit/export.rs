@@ -18,7 +18,7 @@ use crate::client::{AuditTrail, ClientError};
 use crate::domain::audit::ChainHead;
 use crate::domain::audit::check::{Checker, Expectation, Fault};
 use crate::proto;
-use crate::seal::checkpoint::Checkpoint;
+use crate::signed::checkpoint::Checkpoint;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportCommand {

@@ -10,7 +10,7 @@ use crate::cli::{Exit, Failure};
 use crate::domain::audit::ChainHead;
 use crate::domain::audit::expiry::last_expired_in;
 use crate::domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
-use crate::seal::checkpoint::CHECKPOINT_TYPE;
+use crate::signed::checkpoint::CHECKPOINT_TYPE;
 
 /// Opens an export to read its lines.
 pub(super) fn open(path: &Path) -> Result<FileLines<File>, Failure> {

@@ -12,8 +12,8 @@ use crate::domain::audit::ChainHead;
 use crate::domain::audit::check::SignedHead;
 use crate::error::chain;
 use crate::proto::AuditBegin;
-use crate::seal::StatementError;
-use crate::seal::checkpoint::Checkpoint;
+use crate::signed::StatementError;
+use crate::signed::checkpoint::Checkpoint;
 use crate::tls::{CertificateFault, TlsError, TrustAnchors};
 
 /// Progress bar of commands that read the trail.

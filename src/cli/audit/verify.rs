@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::domain::audit::ChainHead;
 use crate::domain::audit::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
 use crate::proto;
-use crate::seal::checkpoint::Checkpoint;
+use crate::signed::checkpoint::Checkpoint;
 use crate::tls::TrustAnchors;
 
 /// Most files of one export.

@@ -14,7 +14,7 @@ use crate::cli::output::facts;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
-use crate::seal::{Manifest, Signed};
+use crate::signed::{Manifest, Signed};
 use crate::store::snapshot::SnapshotHash;
 
 /// Most attempts at a file, if nodes go away while they send it.

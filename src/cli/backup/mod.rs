@@ -19,7 +19,8 @@ use crate::backup::BackupContents;
 use crate::domain::ids::{ClusterId, ClusterName, NodeId};
 use crate::domain::state::Table;
 use crate::raft::now;
-use crate::seal::{Keyring, Manifest, OfflineIdentity, Signed};
+use crate::seal::{Keyring, OfflineIdentity};
+use crate::signed::{Manifest, Signed};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

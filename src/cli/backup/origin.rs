@@ -11,7 +11,7 @@ use crate::backup::{Backup, BackupError};
 use crate::cli::output::{facts, wrapped};
 use crate::cli::terminal::Terminal;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::seal::{Manifest, Signed};
+use crate::signed::{Manifest, Signed};
 use crate::tls::{CertificateFacts, fingerprint};
 
 /// Hexadecimal digits of a fingerprint.

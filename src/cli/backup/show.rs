@@ -16,8 +16,9 @@ use crate::domain::ids::MachineId;
 use crate::domain::lookup::{self, FoundKeys, KeyIdPrefix, Query};
 use crate::domain::secrets::check_is_none;
 use crate::raft::{NodeError, now};
-use crate::seal::{Manifest, OfflineIdentity};
+use crate::seal::OfflineIdentity;
 use crate::server::offline::open_key;
+use crate::signed::Manifest;
 
 /// Show the keys of one machine out of a backup, without any node.
 ///

@@ -7,9 +7,10 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::cli::output::table;
+use crate::clock::{calendar, unix_now};
 use crate::domain::ids::Identity;
+use crate::tls::CertificateFacts;
 use crate::tls::ca::index::IndexRecord;
-use crate::tls::{CertificateFacts, calendar, unix_now};
 
 const DAY_SECONDS: u64 = 24 * 3600;
 

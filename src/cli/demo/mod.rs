@@ -26,7 +26,7 @@ use crate::domain::ids::{Invalid, NodeId, UserName};
 use crate::domain::secrets::SecretKind;
 use crate::local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
 use crate::proto::StatusResponse;
-use crate::seal::receipt::Receipt;
+use crate::signed::receipt::Receipt;
 use crate::tls::ca::CA_CERTIFICATE_FILE;
 use crate::tls::{TrustAnchors, https_connector};
 use crate::web::https;

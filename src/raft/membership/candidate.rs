@@ -176,7 +176,7 @@ fn describe_error(address: &str, status: &Status) -> Refused {
         );
     }
     Refused::unavailable(
-        format!("the node at {address} cannot be reached: {}", crate::error::status(status)),
+        format!("the node at {address} cannot be reached: {}", crate::proto::status_text(status)),
         "start it, and check the address and port it advertises to its peers",
     )
 }

@@ -274,7 +274,7 @@ mod tests {
     #[tokio::test]
     async fn a_stream_moves_on_when_the_certificate_of_its_peer_expires() {
         let ca = TestCa::new("acme");
-        let now = crate::tls::unix_now();
+        let now = crate::clock::unix_now();
         let validity = Some(Validity::Between { not_before: now - 60, not_after: now + 3 });
         let (paths, _) = ca.profile(IssueRequest { validity, ..IssueRequest::new(Role::Node, "1") });
         let (address, mut serials) = serve(Tls::load(paths).unwrap()).await;
@@ -283,7 +283,7 @@ mod tests {
         call(&link).await;
         serials.recv().await.unwrap();
         tokio::time::timeout(PATIENCE, link.outdated()).await.expect("the expiry is noticed");
-        assert!(crate::tls::unix_now() > now + 3, "not before it expires");
+        assert!(crate::clock::unix_now() > now + 3, "not before it expires");
         assert_eq!(caller.generation(), 0, "nothing was reloaded");
     }
 }

@@ -84,7 +84,7 @@ pub async fn survey(node: NodeId, local: Survivor, running: bool, peers: &Peers)
 pub async fn ask(peers: &Peers, id: NodeId, address: &str) -> Result<Survivor, String> {
     let mut client = peers.stranger(address, ExpectedPeer::Node(id));
     let described = describe(&mut client, ASK_TIMEOUT).await;
-    let described = described.map_err(|status| crate::error::status(&status))?;
+    let described = described.map_err(|status| crate::proto::status_text(&status))?;
     decode_survivor(described).ok_or_else(|| "its answer is invalid".to_owned())
 }
 

@@ -186,9 +186,9 @@ pub(in crate::raft) async fn fetch(
     let stalled = |limit: Duration| failed(format!("the peer sent nothing for {} s", limit.as_secs()));
     let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(FetchSnapshotRequest { min_index })).await;
     let asked = asked.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let mut chunks = asked.map_err(|status| failed(crate::error::status(&status)))?.into_inner();
+    let mut chunks = asked.map_err(|status| failed(crate::proto::status_text(&status)))?.into_inner();
     let first = timeout(HEADER_TIMEOUT, chunks.message()).await.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let first = first.map_err(|status| failed(crate::error::status(&status)))?;
+    let first = first.map_err(|status| failed(crate::proto::status_text(&status)))?;
     let Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) }) = first else {
         return Err(failed("the transfer does not begin with a header".to_owned()));
     };
@@ -198,7 +198,7 @@ pub(in crate::raft) async fn fetch(
         let mut receiver = snapshots.receive(header.bytes, header.sha256).await?;
         loop {
             let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| stalled(CHUNK_TIMEOUT))?;
-            match chunk.map_err(|status| failed(crate::error::status(&status)))? {
+            match chunk.map_err(|status| failed(crate::proto::status_text(&status)))? {
                 Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Data(data)) }) => {
                     receiver.write(&data).await?;
                 }

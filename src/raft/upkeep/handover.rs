@@ -180,7 +180,7 @@ impl<'a> Heir<'a> {
         let request = HandOverRequest { sender: Some(self.consensus.introduction()?), ..request };
         match timeout(REQUEST_TIMEOUT, self.kin.client.hand_over(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().left),
-            Ok(Err(status)) => Err(failed(crate::error::status(&status))),
+            Ok(Err(status)) => Err(failed(crate::proto::status_text(&status))),
             Err(_) => Err(failed(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
         }
     }

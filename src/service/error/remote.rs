@@ -56,7 +56,7 @@ fn received<'a>(code: i32, message: &str, detail: impl Fn(&str) -> Option<&'a st
 /// The error that ends the leader's stream during a membership change. If the connection broke, the outcome is unknown.
 pub(in crate::service) fn interrupted(status: Status) -> ServiceError {
     if is_broken(&status) {
-        let why = crate::error::status(&status);
+        let why = crate::proto::status_text(&status);
         return NodeError::from(Refused::interrupted(format!("the leader went away: {why}"))).into();
     }
     status.into()

@@ -14,10 +14,10 @@ use crate::proto::json::{JournalReport, RevealDetails};
 use crate::proto::{
     Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
 };
-use crate::seal::receipt::disclosure::DisclosureReceipt;
 use crate::secret::Secret;
 use crate::service::desk::ListedRequest;
 use crate::service::{ServiceError, now, wire};
+use crate::signed::receipt::disclosure::DisclosureReceipt;
 
 /// Bytes for a reveal without its secret and package: the users of the machine, and the receipt.
 const DETAILS_BYTES: usize = 32 * 1024;

@@ -14,10 +14,10 @@ use crate::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, PutComplianceRequest, RotationRequest, RotationResponse,
 };
-use crate::seal::receipt::{EscrowStatement, Receipt};
 use crate::secret::Secret;
 use crate::service::ServiceError;
 use crate::service::refusals::{DeviceAttempt, DeviceRequest};
+use crate::signed::receipt::{EscrowStatement, Receipt};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

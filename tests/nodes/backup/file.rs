@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use strongroom::backup::Backup;
 use strongroom::config::Config;
-use strongroom::seal::{Manifest, Signed};
 use strongroom::server::load_tls;
+use strongroom::signed::{Manifest, Signed};
 
 use super::*;
 use crate::membership::steps::escrow;

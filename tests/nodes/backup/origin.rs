@@ -2,8 +2,8 @@
 
 use strongroom::backup::Backup;
 use strongroom::config::Config;
-use strongroom::seal::Signed;
 use strongroom::server::load_tls;
+use strongroom::signed::Signed;
 use strongroom::tls::{Tls, fingerprint};
 
 use super::*;

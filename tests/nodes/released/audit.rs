@@ -20,7 +20,7 @@ use strongroom::proto::audit_part::Part;
 use strongroom::proto::audit_service_client::AuditServiceClient;
 use strongroom::proto::audit_service_server::{AuditService, AuditServiceServer};
 use strongroom::proto::*;
-use strongroom::seal::checkpoint::Checkpoint;
+use strongroom::signed::checkpoint::Checkpoint;
 use strongroom::tls::ca::FileNames;
 use strongroom::tls::{Tls, TlsPaths};
 use tokio::net::{TcpListener, TcpStream};

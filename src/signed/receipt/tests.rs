@@ -1,11 +1,11 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::clock::unix_now;
 use crate::domain::ids::Role;
-use crate::seal::signed::tests::{check_kind, trust};
+use crate::signed::statement::tests::{check_kind, trust};
 use crate::tls::ca::{CA_CERTIFICATE_FILE, IssueRequest, Issued, Validity};
 use crate::tls::tests::TestCa;
-use crate::tls::unix_now;
 
 fn escrowed(at: Timestamp) -> Escrowed {
     Escrowed {
@@ -29,7 +29,7 @@ fn sign(tls: &Tls) -> Receipt {
 }
 
 /// The statement of node 1 of cluster `acme` about a key that was escrowed just now.
-pub(in crate::seal) fn statement() -> EscrowStatement {
+pub(in crate::signed) fn statement() -> EscrowStatement {
     sign(&TestCa::new("acme").tls(Role::Node, "1")).statement
 }
 
@@ -144,7 +144,7 @@ fn signed_with(issued: &Issued, at: Timestamp) -> Receipt {
     let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &key).unwrap();
     let statement = EscrowStatement { at, ..statement() };
     let certificates = vec![pem(&issued.cert_pem)];
-    let bytes = crate::seal::signed::signed_bytes(&statement, &certificates);
+    let bytes = crate::signed::statement::signed_bytes(&statement, &certificates);
     let signature = key.sign(&SystemRandom::new(), &bytes).unwrap().as_ref().to_vec();
     Signed { statement, signature, certificates, proof: Vec::new() }.into()
 }

@@ -2,8 +2,15 @@
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 
+use crate::domain::records::Fingerprint;
+
+/// Parses a fingerprint: 64 hexadecimal digits.
+pub fn parse_fingerprint(text: &str) -> Option<Fingerprint> {
+    parse_hash(text).map(Fingerprint)
+}
+
 /// The 32 bytes of a hash from hexadecimal digits.
-pub(super) fn parse_hash(text: &str) -> Option<[u8; 32]> {
+fn parse_hash(text: &str) -> Option<[u8; 32]> {
     HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
@@ -15,11 +22,14 @@ pub(super) mod text {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(in crate::seal) fn serialize<T: Display, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::signed) fn serialize<T: Display, S: Serializer>(
+        value: &T,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
         to.collect_str(value)
     }
 
-    pub(in crate::seal) fn deserialize<'de, T, D>(from: D) -> Result<T, D::Error>
+    pub(in crate::signed) fn deserialize<'de, T, D>(from: D) -> Result<T, D::Error>
     where
         T: FromStr<Err: Display>,
         D: Deserializer<'de>,
@@ -34,11 +44,11 @@ pub(super) mod base64 {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(in crate::seal) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::signed) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(&BASE64.encode_display(bytes))
     }
 
-    pub(in crate::seal) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+    pub(in crate::signed) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
         BASE64.decode(String::deserialize(from)?.as_bytes()).map_err(D::Error::custom)
     }
 }
@@ -49,11 +59,13 @@ pub(super) mod base64_list {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(in crate::seal) fn serialize<S: Serializer>(list: &[Vec<u8>], to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::signed) fn serialize<S: Serializer>(list: &[Vec<u8>], to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(list.iter().map(|bytes| BASE64.encode(bytes)))
     }
 
-    pub(in crate::seal) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<u8>>, D::Error> {
+    pub(in crate::signed) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Vec<Vec<u8>>, D::Error> {
         let texts = Vec::<String>::deserialize(from)?;
         texts.iter().map(|text| BASE64.decode(text.as_bytes()).map_err(D::Error::custom)).collect()
     }
@@ -65,11 +77,11 @@ pub(super) mod hash {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
-    pub(in crate::seal) fn serialize<S: Serializer>(hash: &[u8; 32], to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::signed) fn serialize<S: Serializer>(hash: &[u8; 32], to: S) -> Result<S::Ok, S::Error> {
         to.collect_str(&HEXLOWER.encode_display(hash))
     }
 
-    pub(in crate::seal) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
+    pub(in crate::signed) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
         let text = String::deserialize(from)?;
         super::parse_hash(&text).ok_or_else(|| D::Error::custom("a hash has 64 hexadecimal digits"))
     }
@@ -81,11 +93,13 @@ pub(super) mod fingerprint {
 
     use crate::domain::records::Fingerprint;
 
-    pub(in crate::seal) fn serialize<S: Serializer>(value: &Fingerprint, to: S) -> Result<S::Ok, S::Error> {
+    pub(in crate::signed) fn serialize<S: Serializer>(value: &Fingerprint, to: S) -> Result<S::Ok, S::Error> {
         super::hash::serialize(&value.0, to)
     }
 
-    pub(in crate::seal) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Fingerprint, D::Error> {
+    pub(in crate::signed) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Fingerprint, D::Error> {
         super::hash::deserialize(from).map(Fingerprint)
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use self::flat::flat_receipt;
 use super::json::{fingerprint, text};
-use super::signed::{Signed, SignedBytes, Statement, StatementError};
+use super::statement::{Signed, SignedBytes, Statement, StatementError};
 use crate::domain::command::Escrowed;
 use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId};
 use crate::domain::records::{Fingerprint, LogPosition};
@@ -33,7 +33,7 @@ flat_receipt!(
 
 // No type alias: `use ReceiptError::Unverified` does not work through one.
 #[doc(hidden)]
-pub use super::signed::StatementError as ReceiptError;
+pub use super::statement::StatementError as ReceiptError;
 
 /// A node's statement that the cluster has escrowed a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]

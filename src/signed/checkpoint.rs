@@ -6,14 +6,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::json::{hash, text};
-use super::signed::{Signed, SignedBytes, Statement, StatementError};
+use super::statement::{Signed, SignedBytes, Statement, StatementError};
 use crate::domain::audit::{ChainHead, check};
 use crate::domain::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 use crate::domain::records::LogPosition;
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
 #[doc(hidden)]
-pub use super::signed::StatementError as CheckpointError;
+pub use super::statement::StatementError as CheckpointError;
 
 /// The `type` of a checkpoint among the lines of an export.
 pub const CHECKPOINT_TYPE: &str = "checkpoint";

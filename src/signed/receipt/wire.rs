@@ -8,7 +8,7 @@ use crate::domain::ids::{ClusterId, Invalid, Timestamp};
 use crate::domain::journal::JournalPlace;
 use crate::domain::records::Fingerprint;
 use crate::proto;
-use crate::seal::{Signed, parse_fingerprint};
+use crate::signed::{Signed, parse_fingerprint};
 
 impl From<Receipt> for proto::Receipt {
     fn from(receipt: Receipt) -> Self {

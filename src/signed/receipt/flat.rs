@@ -1,4 +1,4 @@
-//! The receipts that callers get: a [`Signed`](crate::seal::Signed) statement, with each of its fields repeated
+//! The receipts that callers get: a [`Signed`](crate::signed::Signed) statement, with each of its fields repeated
 //! at the top level.
 //!
 //! Programs of the first release move and destructure `receipt.machine`, which `Deref` cannot offer. Those of the

@@ -4,16 +4,16 @@ use std::fmt::Debug;
 use serde::de::DeserializeOwned;
 
 use super::*;
-use crate::seal::receipt;
+use crate::signed::receipt;
 use crate::tls::CertificateFault;
 use crate::tls::ca::CA_CERTIFICATE_FILE;
 use crate::tls::tests::TestCa;
 
-pub(in crate::seal) fn trust(ca: &TestCa) -> TrustAnchors {
+pub(in crate::signed) fn trust(ca: &TestCa) -> TrustAnchors {
     TrustAnchors::from_pem_file(&ca.place("ca").join(CA_CERTIFICATE_FILE)).unwrap()
 }
 
-pub(in crate::seal) fn signed_hash<T: Statement>(statement: &T, certificates: &[Vec<u8>]) -> String {
+pub(in crate::signed) fn signed_hash<T: Statement>(statement: &T, certificates: &[Vec<u8>]) -> String {
     let bytes = signed_bytes(statement, certificates);
     let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
     data_encoding::HEXLOWER.encode(hash.as_ref())
@@ -21,7 +21,7 @@ pub(in crate::seal) fn signed_hash<T: Statement>(statement: &T, certificates: &[
 
 /// Checks what must hold for every kind of statement. `changes` must change every field in JSON but `tag`,
 /// for which the label stands.
-pub(in crate::seal) fn check_kind<T>(sign: impl Fn(&Tls) -> Signed<T>, tag: &str, changes: &[fn(&mut T)])
+pub(in crate::signed) fn check_kind<T>(sign: impl Fn(&Tls) -> Signed<T>, tag: &str, changes: &[fn(&mut T)])
 where
     T: Statement + Clone + Debug + PartialEq + Serialize + DeserializeOwned,
 {

@@ -1,10 +1,10 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::clock::unix_now;
 use crate::domain::ids::Role;
-use crate::seal::signed::tests::{check_kind, trust};
+use crate::signed::statement::tests::{check_kind, trust};
 use crate::tls::tests::TestCa;
-use crate::tls::unix_now;
 
 const HEAD: ChainHead = ChainHead { sequence: 12, hash: [7; 32] };
 

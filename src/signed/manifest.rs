@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::json::{hash, text};
-use super::signed::{SignedBytes, Statement};
+use super::statement::{SignedBytes, Statement};
 use crate::domain::backup::BackupPoint;
 use crate::domain::ids::{ClusterId, ClusterName, Identity, Timestamp};
 use crate::tls::SigningTime;

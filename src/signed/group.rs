@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
 
-use super::signed::{Signed, SignedBytes, Statement};
+use super::statement::{Signed, SignedBytes, Statement};
 use crate::mutex::lock;
 use crate::tls::{Tls, TlsError};
 
@@ -147,13 +147,13 @@ mod tests {
     use super::*;
     use crate::domain::ids::Role;
     use crate::proto;
-    use crate::seal::receipt::tests::statement;
-    use crate::seal::receipt::{EscrowStatement, Receipt};
-    use crate::seal::signed::tests::trust;
+    use crate::signed::receipt::tests::statement;
+    use crate::signed::receipt::{EscrowStatement, Receipt};
+    use crate::signed::statement::tests::trust;
     use crate::tls::tests::TestCa;
 
     fn numbered(index: usize, tls: &Tls) -> EscrowStatement {
-        let (node, at) = (tls.identity(), crate::raft::now());
+        let (node, at) = (tls.identity(), crate::clock::now());
         EscrowStatement { index: index as u64, cluster_name: node.cluster.clone(), node, at, ..statement() }
     }
 

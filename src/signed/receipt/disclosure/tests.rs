@@ -1,14 +1,15 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::clock::unix_now;
 use crate::domain::ids::Role;
-use crate::seal::receipt::Receipt;
-use crate::seal::signed::tests::{check_kind, signed_hash};
+use crate::signed::receipt::Receipt;
+use crate::signed::statement::tests::{check_kind, signed_hash};
+use crate::tls::Tls;
 use crate::tls::tests::TestCa;
-use crate::tls::{Tls, unix_now};
 
 /// The statement of node 1 of cluster `acme` about a reveal by a quorum.
-pub(in crate::seal) fn statement() -> DisclosureStatement {
+pub(in crate::signed) fn statement() -> DisclosureStatement {
     DisclosureStatement {
         receipt: DisclosureTag::Disclosure,
         cluster: ClusterId(Uuid::from_u128(0xc1)),

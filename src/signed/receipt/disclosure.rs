@@ -10,8 +10,8 @@ use super::flat::flat_receipt;
 use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use crate::domain::journal::JournalPlace;
 use crate::domain::records::{Fingerprint, KeyState};
-use crate::seal::json::{fingerprint, text};
-use crate::seal::signed::{Signed, SignedBytes, Statement, StatementError};
+use crate::signed::json::{fingerprint, text};
+use crate::signed::statement::{Signed, SignedBytes, Statement, StatementError};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
 flat_receipt!(
