@@ -1,27 +1,22 @@
 //! Flags and values that several commands take.
 
-use clap::builder::PossibleValue;
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::domain::ids::{Invalid, Timestamp};
 use crate::proto::Consistency;
-
-impl ValueEnum for Consistency {
-    fn value_variants<'a>() -> &'a [Self] {
-        &[Self::Local, Self::Quorum]
-    }
-
-    fn to_possible_value(&self) -> Option<PossibleValue> {
-        Some(PossibleValue::new(if *self == Self::Quorum { "quorum" } else { "local" }))
-    }
-}
 
 /// The state that answers a read.
 #[derive(Debug, Args)]
 pub(super) struct ConsistencyArgs {
     /// Answer from the nearest replica as it is, or with everything acknowledged so far.
-    #[arg(long, value_enum, default_value_t = Consistency::Local)]
+    #[arg(long, value_parser = consistency(), default_value = "local")]
     pub(super) consistency: Consistency,
+}
+
+fn consistency() -> impl TypedValueParser<Value = Consistency> {
+    let named = |name: String| if name == "quorum" { Consistency::Quorum } else { Consistency::Local };
+    PossibleValuesParser::new(["local", "quorum"]).map(named)
 }
 
 /// How fresh the answer to a read must be.

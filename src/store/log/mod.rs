@@ -33,7 +33,7 @@ use raft_log::{Config, RaftLog};
 
 use self::settle::settle;
 use self::shared::{SharedLog, holds, next_index, state_of};
-use self::wal::{EntryBytes, Wal};
+use self::wal::{EntryBytes, LogId, Wal};
 use super::StoreError;
 use super::files::create_dir;
 use super::promises::{Mark, Promises};
@@ -170,7 +170,7 @@ impl Log {
         self.0
             .write(bytes, move |wal| {
                 log.commit_is_unsynced.store(false, Ordering::Relaxed);
-                wal.append(entries.into_iter().map(|(id, record)| (id, EntryBytes(record.into()))))?;
+                wal.append(entries.into_iter().map(|(id, record)| (LogId(id), EntryBytes(record.into()))))?;
                 wal.flush(!Mutation::AcknowledgeBeforeFsync.is_active(), Some(on_flush))
             })
             .await
@@ -222,7 +222,7 @@ impl Log {
                 if !holds(wal, upto)? && state.last > state.purged {
                     wal.truncate(next_index(state.purged.max(state.committed)))?;
                 }
-                wal.purge(upto)?;
+                wal.purge(LogId(upto))?;
                 wal.flush(true, Some(on_flush))
             })
             .await
@@ -294,7 +294,7 @@ impl Log {
                 if Some(committed) <= state.committed || Some(committed) > state.last {
                     return Ok(());
                 }
-                wal.commit(committed)?;
+                wal.commit(LogId(committed))?;
                 log.commit_is_unsynced.store(true, Ordering::Relaxed);
                 wal.flush(false, Some(on_flush))
             })
@@ -330,7 +330,7 @@ impl Log {
         let mut first = 0;
         let mut bytes = 0;
         for chunk in stat.closed_chunks.iter().chain([&stat.open_chunk]) {
-            let end = next_index(chunk.log_state.last().copied());
+            let end = next_index(chunk.log_state.last().map(|id| id.0));
             let all = end.saturating_sub(first);
             bytes += match end.saturating_sub(next.max(first)) {
                 // A chunk without entries (votes, commits) behind the index counts too: a log that consists
@@ -354,7 +354,8 @@ impl Log {
             return Ok(None);
         }
         let stat = wal.stat();
-        let mut ends = stat.closed_chunks.iter().map(|chunk| next_index(chunk.log_state.last().copied()));
+        let mut ends =
+            stat.closed_chunks.iter().map(|chunk| next_index(chunk.log_state.last().map(|id| id.0)));
         let oldest = ends.find(|end| *end > purged).map(|end| end - 1);
         Ok(Some(oldest.map_or(upto, |oldest| oldest.min(upto))))
     }

@@ -13,7 +13,7 @@ use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
 
 use super::StoredVote;
 use super::shared::next_index;
-use super::wal::{EntryBytes, Wal};
+use super::wal::{EntryBytes, LogId, Wal};
 use crate::domain::records::LogPosition;
 use crate::store::StoreError;
 use crate::store::files::entries;
@@ -157,7 +157,7 @@ impl ScannedLog {
 
     fn take(&mut self, record: RaftLogRecord<Wal>) {
         match record {
-            WALRecord::Action(RaftLogAction::Append(position, EntryBytes(record))) => {
+            WALRecord::Action(RaftLogAction::Append(LogId(position), EntryBytes(record))) => {
                 // The record of a cut may be unreadable.
                 self.cut_from(position.index);
                 let follows_loss = std::mem::take(&mut self.has_lost_end);
@@ -165,19 +165,22 @@ impl ScannedLog {
                 self.last = Some(position);
             }
             WALRecord::Action(RaftLogAction::TruncateAfter(last)) => {
+                let last = last.map(|id| id.0);
                 self.cut_from(next_index(last));
                 self.last = self.last.min(last);
             }
             WALRecord::Action(RaftLogAction::SaveVote(vote)) => self.vote = Some(vote),
             // A purged entry is as good as any while its file is there.
-            WALRecord::Action(RaftLogAction::Commit(position) | RaftLogAction::PurgeUpto(position)) => {
+            WALRecord::Action(
+                RaftLogAction::Commit(LogId(position)) | RaftLogAction::PurgeUpto(LogId(position)),
+            ) => {
                 self.committed = self.committed.max(Some(position));
                 self.last = self.last.max(Some(position));
             }
             WALRecord::Checkpoint(state) => {
                 self.vote = state.vote().copied();
-                self.committed = self.committed.max(state.committed().copied());
-                self.last = state.last().copied();
+                self.committed = self.committed.max(state.committed().map(|id| id.0));
+                self.last = state.last().map(|id| id.0);
             }
         }
     }

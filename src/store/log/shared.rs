@@ -8,7 +8,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use raft_log::RaftLog;
 
-use super::wal::{EntryBytes, FirstError, OnFlush, Wal};
+use super::wal::{EntryBytes, FirstError, LogId, OnFlush, Wal};
 use super::{LogState, QUEUE_MAX_BYTES, QUEUE_MAX_FLUSHES};
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
@@ -43,9 +43,9 @@ pub(super) fn state_of(wal: &RaftLog<Wal>) -> LogState {
     let state = wal.log_state();
     LogState {
         vote: state.vote().copied(),
-        committed: state.committed().copied(),
-        purged: state.purged().copied(),
-        last: state.last().copied(),
+        committed: state.committed().map(|id| id.0),
+        purged: state.purged().map(|id| id.0),
+        last: state.last().map(|id| id.0),
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn holds(wal: &RaftLog<Wal>, position: LogPosition) -> io::Result<boo
         return Ok(true);
     }
     match wal.read(position.index, position.index + 1).next() {
-        Some(entry) => Ok(entry?.0 == position),
+        Some(entry) => Ok(entry?.0 == LogId(position)),
         None => Ok(false),
     }
 }
@@ -135,7 +135,7 @@ impl SharedLog {
         let mut entries = Vec::new();
         let mut bytes = 0;
         for entry in wal.read(from, to.max(from)) {
-            let (position, EntryBytes(record)) = entry?;
+            let (LogId(position), EntryBytes(record)) = entry?;
             bytes += record.len();
             if bytes > max_bytes && !entries.is_empty() {
                 break;

@@ -15,20 +15,24 @@ use crate::store::format::VALUE_MAX_BYTES;
 pub(super) struct Wal;
 
 impl raft_log::Types for Wal {
-    type LogId = LogPosition;
+    type LogId = LogId;
     type LogPayload = EntryBytes;
     type Vote = StoredVote;
     type Callback = OnFlush;
     type UserData = Unused;
 
-    fn log_index(log_id: &LogPosition) -> u64 {
-        log_id.index
+    fn log_index(log_id: &LogId) -> u64 {
+        log_id.0.index
     }
 
     fn payload_size(payload: &EntryBytes) -> u64 {
         payload.0.len() as u64
     }
 }
+
+/// The position of an entry, with the encoding that raft-log asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LogId(pub LogPosition);
 
 /// The bytes of one entry. Shared: the log keeps recent ones in memory and hands them to every reader.
 #[derive(Debug, Clone)]
@@ -107,17 +111,17 @@ fn read_u64(reader: &mut impl Read) -> io::Result<u64> {
     Ok(u64::from_be_bytes(bytes))
 }
 
-impl Encode for LogPosition {
+impl Encode for LogId {
     fn encode<W: Write>(&self, mut writer: W) -> io::Result<usize> {
-        writer.write_all(&self.term.to_be_bytes())?;
-        writer.write_all(&self.index.to_be_bytes())?;
+        writer.write_all(&self.0.term.to_be_bytes())?;
+        writer.write_all(&self.0.index.to_be_bytes())?;
         Ok(16)
     }
 }
 
-impl Decode for LogPosition {
+impl Decode for LogId {
     fn decode<R: Read>(mut reader: R) -> io::Result<Self> {
-        Ok(Self { term: read_u64(&mut reader)?, index: read_u64(&mut reader)? })
+        Ok(Self(LogPosition { term: read_u64(&mut reader)?, index: read_u64(&mut reader)? }))
     }
 }
 
@@ -208,7 +212,7 @@ mod tests {
     /// These bytes are on disks and must not change.
     #[test]
     fn records_keep_their_bytes() {
-        let position = LogPosition { term: 2, index: 258 };
+        let position = LogId(LogPosition { term: 2, index: 258 });
         assert_eq!(hex(&position), "00000000000000020000000000000102");
         let vote = StoredVote { term: 2, committed: true, node: 3 };
         let bytes = "0000000000000002010000000000000003";
