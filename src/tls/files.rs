@@ -1,8 +1,7 @@
 //! Credential files: bounded reads, and writes that are private from the start and whole after a power loss.
 
-use std::fs::{DirBuilder, File};
+use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use zeroize::Zeroizing;
@@ -16,8 +15,6 @@ pub(super) const FILE_MAX_BYTES: u64 = 16 * 1024 * 1024;
 pub(super) const PUBLIC_MODE: u32 = 0o644;
 /// The mode of private keys.
 pub(super) const PRIVATE_MODE: u32 = 0o600;
-/// The mode of a CA's directory.
-const PRIVATE_DIRECTORY_MODE: u32 = 0o700;
 
 /// Attaches the path to an I/O error.
 pub(super) fn at(path: &Path) -> impl FnOnce(io::Error) -> TlsError {
@@ -76,7 +73,7 @@ pub(super) fn create_directory(path: &Path) -> Result<(), TlsError> {
     if path.as_os_str().is_empty() {
         return Ok(());
     }
-    DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY_MODE).create(path).map_err(at(path))
+    private_file::create_directory(path).map_err(at(path))
 }
 
 /// Writes a new file.

@@ -1,27 +1,12 @@
-//! Files of keys and certificates: how they are written, and one rule for the permissions of private ones (TLS
-//! keys, the CA's key and a node's identity).
-//!
-//! | the file | accepted |
-//! |---|---|
-//! | belongs to the user this process runs as | only the owner may read it: mode 0600 or less |
-//! | belongs to root, and this process does not run as root | the group may read it too: 0640 or less |
-//! | is in `$CREDENTIALS_DIRECTORY` | any mode without permissions for others |
-//!
-//! If our own file is readable by others, that is a mistake which its owner can correct, so the file is
-//! refused. A file that belongs to root can only be read through its group, and root decides who is in the
-//! group. Kubernetes provides secrets to other users than root that way (`defaultMode: 0400` with `fsGroup`
-//! shows as 0440 of root and the group), and PostgreSQL has the same rule for its server key
-//! (`ssl_key_file`). In systemd's credentials directory, mode 0400 shows as 0440 if the service's user has
-//! access by an ACL: the ACL's mask replaces the group bits (systemd.exec, "Credentials").
-//!
-//! Beyond that the owner does not matter: anyone who can write to the directory could replace the file
-//! anyway.
+//! Private files where permissions are modes.
 
 use std::ffi::OsString;
-use std::fs::{File, Metadata, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::fs::{DirBuilder, File, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path};
+
+use tempfile::NamedTempFile;
 
 /// All permissions except the owner's.
 const OTHERS: u32 = 0o077;
@@ -29,6 +14,8 @@ const OTHERS: u32 = 0o077;
 const MORE_THAN_GROUP_READ: u32 = 0o037;
 /// Permissions of users who are neither the owner nor in the group.
 const WORLD: u32 = 0o007;
+/// The mode of a directory for private files.
+const DIRECTORY_MODE: u32 = 0o700;
 /// The user id of root.
 const ROOT: u32 = 0;
 /// The variable that names the service manager's credentials directory.
@@ -48,7 +35,7 @@ impl PermissionRule {
     }
 
     /// The rule for this process with another credentials directory.
-    pub(crate) fn with_credentials(credentials: Option<OsString>) -> Self {
+    pub fn with_credentials(credentials: Option<OsString>) -> Self {
         Self { user: rustix::process::geteuid().as_raw(), credentials }
     }
 
@@ -69,35 +56,17 @@ impl PermissionRule {
     }
 }
 
-/// Writes a file, whole or not at all, with its mode from the first moment on. An existing one is only replaced if
-/// it `may_replace` it. Durable when this returns.
-pub fn write(path: &Path, content: &[u8], mode: u32, may_replace: bool) -> io::Result<()> {
-    // Said first: the directory may be one that nothing can be written to.
-    if !may_replace && path.symlink_metadata().is_ok() {
-        return Err(io::ErrorKind::AlreadyExists.into());
-    }
-    let directory = directory_of(path);
-    let mut file =
-        tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(directory)?;
-    file.write_all(content)?;
-    // Without this, a power loss may leave the name on an empty file: a node whose identity is lost can never open
-    // its secrets again.
-    file.as_file().sync_all()?;
-    if may_replace {
-        file.persist(path)?
-    } else {
-        file.persist_noclobber(path)?
-    };
-    // Without this, a power loss may undo the new name: a revoked certificate would be trusted again.
-    File::open(directory)?.sync_all()
+/// Makes a directory for private files, and its parents, unless it exists.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(path)
 }
 
-/// The directory that holds a file.
-pub fn directory_of(path: &Path) -> &Path {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    }
+pub(super) fn temporary_file(directory: &Path, mode: u32) -> io::Result<NamedTempFile> {
+    tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(directory)
+}
+
+pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
 }
 
 /// Whether `path` is in `directory`. A path with `..` could leave the directory again, so it does not count.
