@@ -38,37 +38,28 @@
 //! | a report | `service/report` → [`store::export`] → [`store::spool`] → [`domain::reports`] → `cli/report` |
 //! | an import | [`import`] → `client/escrow_many.rs` → `service/escrow_many.rs`, then as one write for many keys; machines go by `client/machines.rs` → `service/machines.rs` |
 
-pub mod agent;
 pub mod backup;
 pub mod cli;
-pub mod client;
-pub mod clock;
-pub mod config;
-pub mod domain;
-pub mod error;
 pub mod grpc;
 pub mod http;
 pub mod import;
 pub mod install;
-pub mod local_cluster;
-pub mod metadata;
 pub mod metrics;
-pub mod mutation;
-pub mod mutex;
-pub mod private_file;
-pub mod proto;
 pub mod raft;
 pub mod seal;
-pub mod secret;
 pub mod server;
 pub mod service;
-pub mod signed;
-pub mod store;
-pub mod task;
 pub mod telemetry;
-pub mod text;
-pub mod tls;
 pub mod web;
+
+pub use strongroom_agent as agent;
+pub use strongroom_client as client;
+pub use strongroom_config as config;
+pub use strongroom_domain::{self as domain, mutation, secret, text};
+pub use strongroom_local_cluster as local_cluster;
+pub use strongroom_protocol::{clock, metadata, proto, signed, tls};
+pub use strongroom_store as store;
+pub use strongroom_util::{error, mutex, private_file, task};
 
 #[doc(hidden)]
 #[deprecated(note = "use `domain`")]

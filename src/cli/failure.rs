@@ -154,9 +154,9 @@ impl From<ClientError> for Failure {
             ClientError::Conflict(_) => Exit::Conflict,
             ClientError::Denied(_) | ClientError::Refused { .. } => Exit::Denied,
             ClientError::Endpoints { .. } | ClientError::Invalid(_) => Exit::Invalid,
-            ClientError::Failed(_) | ClientError::Malformed { .. } => Exit::Failed,
             ClientError::NotFound(_) => Exit::NotFound,
             ClientError::Temporary(_) | ClientError::Unavailable { .. } => Exit::Unavailable,
+            _ => Exit::Failed,
         };
         let request_id = error.request_id().map(ToString::to_string);
         Self { exit, message: error.to_string(), hint: error.hint(), request_id }

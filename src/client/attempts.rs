@@ -17,11 +17,11 @@ use super::connection::{DialError, dial, refusal, round_trip};
 use super::endpoint::{Endpoint, EndpointAddress, Established};
 use super::error::{ClientError, EndpointTrouble, is_temporary};
 use super::{Budget, ClientOptions, Preference, UnaryRequest};
-use crate::error::root;
 use crate::metadata::{DEGRADED_KEY, TraceId};
 use crate::mutex::lock;
 use crate::proto;
 use crate::tls::Tls;
+use strongroom_util::error::root;
 
 /// Longest time one endpoint may take for one attempt. A node that hangs (paused, or cut off behind its
 /// switch) delays a call by this much and no more. It is long enough for a node that is electing a leader.

@@ -25,7 +25,7 @@ use crate::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
 use crate::proto::recovery_service_server::{RecoveryService, RecoveryServiceServer};
 use crate::tls::RevocationFile;
 use crate::tls::ca::{IssueRequest, Selector};
-use crate::tls::tests::TestCa;
+use crate::tls::testing::TestCa;
 
 const CLUSTER: &str = "test";
 

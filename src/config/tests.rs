@@ -384,7 +384,7 @@ fn a_key_in_place_of_its_path_is_refused_and_not_repeated() {
 #[test]
 fn the_example_files_of_each_folder_form_one_cluster() {
     for (folder, size) in [("three", 3), ("five", 5), ("local", 3)] {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster").join(folder);
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster").join(folder);
         let nodes: Vec<Config> =
             (1..=size).map(|n| Config::load(&folder.join(format!("node{n}.toml"))).unwrap()).collect();
         let distinct = |of: fn(&Config) -> String| nodes.iter().map(of).collect::<BTreeSet<_>>().len();

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use hyper::Uri;
+use http::Uri;
 use serde::{Serialize, Serializer};
 
 use super::read::FieldReader;

@@ -13,7 +13,7 @@ pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
 /// A table of the state. The number is its prefix on disk and never changes meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 // The test of stored bytes reads the list of tables.
-#[cfg_attr(test, derive(serde::Deserialize))]
+#[cfg_attr(feature = "testing", derive(serde::Deserialize))]
 #[repr(u8)]
 pub enum Table {
     /// One row: the cluster.

@@ -170,7 +170,7 @@ mod tests {
     use crate::domain::filing::Correction;
     use crate::domain::ids::{KeyId, RequestId, Role, Timestamp};
     use crate::domain::records::Fingerprint;
-    use crate::domain::tests::replica::{TestReplica, command, escrow};
+    use crate::domain::testing::{TestReplica, command, escrow};
 
     /// The state in which the key of a command is offered to `replica`.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {

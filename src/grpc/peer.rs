@@ -285,7 +285,7 @@ mod tests {
     use super::*;
     use crate::domain::ids::Role;
     use crate::tls::ca::{IssueRequest, Selector};
-    use crate::tls::tests::TestCa;
+    use crate::tls::testing::TestCa;
     use crate::tls::{ExpectedPeer, RevocationFile, Tls};
 
     #[tokio::test]

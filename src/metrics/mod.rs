@@ -1,4 +1,4 @@
-//! Counters and timers of a node, and their text formats.
+//! Counters and timers of a node.
 //!
 //! Each node has its own [`Metrics`] and hands them to the modules that count; nothing is global, so two
 //! nodes in one process count separately. Counting takes one atomic addition, timing two: no lock, no
@@ -8,21 +8,15 @@
 //! Names follow the conventions of Prometheus: `strongroom_`, base units, `_total` for counters. Labels have
 //! few, fixed values: never a machine, a user, a key or anything else that a client chooses.
 
-mod histogram;
 mod labels;
 mod requests;
-mod text;
 
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
+pub use strongroom_store::metrics::{LogMetrics, MachineMetrics, SnapshotAction};
+pub(crate) use strongroom_util::metric_list;
+pub use strongroom_util::metrics::*;
 
-pub use histogram::{Histogram, HistogramValues};
-pub use labels::{
-    Counters, EscrowOutcome, Label, PortName, ProposalOutcome, RefusalReason, RevealOutcome, SnapshotAction,
-};
+pub use labels::{EscrowOutcome, PortName, ProposalOutcome, RefusalReason, RevealOutcome};
 pub use requests::{CODES, MethodMetrics, RequestMetrics};
-pub(crate) use text::metric_list;
-pub use text::{Metric, MetricValues, Sample, TextFormat, encode};
 
 /// All counters and timers of a node. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -47,49 +41,6 @@ pub struct Metrics {
     pub reveals: Counters<RevealOutcome>,
     /// Secrets sealed again because the data key was rotated before they were stored.
     pub sealed_again: Counter,
-}
-
-/// Metrics of the log. Clones share them.
-#[derive(Debug, Clone, Default)]
-pub struct LogMetrics {
-    /// Entries handed to the log.
-    pub appended_entries: Counter,
-    /// Their bytes.
-    pub appended_bytes: Counter,
-    /// From the append until the data is on disk.
-    pub flush: Histogram,
-    /// Failed flushes; after one the log accepts no more.
-    pub flush_failures: Counter,
-}
-
-/// Metrics of the state. Clones share them.
-#[derive(Debug, Clone)]
-pub struct MachineMetrics {
-    /// Applying one entry, including the wait for room in the overlay.
-    pub apply: Histogram,
-    /// Writing a snapshot.
-    pub snapshot_build: Histogram,
-    /// Bytes of snapshots written.
-    pub snapshot_built_bytes: Counter,
-    /// Replacing the state with a received snapshot.
-    pub snapshot_install: Histogram,
-    /// Bytes of snapshots installed.
-    pub snapshot_installed_bytes: Counter,
-    /// Snapshots that could not be written or installed.
-    pub snapshot_failures: Counters<SnapshotAction>,
-}
-
-impl Default for MachineMetrics {
-    fn default() -> Self {
-        Self {
-            apply: Histogram::of_short_times(),
-            snapshot_build: Histogram::of_long_times(),
-            snapshot_built_bytes: Counter::default(),
-            snapshot_install: Histogram::of_long_times(),
-            snapshot_installed_bytes: Counter::default(),
-            snapshot_failures: Counters::default(),
-        }
-    }
 }
 
 /// Metrics of consensus. Clones share them.

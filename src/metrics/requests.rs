@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::histogram::Histogram;
-use super::text::{Metric, MetricValues, Sample, metric_list};
+use super::{Histogram, Metric, MetricValues, Sample, metric_list};
 use crate::proto::METHODS;
 
 /// The names of the gRPC codes, by number.

@@ -3,19 +3,6 @@ use std::time::Duration;
 use super::*;
 
 #[test]
-fn a_time_is_counted_in_the_first_bucket_that_holds_it() {
-    let histogram = Histogram::of_short_times();
-    for micros in [0, 10, 11, 1_000, 10_000_000] {
-        histogram.observe(Duration::from_micros(micros));
-    }
-    let observed = histogram.observed();
-    let counted: Vec<_> = observed.buckets.iter().filter(|(_, count)| *count > 0).copied().collect();
-    assert_eq!(counted, [(0.000_01, 2), (0.000_025, 1), (0.001, 1), (f64::INFINITY, 1)]);
-    assert_eq!(observed.count(), 5);
-    assert!((observed.sum - 10.001_021).abs() < 1e-9, "{}", observed.sum);
-}
-
-#[test]
 fn two_nodes_in_one_process_count_apart_and_clones_together() {
     let (one, other) = (Metrics::default(), Metrics::default());
     one.clone().escrows.count(EscrowOutcome::Kept);

@@ -124,12 +124,7 @@ impl AssignedBy {
 
 impl Assignment {
     /// An assignment whose user was seen at `seen`.
-    pub(in crate::domain) fn new(
-        user: UserName,
-        source: AssignedBy,
-        seen: Timestamp,
-        rights_from: Timestamp,
-    ) -> Self {
+    pub(crate) fn new(user: UserName, source: AssignedBy, seen: Timestamp, rights_from: Timestamp) -> Self {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 
@@ -167,13 +162,7 @@ impl Assignment {
 
 impl MachineAccess {
     /// Notes that `device` saw `user` at the time `seen`, and says so at the time `now`.
-    pub(in crate::domain) fn saw(
-        &mut self,
-        device: Option<DeviceId>,
-        user: &UserName,
-        seen: Timestamp,
-        now: Timestamp,
-    ) {
+    pub(crate) fn saw(&mut self, device: Option<DeviceId>, user: &UserName, seen: Timestamp, now: Timestamp) {
         if !self.may_name(device, user) {
             return;
         }
@@ -190,7 +179,7 @@ impl MachineAccess {
     }
 
     /// As [`MachineAccess::saw`], for a report that arrives after a newer one. It brings back nobody.
-    pub(in crate::domain) fn saw_earlier(
+    pub(crate) fn saw_earlier(
         &mut self,
         device: Option<DeviceId>,
         user: &UserName,
@@ -204,7 +193,7 @@ impl MachineAccess {
     }
 
     /// Notes that `device` names only `users` now. If it names another one again later, that is news.
-    pub(in crate::domain) fn saw_only(&mut self, device: Option<DeviceId>, users: &[UserName]) {
+    pub(crate) fn saw_only(&mut self, device: Option<DeviceId>, users: &[UserName]) {
         let speaks = self.speaks(device);
         for other in
             self.assignments.iter_mut().filter(|other| !users.is_empty() && !users.contains(&other.user))
@@ -297,7 +286,7 @@ impl MachineAccess {
     }
 
     /// Ends the assignments that `ends` selects, and returns their users.
-    pub(in crate::domain) fn end(
+    pub(crate) fn end(
         &mut self,
         at: Timestamp,
         cause: EndCause,
@@ -314,11 +303,7 @@ impl MachineAccess {
     }
 
     /// Ends the assignments that have lapsed by the time `at`. The policy is read only if one could have.
-    pub(in crate::domain) fn end_lapsed<R: Rows>(
-        &mut self,
-        rows: &R,
-        at: Timestamp,
-    ) -> Result<(), StateError> {
+    pub(crate) fn end_lapsed<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
         let followed: Vec<_> = self.assignments.iter().map(|assignment| self.followed(assignment)).collect();
         if followed.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
             return Ok(());
@@ -346,7 +331,7 @@ impl MachineAccess {
     }
 
     /// Drops assignments beyond the bounds: the least important first, and of those the oldest.
-    pub(in crate::domain) fn bound_assignments(&mut self) {
+    pub(crate) fn bound_assignments(&mut self) {
         let is_self_named = |access: &Self, own: &Assignment| !access.is_trusted(own.source.device());
         while self.assignments.len() > SELF_NAMED_MAX {
             let only_self_named =

@@ -93,7 +93,7 @@ impl MachineAccess {
         self.is_trusted(device) || self.has_proved(device, key)
     }
 
-    pub(in crate::domain) fn is_rejected(&self, device: Option<DeviceId>) -> bool {
+    pub(crate) fn is_rejected(&self, device: Option<DeviceId>) -> bool {
         self.standing(device) == Standing::Rejected
     }
 
@@ -117,7 +117,7 @@ impl MachineAccess {
     }
 
     /// Gives a device a standing in which it is believed.
-    pub(in crate::domain) fn believe(&mut self, id: DeviceId, standing: Standing) {
+    pub(crate) fn believe(&mut self, id: DeviceId, standing: Standing) {
         self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = standing);
         // If the stored report is that of a namesake, only its next one tells whether it has a new disk.
         if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
@@ -126,14 +126,14 @@ impl MachineAccess {
     }
 
     /// Lets the keys of a device that is believed go to all users.
-    pub(in crate::domain) fn share_keys(&mut self, id: Option<DeviceId>) {
+    pub(crate) fn share_keys(&mut self, id: Option<DeviceId>) {
         if let Some(device) = self.devices.iter().find(|device| Some(device.id) == id) {
             self.withheld.retain(|key| !device.proved.contains(key));
         }
     }
 
     /// Stops believing a device for good. `keys` are those that it has stored.
-    pub(in crate::domain) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
+    pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
         self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = Standing::Rejected);
         self.withhold(&keys);
         self.end(now, EndCause::DeviceGone, |own| own.source.device() == Some(id));
@@ -153,13 +153,13 @@ impl MachineAccess {
     }
 
     /// Notes another call of a known device. Returns whether it is known.
-    pub(in crate::domain) fn hear_again(&mut self, id: DeviceId) -> bool {
+    pub(crate) fn hear_again(&mut self, id: DeviceId) -> bool {
         let place = self.devices.iter().position(|device| device.id == id);
         place.map(|place| self.devices[place..].rotate_left(1)).is_some()
     }
 
     /// Notes the first call of a device of the machine, which has `keys`.
-    pub(in crate::domain) fn meet<R: Rows>(
+    pub(crate) fn meet<R: Rows>(
         &mut self,
         rows: &R,
         (id, identity): (DeviceId, &Identity),
@@ -198,7 +198,7 @@ impl MachineAccess {
     }
 
     /// Notes that `device` has stored a new key.
-    pub(in crate::domain) fn stored_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
+    pub(crate) fn stored_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         let speaks = self.speaks(device);
         if let Some(known) = self.devices.iter_mut().find(|known| Some(known.id) == device) {
             // A fleet key calls under a serial number. If the users have a key of it already, this is their Mac.
@@ -216,7 +216,7 @@ impl MachineAccess {
 
     /// Stops believing those devices that were only the first to call. They may have taken the name before the real
     /// machine came, so their keys are withheld as if they had come second.
-    pub(in crate::domain) fn doubt_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
+    pub(crate) fn doubt_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
         let mut keys = Vec::new();
         for device in
             self.devices.iter_mut().filter(|device| device.standing == Standing::Alone && is_doubted(device))
@@ -239,7 +239,7 @@ impl MachineAccess {
     }
 
     /// Notes that `device` has sent the secret of `key`, which is one of the stored `keys`.
-    pub(in crate::domain) fn sent_again<R: Rows>(
+    pub(crate) fn sent_again<R: Rows>(
         &mut self,
         rows: &R,
         device: Option<DeviceId>,

@@ -112,12 +112,12 @@ impl MachineAccess {
     }
 
     /// Notes that a device that speaks for the machine still has `key`.
-    pub(in crate::domain) fn reopen(&mut self, key: KeyId) {
+    pub(crate) fn reopen(&mut self, key: KeyId) {
         self.closed_keys.retain(|closed| closed.key_id != key);
     }
 
     /// Makes the next report compare the system volume with the stored keys, even if it repeats the last one.
-    pub(in crate::domain) fn check_volume_again(&mut self) {
+    pub(crate) fn check_volume_again(&mut self) {
         if let Some(system) = &mut self.system_volume {
             system.is_checked = false;
         }
@@ -127,7 +127,7 @@ impl MachineAccess {
     }
 
     /// Ends everything of the computer that had the machine's name so far, and whose disks had `keys`.
-    pub(in crate::domain) fn replace_computer(&mut self, keys: Vec<KeyId>, now: Timestamp) {
+    pub(crate) fn replace_computer(&mut self, keys: Vec<KeyId>, now: Timestamp) {
         let system = self.system_volume.take().map(|system| system.keys).unwrap_or_default();
         keys.into_iter().chain(system).for_each(|key| self.close(key, now));
         self.end(now, EndCause::NewVolume, |_| true);
@@ -136,7 +136,7 @@ impl MachineAccess {
 
     /// Compares the system volume of `report`, which counts at the time `at`, with the stored keys. Its sender,
     /// `device`, speaks for the machine.
-    pub(in crate::domain) fn check_volume<R: Rows>(
+    pub(crate) fn check_volume<R: Rows>(
         &mut self,
         rows: &R,
         (machine, device): (&MachineRecord, Option<DeviceId>),
@@ -259,10 +259,7 @@ impl MachineAccess {
 
     /// Closes older keys to the user whom an import names for a newer key of the same volume, if somebody else had the
     /// machine before that key. The name may have gone to another computer. A report that lists them opens them again.
-    pub(in crate::domain) fn close_keys_before_owners<R: Rows>(
-        &mut self,
-        rows: &R,
-    ) -> Result<(), StateError> {
+    pub(crate) fn close_keys_before_owners<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         let mut changes = Vec::new();
         for new in self.assignments.iter().filter(|own| own.is_dated()) {
             let others = self.assignments.iter().filter(|other| other.user != new.user && !other.is_undone());

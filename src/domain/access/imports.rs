@@ -49,7 +49,7 @@ impl MachineAccess {
     }
 
     /// Notes that the machine was known before its first recorded import, with the users that it has now.
-    pub(in crate::domain) fn predates_imports(&mut self, first_seen: Timestamp) {
+    pub(crate) fn predates_imports(&mut self, first_seen: Timestamp) {
         let none = ImportStatement {
             import: UNRECORDED,
             at: first_seen,
@@ -68,7 +68,7 @@ impl MachineAccess {
     }
 
     /// Takes in a row of an import.
-    pub(in crate::domain) fn take_statement(&mut self, new: ImportStatement) {
+    pub(crate) fn take_statement(&mut self, new: ImportStatement) {
         // The same file has the same id. If another import came between, the file counts as new.
         if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
             self.imports.retain(|old| old.import != new.import);
@@ -96,7 +96,7 @@ impl MachineAccess {
     }
 
     /// Forgets what `import` has said.
-    pub(in crate::domain) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
+    pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
         self.imports.retain(|old| old.import != import);
         if had_users {
@@ -149,7 +149,7 @@ impl MachineAccess {
     }
 
     /// Removes every trace of a person, who has `names`.
-    pub(in crate::domain) fn forget(&mut self, names: &[UserName]) {
+    pub(crate) fn forget(&mut self, names: &[UserName]) {
         self.assignments.retain(|own| !names.contains(&own.user));
         let last = self.imports.iter().rfind(|own| own.users.iter().any(|user| names.contains(user)));
         let Some(last) = last.map(|last| last.import) else { return };

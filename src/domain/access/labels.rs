@@ -94,7 +94,7 @@ impl MachineAccess {
     }
 
     /// Whether `serial` from `device` replaces the stored one.
-    pub(in crate::domain) fn takes_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
+    pub(crate) fn takes_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
         match &self.serial {
             None => self.speaks(device),
             Some(known) => self.is_trusted(device) && !is_same(known, serial),
@@ -106,14 +106,14 @@ impl MachineAccess {
     }
 
     /// Adds a name that a device gives the machine while it is not believed.
-    pub(in crate::domain) fn claim_name(&mut self, name: &str) {
+    pub(crate) fn claim_name(&mut self, name: &str) {
         if self.is_new_name(name) && !has(&self.claimed_names, name) {
             self.claimed_names.push(name.to_owned());
         }
     }
 
     /// Adds a name of the machine.
-    pub(in crate::domain) fn note_name(&mut self, name: &str) {
+    pub(crate) fn note_name(&mut self, name: &str) {
         if Mutation::ForgetFormerNames.is_active() && !name.is_empty() {
             self.names.clear();
         }
@@ -127,7 +127,7 @@ impl MachineAccess {
     }
 
     /// Drops names beyond the bound, and returns them. A device cannot leave a group by renaming itself often.
-    pub(in crate::domain) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
+    pub(crate) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
         bound(&mut self.claimed_names, policy);
         bound(&mut self.names, policy)
     }

@@ -95,13 +95,13 @@ impl MachineLife {
     }
 
     /// Notes a new key. Otherwise a key could be moved to a machine that is due, and be purged without the wait.
-    pub(in crate::domain) fn got_key(&mut self, now: Timestamp) {
+    pub(crate) fn got_key(&mut self, now: Timestamp) {
         if self.retirement().is_some() {
             (self.last_key_at, self.purge_request) = (now, None);
         }
     }
 
-    pub(in crate::domain) fn retire(&mut self, cause: RetiredBy, reason: &str, now: Timestamp) {
+    pub(crate) fn retire(&mut self, cause: RetiredBy, reason: &str, now: Timestamp) {
         self.retirements.push(Retirement { since: now, until: None, cause, reason: reason.to_owned() });
         self.retirements.drain(..self.retirements.len().saturating_sub(RETIREMENTS_MAX));
     }
@@ -109,7 +109,7 @@ impl MachineLife {
 
 impl MachineAccess {
     /// Ends the retirement. `was_mistake` also brings back the assignments that it ended.
-    pub(in crate::domain) fn end_retirement(&mut self, was_mistake: bool, now: Timestamp) {
+    pub(crate) fn end_retirement(&mut self, was_mistake: bool, now: Timestamp) {
         let Some(last) = self.life.retirements.last_mut().filter(|last| last.until.is_none()) else { return };
         (last.until, self.life.purge_request) = (Some(now), None);
         for assignment in self.assignments.iter_mut().filter(|_| was_mistake) {

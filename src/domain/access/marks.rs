@@ -26,11 +26,7 @@ impl MachineAccess {
 
     /// Whether the secret of `device` goes before an imported one with the same id. If the newest of the machine's `keys`
     /// is the wrong one, no device can prove that, so any other imported key will do that nobody has seen.
-    pub(in crate::domain) fn outranks_imports(
-        &self,
-        device: Option<DeviceId>,
-        keys: &[MachineKeyState],
-    ) -> bool {
+    pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
         let is_proof = |key: &KeyRecord| {
             key.escrowed_by.role == Role::Importer
                 && key.state == KeyState::Active
@@ -41,7 +37,7 @@ impl MachineAccess {
     }
 
     /// Notes that `device` has sent the secret of `key`.
-    pub(in crate::domain) fn confirm(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
+    pub(crate) fn confirm(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         if self.speaks(device) && key.escrowed_by.role == Role::Importer {
             remember(&mut self.confirmed, key.id);
         }
@@ -54,14 +50,14 @@ impl MachineAccess {
     }
 
     /// Notes that a device uses `key`, which is or was replaced.
-    pub(in crate::domain) fn use_again(&mut self, key: KeyId, now: Timestamp) {
+    pub(crate) fn use_again(&mut self, key: KeyId, now: Timestamp) {
         self.used_again.retain(|(old, _)| *old != key);
         self.used_again.push((key, now));
         self.used_again.drain(..self.used_again.len().saturating_sub(USED_AGAIN_MAX));
     }
 
     /// Gives the marks of the key `old` to the id `new`.
-    pub(in crate::domain) fn rename_key(&mut self, old: KeyId, new: KeyId) {
+    pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         let listed = proofs.chain([&mut self.withheld, &mut self.confirmed, &mut self.shared]).flatten();
         let closed = self.closed_keys.iter_mut().map(|closed| &mut closed.key_id);
@@ -71,13 +67,13 @@ impl MachineAccess {
 
     /// Forgets the proofs of a key that goes to another machine, since its id may come back with another secret. Its
     /// restrictions stay, for the case that the move is taken back.
-    pub(in crate::domain) fn lose_key(&mut self, key: KeyId) {
+    pub(crate) fn lose_key(&mut self, key: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         proofs.chain([&mut self.confirmed, &mut self.shared]).for_each(|keys| keys.retain(|own| *own != key));
     }
 
     /// Restricts `key` as `other` does, which is the same computer. Its users come over only after its last key.
-    pub(in crate::domain) fn copy_restrictions(&mut self, other: &Self, key: KeyId) {
+    pub(crate) fn copy_restrictions(&mut self, other: &Self, key: KeyId) {
         if other.withheld.contains(&key) {
             self.withhold(&[key]);
         }
@@ -87,7 +83,7 @@ impl MachineAccess {
     }
 
     /// Gives `key` the proofs of `copy`, which has the same secret.
-    pub(in crate::domain) fn copy_proofs(&mut self, copy: &KeyRecord, key: KeyId) {
+    pub(crate) fn copy_proofs(&mut self, copy: &KeyRecord, key: KeyId) {
         for device in self.devices.iter_mut().filter(|device| device.proved.contains(&copy.id)) {
             remember(&mut device.proved, key);
         }

@@ -20,7 +20,7 @@ use crate::domain::rotation::all_keys_of;
 use crate::domain::rows::{MachineKey, OlderKey, REQUESTS_MAX};
 use crate::domain::state::{Row as _, Table};
 use crate::domain::tally::DAY_MS;
-use crate::domain::tests::replica::{TestReplica, command, escrow, machine, report, reveal};
+use crate::domain::testing::{TestReplica, command, escrow, machine, report, reveal};
 
 /// An escrow that names a user of the machine.
 fn seen(user: String) -> Action {

@@ -6,7 +6,7 @@ use super::line::{StatedRecord, parse, render};
 use super::*;
 use crate::domain::ids::{Role, Timestamp};
 use crate::domain::records::{LogPosition, Source};
-use crate::domain::tests::replica::identity;
+use crate::domain::testing::identity;
 
 /// An export with a record of every event. Its lines and hashes must never change.
 const EXPORT: &str = include_str!("testdata/export.jsonl");

@@ -124,7 +124,7 @@ fn rewrite_time(fields: &mut Map<String, Value>, name: &str) -> Result<(), Inval
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::tests::replica::report;
+    use crate::domain::testing::report;
 
     #[test]
     fn times_and_words_are_read_as_scripts_print_them() {

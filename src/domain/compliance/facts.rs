@@ -361,7 +361,7 @@ pub fn check_text(field: &str, text: &str, max: usize) -> Result<(), Invalid> {
     Err(Invalid::new(field, expected))
 }
 
-pub(in crate::domain) fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(), Invalid> {
+pub(crate) fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(), Invalid> {
     if list.len() <= max {
         return Ok(());
     }

@@ -163,10 +163,7 @@ impl<'a, S: Rows> ReportMerger<'a, S> {
 }
 
 /// The users of a report of the time `at`. Each was seen a millisecond before the next, so that their order is kept.
-pub(in crate::domain) fn in_order(
-    users: &[UserName],
-    at: Timestamp,
-) -> impl Iterator<Item = (&UserName, Timestamp)> {
+pub(crate) fn in_order(users: &[UserName], at: Timestamp) -> impl Iterator<Item = (&UserName, Timestamp)> {
     users.iter().zip((0..users.len() as u64).rev().map(move |before| Timestamp(at.0.saturating_sub(before))))
 }
 

@@ -108,7 +108,7 @@ impl MachineId {
     }
 
     /// An id of this serial number behind `host`, which is shortened to fit.
-    pub(in crate::domain) fn joined_to(&self, host: &str) -> Self {
+    pub(crate) fn joined_to(&self, host: &str) -> Self {
         let room = MACHINE_ID_MAX_BYTES.saturating_sub(self.0.len() + 1);
         let host = (0..=room).rev().find_map(|end| host.get(..end)).unwrap_or_default();
         Self::try_from(format!("{host}-{self}")).unwrap_or_else(|_| self.clone())

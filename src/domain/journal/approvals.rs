@@ -16,7 +16,7 @@ use crate::domain::state::{Rows, StateError};
 
 impl DegradedAsk {
     /// The form that the request has under a quorum.
-    pub(in crate::domain) fn to_approval(&self) -> Approval {
+    pub(crate) fn to_approval(&self) -> Approval {
         let Self { approval, key_id, machine, by, user, reason, at, expires_at, .. } = self.clone();
         Approval {
             id: approval,

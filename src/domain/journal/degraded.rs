@@ -231,7 +231,7 @@ fn is_outdated<R: Rows>(
 
 impl DegradedReveal {
     /// How long this reveal may be repeated. `ask` is its request for approval, if a journal has that.
-    pub(in crate::domain) fn repeat_limit<R: Rows>(
+    pub(crate) fn repeat_limit<R: Rows>(
         &self,
         rows: &R,
         ask: Option<&DegradedAsk>,

@@ -53,7 +53,7 @@ impl KeyIdPrefix {
         &self.0
     }
 
-    pub(in crate::domain) fn matches(&self, id: KeyId) -> bool {
+    pub(crate) fn matches(&self, id: KeyId) -> bool {
         id.0.simple().to_string().starts_with(&self.0)
     }
 

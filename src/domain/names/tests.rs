@@ -4,7 +4,7 @@ use crate::domain::inventory::{Description, InventoryRecord};
 use crate::domain::memory::Memory;
 use crate::domain::records::{FeatureLevelRecord, PolicyRecord};
 use crate::domain::state::State as _;
-use crate::domain::tests::replica::identity;
+use crate::domain::testing::identity;
 
 fn id(text: &str) -> MachineId {
     text.parse().unwrap()

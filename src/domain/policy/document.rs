@@ -392,7 +392,7 @@ fn matches(pattern: &str, machine: &MachineId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::tests::replica::identity as by;
+    use crate::domain::testing::identity as by;
 
     #[track_caller]
     fn wrong(json: &str, field: &str) -> Invalid {

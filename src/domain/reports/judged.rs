@@ -16,7 +16,7 @@ use crate::domain::records::KeyState;
 use crate::domain::rotation::MachineKeyState;
 
 /// A machine with its verdict.
-pub(in crate::domain) struct JudgedMachine<'a> {
+pub(crate) struct JudgedMachine<'a> {
     pub bundle: &'a Bundle,
     pub query: &'a MachineQuery,
     /// From the machine's own report, and for what that leaves out, from imports. `None` if there are
@@ -245,7 +245,7 @@ impl MachineQuery {
 }
 
 /// The exemption of a machine, in a few words.
-pub(in crate::domain) struct ExemptionSummary {
+pub(crate) struct ExemptionSummary {
     state: &'static str,
     /// When the current or last exemption was granted.
     pub since: Option<Timestamp>,

@@ -93,7 +93,7 @@ macro_rules! scripts {
             $(
                 #[test]
                 fn $name() {
-                    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/domain/tests/scripts/", stringify!($name));
+                    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts/", stringify!($name));
                     goldenscript::run(&mut super::Script::default(), path).unwrap();
                 }
             )*

@@ -2,7 +2,6 @@
 
 use uuid::Uuid;
 
-use super::replica::{TestReplica, keyring, node};
 use crate::domain::backup::{BackupAction, BackupPoint, RestoreCluster};
 use crate::domain::command::{Action, AdmitNode, RecoverCluster, RemoveNode, Reply};
 use crate::domain::features::FeatureLevel;
@@ -10,6 +9,7 @@ use crate::domain::ids::{ClusterId, NodeId, Role, Timestamp};
 use crate::domain::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
 use crate::domain::lookup;
 use crate::domain::records::KeyringRecord;
+use crate::domain::testing::{TestReplica, keyring, node};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
 fn change(replica: &mut TestReplica, role: Role, make: impl FnOnce(KeyringRecord) -> Action) {

@@ -5,5 +5,4 @@ mod golden;
 mod lineage;
 mod properties;
 mod recipients;
-pub mod replica;
 mod retention;

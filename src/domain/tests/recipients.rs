@@ -2,7 +2,6 @@
 
 use uuid::Uuid;
 
-use super::replica::{TestReplica, command, identity, keyring, node};
 use crate::domain::backup::{BackupAction, BackupPoint, RestoreCluster};
 use crate::domain::command::{Action, Command, Refusal, Reply};
 use crate::domain::features::FeatureLevel;
@@ -11,6 +10,7 @@ use crate::domain::lookup;
 use crate::domain::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
 use crate::domain::records::KeyringRecord;
 use crate::domain::tally::DAY_MS;
+use crate::domain::testing::{TestReplica, command, identity, keyring, node};
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
     Action::ChangeRecipients(RecipientChange::Add(recipient.to_owned()), keyring)

@@ -1,6 +1,5 @@
 //! The expiry of audit records.
 
-use super::replica::{TestReplica, command, keyring, node, reveal};
 use crate::domain::audit::check::{Checker, Expectation, Fault, Tampering};
 use crate::domain::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
 use crate::domain::audit::query::{Filter, Window};
@@ -14,6 +13,7 @@ use crate::domain::records::KeyringRecord;
 use crate::domain::rows::number_key;
 use crate::domain::state::State as _;
 use crate::domain::tally::DAY_MS;
+use crate::domain::testing::{TestReplica, command, keyring, node, reveal};
 
 fn day(number: u64) -> Timestamp {
     Timestamp(number * DAY_MS + 1)

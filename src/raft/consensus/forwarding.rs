@@ -160,12 +160,6 @@ pub(in crate::raft) struct Forwarding {
     current: Mutex<Option<(NodeId, Arc<LeaderQueue>)>>,
 }
 
-impl AsRef<[u8]> for ForwardedCommand {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
-}
-
 impl Forwarding {
     /// Forwards to members of `raft`, over connections of `peers`.
     pub fn new(raft: Raft, peers: Peers) -> Self {

@@ -215,7 +215,7 @@ mod tests {
     use super::*;
     use crate::domain::ids::Role;
     use crate::tls::ca::{FileNames, IssueRequest, Selector, Validity};
-    use crate::tls::tests::TestCa;
+    use crate::tls::testing::TestCa;
 
     const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -352,7 +352,7 @@ mod tests {
     use crate::domain::ids::Role;
     use crate::domain::records::LogPosition;
     use crate::raft::storage::log_store::log_id;
-    use crate::tls::tests::TestCa;
+    use crate::tls::testing::TestCa;
 
     fn request(committed: u64, entries: &[u64]) -> AppendEntriesRequest<TypeConfig> {
         let log_id = |index| log_id(LogPosition { term: 1, index });

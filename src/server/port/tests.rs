@@ -8,7 +8,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::*;
 use crate::tls::ExpectedPeer;
-use crate::tls::tests::TestCa;
+use crate::tls::testing::TestCa;
 
 /// Longer than any step of these tests takes.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -67,7 +67,7 @@ impl DataDir {
     }
 
     /// Opens for writing what was opened for reading. `storage` is the identity that the cluster knows it by.
-    pub(in crate::store) fn open_to_repair(self, storage: Uuid) -> Result<Self, StoreError> {
+    pub(crate) fn open_to_repair(self, storage: Uuid) -> Result<Self, StoreError> {
         let path = self.path.clone();
         drop(self);
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
@@ -75,7 +75,7 @@ impl DataDir {
     }
 
     /// Writes the identity again if it is damaged or missing. A damaged owner is removed: the next start writes it.
-    pub(in crate::store) fn repair_identity(&self) -> Result<(), StoreError> {
+    pub(crate) fn repair_identity(&self) -> Result<(), StoreError> {
         if read_owner(&self.path).is_err() {
             let owner = self.path.join(OWNER_FILE);
             fs::remove_file(&owner).map_err(StoreError::io("removing", &owner))?;

@@ -33,23 +33,23 @@ const ENTRY_MIN_BYTES: usize = ENTRY_HEADER_BYTES + 2 + CHECKSUM_BYTES;
 #[derive(Debug, Default)]
 pub struct ScannedLog {
     /// The entries in the order of their indices. There may be gaps.
-    pub(in crate::store) entries: Vec<ScannedEntry>,
+    pub(crate) entries: Vec<ScannedEntry>,
     /// Entries that Raft has cut off.
-    pub(in crate::store) cut_off: Vec<(LogPosition, Bytes)>,
+    pub(crate) cut_off: Vec<(LogPosition, Bytes)>,
     /// Entries with a wrong checksum. Most of their bytes are right.
-    pub(in crate::store) damaged: Vec<(LogPosition, Bytes)>,
-    pub(in crate::store) vote: Option<StoredVote>,
-    pub(in crate::store) committed: Option<LogPosition>,
+    pub(crate) damaged: Vec<(LogPosition, Bytes)>,
+    pub(crate) vote: Option<StoredVote>,
+    pub(crate) committed: Option<LogPosition>,
     /// The last entry that is known to have been there.
-    pub(in crate::store) last: Option<LogPosition>,
+    pub(crate) last: Option<LogPosition>,
     /// Bytes behind the last of `entries` are unreadable, and may have held any number of entries.
-    pub(in crate::store) has_lost_end: bool,
+    pub(crate) has_lost_end: bool,
     /// What could not be read.
-    pub(in crate::store) faults: Vec<String>,
+    pub(crate) faults: Vec<String>,
 }
 
 #[derive(Debug)]
-pub(in crate::store) struct ScannedEntry {
+pub(crate) struct ScannedEntry {
     pub position: LogPosition,
     pub record: Bytes,
     /// Unreadable bytes before it may have replaced earlier entries, even if no index is missing.

@@ -16,10 +16,7 @@ const FOUND_MAX_BYTES: usize = 2 * 1024 * 1024;
 ///
 /// # Errors
 /// The file cannot be opened; errors of `each`.
-pub(in crate::store) fn read_past_errors(
-    path: &Path,
-    each: impl FnMut(&[u8]) -> io::Result<()>,
-) -> io::Result<u64> {
+pub(crate) fn read_past_errors(path: &Path, each: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<u64> {
     let file = File::open(path)?;
     read_pieces(file.metadata()?.len(), |piece, offset| file.read_exact_at(piece, offset), each)
 }

@@ -93,7 +93,7 @@ impl SnapshotFile {
     }
 
     /// Opens the file at `path` and reads its header and its end, but not its rows.
-    pub(in crate::store) fn open(path: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn open(path: &Path) -> Result<Self, StoreError> {
         Self::within(File::open(path).map_err(StoreError::io("reading", path))?, path, 0)
     }
 
@@ -149,7 +149,7 @@ impl SnapshotFile {
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged; errors of `each`.
-    pub(in crate::store) fn read_rows(
+    pub(crate) fn read_rows(
         &self,
         mut each: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -176,7 +176,7 @@ impl SnapshotFile {
     }
 
     /// Reads and checks the whole file.
-    pub(in crate::store) fn verify(&self) -> Result<(), StoreError> {
+    pub(crate) fn verify(&self) -> Result<(), StoreError> {
         self.read_rows(|_, _| Ok(()))
     }
 

@@ -15,7 +15,7 @@ impl Snapshots {
     /// # Errors
     /// [`StoreError::Io`], also if one of the others cannot be removed: it would count if the new one were
     /// damaged.
-    pub(in crate::store) fn replace(&self, file: SnapshotFile) -> Result<SnapshotFile, StoreError> {
+    pub(crate) fn replace(&self, file: SnapshotFile) -> Result<SnapshotFile, StoreError> {
         let mut newest = self.0.lock();
         let path = self.0.path.join(file_name(&file));
         if self.remove(|other| *other > *path)? > 0 {

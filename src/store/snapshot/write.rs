@@ -24,7 +24,7 @@ impl Snapshots {
     /// # Errors
     /// [`StoreError::Damaged`] if `applied` does not describe the rows: then nothing is published.
     /// [`StoreError::Io`]; errors of `rows`.
-    pub(in crate::store) fn write(
+    pub(crate) fn write(
         &self,
         applied: &Applied,
         rows: impl Iterator<Item = Result<(Bytes, Bytes), StoreError>>,

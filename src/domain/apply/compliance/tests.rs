@@ -17,7 +17,7 @@ use crate::domain::memory::Memory;
 use crate::domain::records::{FeatureLevelRecord, LogPosition, MachineRecord};
 use crate::domain::state::{Row, Rows, Table};
 use crate::domain::tally::DAY_MS;
-use crate::domain::tests::replica::{command, initialize, report};
+use crate::domain::testing::{command, initialize, report};
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
 const OF_EVERY_COMMAND: usize = 4;

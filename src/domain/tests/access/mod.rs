@@ -11,7 +11,6 @@ mod repeats;
 
 use uuid::Uuid;
 
-use super::replica::{TestReplica, command, escrow, identity};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::changes::{AccessAction, MachineChange};
 use crate::domain::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
@@ -29,6 +28,7 @@ use crate::domain::names::{domain_by, sealed_for};
 use crate::domain::records::{KeyState, RevealTally, Source};
 use crate::domain::rotation::keys_of;
 use crate::domain::tally::DAY_MS;
+use crate::domain::testing::{TestReplica, command, escrow, identity};
 
 const ADA: &str = r"CORP\ada";
 const BEN: &str = r"CORP\ben";

@@ -16,7 +16,7 @@ use crate::domain::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalE
 use crate::domain::lookup;
 use crate::domain::memory::Memory;
 use crate::domain::records::{AuditEvent, AuditRecord, LogPosition, Source};
-use crate::domain::tests::replica::{TestReplica, command, escrow, identity};
+use crate::domain::testing::{TestReplica, command, escrow, identity};
 
 /// The number of nodes without a quorum.
 const NODES: usize = 2;

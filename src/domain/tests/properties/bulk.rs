@@ -12,7 +12,7 @@ use crate::domain::lookup;
 use crate::domain::memory::Memory;
 use crate::domain::records::{FeatureLevelRecord, LogPosition};
 use crate::domain::state::State as _;
-use crate::domain::tests::replica::command;
+use crate::domain::testing::command;
 use uuid::Uuid;
 
 /// The state after `commands`, at a `level` that allows batches.

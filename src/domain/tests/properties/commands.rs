@@ -24,7 +24,7 @@ use crate::domain::records::{
     Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, Sealed, Source,
 };
 use crate::domain::secrets::SecretKind;
-use crate::domain::tests::replica::{self, initialize, keyring, node};
+use crate::domain::testing::{self, initialize, keyring, node};
 
 /// One of a few names, so that commands often concern the same things.
 fn name(prefix: &str, number: u8) -> String {
@@ -34,7 +34,7 @@ fn name(prefix: &str, number: u8) -> String {
 fn identity() -> impl Strategy<Value = Identity> {
     (0..Role::ALL.len(), 1..4_u8).prop_map(|(role, number)| {
         let role = Role::ALL[role];
-        replica::identity(role, &name_for(role, number))
+        testing::identity(role, &name_for(role, number))
     })
 }
 
@@ -380,7 +380,7 @@ fn salvage() -> impl Strategy<Value = Action> {
                 fingerprint: escrow.fingerprint,
                 state,
                 escrowed_at: Timestamp(index),
-                escrowed_by: replica::identity(Role::Importer, "imp"),
+                escrowed_by: testing::identity(Role::Importer, "imp"),
                 position: LogPosition { term: 0, index },
             };
             let seen = escrow.user.into_iter().map(|user| (user, Timestamp(index))).collect();
@@ -479,7 +479,7 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
 /// Random commands, after one that initialises the cluster. Most of those that depend on the state fit it.
 pub(super) fn commands() -> impl Strategy<Value = Vec<Command>> {
     vec((command(), proptest::bool::weighted(0.9)), 0..60).prop_map(|drawn| {
-        let first = Command { at: Timestamp(5), ..replica::command(u128::MAX, Role::Node, initialize(1)) };
+        let first = Command { at: Timestamp(5), ..testing::command(u128::MAX, Role::Node, initialize(1)) };
         let (mut state, mut commands) = (Memory::new(), Vec::new());
         for (mut command, fits) in std::iter::once((first, false)).chain(drawn) {
             if fits {

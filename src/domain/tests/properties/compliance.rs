@@ -22,7 +22,7 @@ use crate::domain::lookup;
 use crate::domain::memory::Memory;
 use crate::domain::state::Table;
 use crate::domain::tally::DAY_MS;
-use crate::domain::tests::replica::TestReplica;
+use crate::domain::testing::TestReplica;
 
 /// A stamp later than the time of any report, so that every time is credible.
 const LATER: Timestamp = Timestamp(10_000 * DAY_MS);

@@ -14,7 +14,7 @@ use crate::domain::lookup;
 use crate::domain::names::{NamedMachine, resolve};
 use crate::domain::policy::Domains;
 use crate::domain::records::KeyRecord;
-use crate::domain::tests::replica::{self, TestReplica};
+use crate::domain::testing::{self, TestReplica};
 
 /// The names of two machines, volumes and people.
 const MACHINES: [&[&str]; 2] = [
@@ -95,7 +95,7 @@ impl TestReplica {
             machine,
             volume: volume.parse().unwrap(),
             user: Some(user.clone()),
-            ..replica::escrow(key.0.as_u128())
+            ..testing::escrow(key.0.as_u128())
         };
         match request {
             MachineRequest::Escrow { key: number, pending } => self.escrow_as(&name, |machine| {

@@ -9,7 +9,7 @@ use crate::domain::ids::{KeyId, Role, Timestamp};
 use crate::domain::lookup::{self, Query};
 use crate::domain::records::{KeyRecord, KeyState, MachineRecord};
 use crate::domain::rotation::PENDING_PER_VOLUME_MAX;
-use crate::domain::tests::replica::{TestReplica, command, escrow, identity, machine};
+use crate::domain::testing::{TestReplica, command, escrow, identity, machine};
 use proptest::prelude::*;
 
 /// Volumes of the device.

@@ -151,7 +151,7 @@ mod tests {
     use crate::domain::features::FeatureLevel;
     use crate::domain::ids::{Role, Timestamp};
     use crate::domain::tally::DAY_MS;
-    use crate::domain::tests::replica::{TestReplica, reveal};
+    use crate::domain::testing::{TestReplica, reveal};
 
     /// A history with a reveal on each of these days.
     fn history(days: &[u64]) -> TestReplica {

@@ -4,7 +4,7 @@ use super::*;
 use crate::domain::apply::apply;
 use crate::domain::filing::REFILED_PER_ENTRY_MAX;
 use crate::domain::records::LogPosition;
-use crate::domain::tests::replica::sealings;
+use crate::domain::testing::sealings;
 
 fn rename(machine: &str, to: &str) -> Correction {
     Correction::Rename { machine: id(machine), to: id(to) }

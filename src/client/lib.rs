@@ -1,0 +1,329 @@
+//! The client library: knows the endpoints of a cluster, talks to the nearest node, and fails over to the
+//! next one.
+//!
+//! A call goes to the endpoint that ranks first: own zone, then lowest round-trip; endpoints that just failed
+//! rank last. A connection failure or an `UNAVAILABLE` moves on to the next endpoint at once. After a round
+//! without success the client waits, with jitter and exponential backoff, and tries again until the call's
+//! deadline. Any other answer is definite and is returned: the variant of [`ClientError`] says who is at
+//! fault.
+//!
+//! Every attempt of a call carries the same request id. That makes retries safe: a node that already did what
+//! was asked gives the same answer again. The id is also in the error of a failed call, and in the logs of
+//! the nodes.
+//!
+//! Every call can fail with any [`ClientError`]. A method says more if it matters what has happened by then.
+
+mod access;
+mod attempts;
+mod audit;
+mod backup;
+mod call;
+mod clusters;
+mod compliance;
+mod connection;
+mod corrections;
+mod endpoint;
+mod enrolment;
+mod error;
+mod escrow_many;
+mod keyring;
+mod machines;
+mod membership;
+mod report;
+mod rotation;
+mod salvage;
+mod stream;
+mod upload;
+
+use strongroom_domain::{self as domain, secret};
+use strongroom_protocol::{metadata, proto, signed, tls};
+use strongroom_util::mutex;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tonic::Status;
+use uuid::Uuid;
+
+pub use self::attempts::ATTEMPT_MIN;
+pub use self::attempts::ATTEMPT_TIMEOUT;
+pub use self::audit::AuditTrail;
+pub use self::backup::BackupDownload;
+pub use self::compliance::ExemptionDecision;
+// The old name. No type alias: `use Decision::Grant` does not work through one.
+#[doc(hidden)]
+pub use self::compliance::ExemptionDecision as Decision;
+pub use self::endpoint::EndpointAddress;
+#[allow(deprecated)]
+pub use self::error::{Answer, Trouble};
+pub use self::error::{ClientError, EndpointTrouble, ErrorAnswer};
+pub use self::escrow_many::{BulkAnswer, BulkKept, BulkRefused, UNANSWERED_MAX};
+pub use self::machines::MachineNoted;
+pub use self::membership::MembershipChange;
+pub use self::report::Report;
+pub use self::salvage::Salvaged;
+pub use crate::domain::deposit::{Deposit, ImportedDeposit, Label};
+
+use self::attempts::Pool;
+use self::call::{Budget, UnaryRequest};
+use crate::domain::ids::{KeyId, UserName};
+use crate::metadata::TraceId;
+use crate::mutex::lock;
+use crate::secret::Secret;
+use crate::signed::receipt::Receipt;
+use crate::signed::receipt::disclosure::DisclosureReceipt;
+use crate::tls::Tls;
+
+/// Default bound of a call from end to end.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Most endpoints of one client: more than any cluster has nodes.
+pub const ENDPOINTS_MAX: usize = 16;
+
+/// How a [`Client`] behaves.
+#[derive(Debug, Clone)]
+pub struct ClientOptions {
+    /// The caller's own zone, whose nodes are preferred.
+    pub zone: Option<String>,
+    /// The bound of a call from end to end, retries included.
+    pub timeout: Duration,
+    /// Which endpoint to ask first.
+    pub preference: Preference,
+}
+
+impl Default for ClientOptions {
+    fn default() -> Self {
+        Self { zone: None, timeout: CALL_TIMEOUT, preference: Preference::Nearest }
+    }
+}
+
+/// Which endpoint to ask first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Preference {
+    /// The order in which the endpoints were given. Nothing is measured.
+    AsGiven,
+    /// Own zone, then the lowest round-trip.
+    Nearest,
+}
+
+/// A revealed recovery key: the secret is kept apart from everything that may be printed or logged.
+#[derive(Debug)]
+pub struct RecoveredKey {
+    /// The secret.
+    pub secret: Secret,
+    /// The key package, if it was requested and there is one.
+    pub package: Option<Secret>,
+    /// Signed proof of the reveal; nodes of older releases give none.
+    pub receipt: Option<DisclosureReceipt>,
+    /// The rest of the response; its `secret` and `package` are empty.
+    pub details: proto::RecoverResponse,
+}
+
+/// The old name of [`RecoveredKey`].
+#[deprecated(note = "use `RecoveredKey`")]
+pub type Recovered = RecoveredKey;
+
+/// A caller's connections to one cluster. Cheap to clone: clones share connections and measurements.
+#[derive(Clone)]
+pub struct Client {
+    pool: Arc<Pool>,
+    accepts_proofs: bool,
+    /// The import that its bulk calls belong to, if several are one.
+    import: Option<TraceId>,
+}
+
+impl Client {
+    /// A client of the cluster behind `endpoints`, as the identity in `tls`. Connects on first use.
+    ///
+    /// # Errors
+    /// [`ClientError::Endpoints`] if there is none, or more than [`ENDPOINTS_MAX`].
+    pub fn new(
+        endpoints: Vec<EndpointAddress>,
+        tls: Tls,
+        options: ClientOptions,
+    ) -> Result<Self, ClientError> {
+        if endpoints.is_empty() || endpoints.len() > ENDPOINTS_MAX {
+            return Err(ClientError::Endpoints { given: endpoints.len() });
+        }
+        Ok(Self { pool: Arc::new(Pool::new(endpoints, tls, options)), accepts_proofs: false, import: None })
+    }
+
+    /// Lets a busy node sign the receipts of this client together with others, which costs it less.
+    /// [`Receipt::verify`] checks them as any other; release 708426f cannot.
+    #[must_use]
+    pub fn accepting_proofs(self) -> Self {
+        Self { accepts_proofs: true, ..self }
+    }
+
+    /// Asks every endpoint which cluster it belongs to, so that later calls pass over the nodes of a cluster that was
+    /// replaced. It takes a second at most. Escrows do this by themselves, and so does every call with
+    /// [`Preference::Nearest`].
+    pub async fn compare_clusters(&self) {
+        self.pool.compare_clusters().await;
+    }
+
+    /// Escrows a recovery key. Returns the receipt once a quorum has the key on disk.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]. After [`ClientError::Unavailable`] the key may or may not be stored: repeating is
+    /// safe.
+    pub async fn escrow(&self, deposit: &Deposit) -> Result<Receipt, ClientError> {
+        let request =
+            |id| proto::EscrowRequest { accepts_proof: self.accepts_proofs, ..escrow_request(id, deposit) };
+        self.compare_clusters().await;
+        let response = self.call(request).await?;
+        let missing = ClientError::Malformed { what: "an escrow was answered without a receipt" };
+        let malformed = |_| ClientError::Malformed { what: "the node's receipt is not well formed" };
+        response.receipt.ok_or(missing)?.try_into().map_err(malformed)
+    }
+
+    /// Looks keys up; never returns a secret.
+    pub async fn find(&self, request: &proto::FindRequest) -> Result<proto::FindResponse, ClientError> {
+        self.call(|_| request.clone()).await
+    }
+
+    /// Reveals one secret. The reveal is recorded in the audit trail.
+    pub async fn recover(
+        &self,
+        key_id: KeyId,
+        reason: &str,
+        user: Option<&UserName>,
+    ) -> Result<RecoveredKey, ClientError> {
+        self.recover_with(key_id, reason, user, false).await
+    }
+
+    /// As [`Client::recover`]. If `package` is set, the key package is revealed too, if there is one.
+    pub async fn recover_with(
+        &self,
+        key_id: KeyId,
+        reason: &str,
+        user: Option<&UserName>,
+        package: bool,
+    ) -> Result<RecoveredKey, ClientError> {
+        let request = |request_id| proto::RecoverRequest {
+            request_id,
+            key_id: key_id.to_string(),
+            reason: reason.to_owned(),
+            user: user.map(ToString::to_string).unwrap_or_default(),
+            package,
+        };
+        let mut details = self.call(request).await?;
+        let secret = Secret::new(std::mem::take(&mut details.secret).into());
+        let package = Secret::new(std::mem::take(&mut details.package).into());
+        let package = Some(package).filter(|package| !package.expose().is_empty());
+        // A malformed receipt is no reason to withhold the key.
+        let receipt = details.receipt.take().and_then(|receipt| receipt.try_into().ok());
+        Ok(RecoveredKey { secret, package, receipt, details })
+    }
+
+    /// Challenges every member to prove that it holds this key and can open it. With `secret`, also checks
+    /// that the stored key is this one.
+    pub async fn custody(
+        &self,
+        key_id: KeyId,
+        secret: Option<&Secret>,
+    ) -> Result<proto::CustodyResponse, ClientError> {
+        let request = |_| {
+            let secret = secret.map(|secret| secret.expose().to_vec()).unwrap_or_default();
+            proto::CustodyRequest { key_id: key_id.to_string(), secret }
+        };
+        self.call(request).await
+    }
+
+    /// The reveal policy in force.
+    pub async fn policy(
+        &self,
+        consistency: proto::Consistency,
+    ) -> Result<proto::ShowPolicyResponse, ClientError> {
+        self.call(|_| proto::ShowPolicyRequest { consistency: consistency.into() }).await
+    }
+
+    /// Replaces version `replaces` of the reveal policy by the JSON document `policy`. Returns the new
+    /// version.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; [`ClientError::Conflict`] if another version is in force.
+    pub async fn set_policy(&self, policy: &str, replaces: u64) -> Result<u64, ClientError> {
+        let request =
+            |request_id| proto::SetPolicyRequest { request_id, policy: policy.to_owned(), replaces };
+        Ok(self.call(request).await?.version)
+    }
+
+    /// Reveals that wait for a second person, or were approved and not used yet.
+    pub async fn approvals(
+        &self,
+        consistency: proto::Consistency,
+    ) -> Result<proto::ListApprovalsResponse, ClientError> {
+        self.call(|_| proto::ListApprovalsRequest { consistency: consistency.into() }).await
+    }
+
+    /// Grants or rejects a reveal that another person requested. A request made without a quorum can only be
+    /// decided at the endpoint where it was made.
+    pub async fn decide_approval(
+        &self,
+        approval: Uuid,
+        granted: bool,
+    ) -> Result<proto::DecideApprovalResponse, ClientError> {
+        let request =
+            |request_id| proto::DecideApprovalRequest { request_id, approval: approval.to_string(), granted };
+        self.call(request).await
+    }
+
+    /// The cluster as the answering node sees it. A node that belongs to no cluster is used only if no other
+    /// one answers.
+    pub async fn status(&self) -> Result<proto::StatusResponse, ClientError> {
+        let outsider = Mutex::new(None);
+        let has_others = self.pool.endpoints() > 1;
+        let ask = |channel, budget: Budget| {
+            let outsider = &outsider;
+            async move {
+                let response =
+                    proto::StatusRequest::send(channel, budget.bounded(proto::StatusRequest {})).await?;
+                if has_others && response.get_ref().cluster.is_empty() {
+                    *lock(outsider) = Some(response.into_inner());
+                    return Err(Status::unavailable("this node belongs to no cluster yet"));
+                }
+                Ok(response)
+            }
+        };
+        let answer = self.pool.call(TraceId::draw(), ask).await;
+        let outsider = lock(&outsider).take();
+        match (answer, outsider) {
+            (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider),
+            (Ok(mut status), _) => {
+                self.pool.clusters.warn(&mut status);
+                Ok(status)
+            }
+            (Err(error), _) => Err(error),
+        }
+    }
+
+    /// A link that signs a browser in to the portal as this client. Treat it like a password until it expires.
+    pub async fn sign_in_link(&self) -> Result<proto::SignInLinkResponse, ClientError> {
+        self.call(|_| proto::SignInLinkRequest {}).await
+    }
+
+    /// Replaces the data key by a new one, and returns its version. Stored keys are resealed in the
+    /// background.
+    pub async fn rotate_keyring(&self) -> Result<u32, ClientError> {
+        Ok(self.call(|request_id| proto::RotateKeyringRequest { request_id }).await?.key_version)
+    }
+}
+
+fn escrow_request(request_id: String, deposit: &Deposit) -> proto::EscrowRequest {
+    let Deposit { machine, volume, kind, key_id, secret, package, user, pending } = deposit;
+    proto::EscrowRequest {
+        request_id,
+        machine: machine.to_string(),
+        volume: volume.to_string(),
+        kind: kind.to_string(),
+        key_id: key_id.map(|id| id.to_string()).unwrap_or_default(),
+        secret: secret.expose().to_vec(),
+        package: package.as_ref().map(|package| package.expose().to_vec()).unwrap_or_default(),
+        user: user.as_ref().map(ToString::to_string).unwrap_or_default(),
+        pending: *pending,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! The domain: which keys are escrowed, who may see them, and what is recorded of it. It is pure: no async,
+//! no I/O, no clock, no randomness. So every replica that applies the same entries reaches the same state.
+//!
+//! The node that receives a secret checks it with [`secrets::canonical`] and seals it. The [`command`] with
+//! the sealed secret is proposed. Once it is committed, every replica runs [`apply::apply`], which changes
+//! the state and gives the answer. [`lookup`] reads the same rows.
+//!
+//! | file | contents |
+//! |---|---|
+//! | [`ids`] | identifiers, validated when they are made |
+//! | [`typed`], [`json`] | lenient reading of what people type and programs write |
+//! | [`secrets`] | kinds of recovery secrets and their formats |
+//! | [`command`] | the replicated commands and their answers |
+//! | [`apply`] | the effect of each command on the state |
+//! | [`features`] | which commands every member can apply |
+//! | [`state`] | the tables, as apply and lookups see them |
+//! | [`records`] | the stored records: machines, keys, nodes, the keyring |
+//! | [`rows`] | the table and the key of each record |
+//! | [`lookup`] | reading the state, and finding keys |
+//! | [`policy`] | which role may do what, and the policy of reveals |
+//! | [`disclosure`] | the rules of a reveal |
+//! | [`access`] | the users and devices of a machine, and which keys they get |
+//! | [`people`] | the names of a person, and their account at the identity provider |
+//! | [`credential`] | the device or the account behind a command |
+//! | [`key_requests`] | recent requests for keys, and what became of them |
+//! | [`journal`] | decisions of a node without a quorum |
+//! | [`rotation`] | which keys must be replaced, and which wait to be confirmed |
+//! | [`enrolment`] | enrolment keys, and the devices that have their certificates from the cluster |
+//! | [`names`] | which machine a name means |
+//! | [`filing`] | the commands that import, correct and erase |
+//! | [`sources`] | the imports that named a key, and the keys that share a secret |
+//! | [`unapplied`] | keys in log entries that were cut off, and how they are judged |
+//! | [`inventory`] | what imports say about machines |
+//! | [`compliance`] | reports of devices about their volumes, and how they compare with the policy |
+//! | [`reports`] | reports for people: machine by machine, and about the audit trail |
+//! | [`audit`] | the hash chain of audit records, its exports and their check |
+//! | [`backup`] | the last verified backup and the last drill of each node |
+//! | [`lineage`] | the clusters that this one has replaced |
+//! | [`recipients`] | the offline recipients of the keyring |
+//! | [`tally`] | counts of recent events, for limits |
+//! | [`memory`] | a state in memory, for tests |
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+pub mod access;
+pub mod apply;
+pub mod audit;
+pub mod backup;
+pub mod command;
+pub mod compliance;
+pub mod credential;
+pub mod deposit;
+mod digest;
+pub mod disclosure;
+pub mod enrolment;
+pub mod features;
+pub mod filing;
+pub mod ids;
+pub mod inventory;
+pub mod journal;
+pub mod json;
+pub mod key_requests;
+pub mod lineage;
+pub mod lookup;
+pub mod memory;
+pub mod mutation;
+mod named;
+pub mod names;
+pub mod people;
+pub mod policy;
+pub mod recipients;
+pub mod records;
+pub mod reports;
+pub mod rotation;
+pub mod rows;
+pub mod secret;
+pub mod secrets;
+pub mod sources;
+pub mod state;
+pub mod tally;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod text;
+pub mod times;
+pub mod typed;
+pub mod unapplied;
+
+#[cfg(test)]
+mod tests;
+
+use crate as domain;

@@ -1,0 +1,183 @@
+//! Rules that can be broken on purpose, to prove that the tests notice. Each [`Mutation`] is a line or two at
+//! the place that enforces the rule.
+//!
+//! Mutations exist only in builds with the Cargo feature `mutations`, which no optimised build can have.
+//! There the environment variable [`VARIABLE`] selects one for a process and its children. In any other build
+//! the compiler removes them, and nothing reads the variable.
+//!
+//! `tests/mutations` runs the tests that should catch each mutation; the table in `tests/README.md` lists
+//! them.
+
+#[cfg(feature = "mutations")]
+use std::sync::LazyLock;
+
+#[cfg(all(feature = "mutations", not(debug_assertions)))]
+compile_error!(
+    "the feature `mutations` breaks promises on purpose: it is for tests, not for a release build"
+);
+
+/// The environment variable that selects a mutation.
+pub const VARIABLE: &str = "STRONGROOM_MUTATION";
+
+/// The output of `--version`, which tells builds with mutations apart.
+pub const VERSION: &str = if cfg!(feature = "mutations") {
+    concat!(env!("CARGO_PKG_VERSION"), " BROKEN ON PURPOSE (feature `mutations`): for tests only")
+} else {
+    env!("CARGO_PKG_VERSION")
+};
+
+macro_rules! mutations {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
+        /// A rule that can be broken.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Mutation {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl Mutation {
+            /// All mutations.
+            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$variant),*];
+
+            /// The name in [`VARIABLE`].
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+        }
+    };
+}
+
+mutations! {
+    /// The log acknowledges entries that are written but not synced (etcd #14370, hiqlite).
+    AcknowledgeBeforeFsync = "acknowledge-before-fsync",
+    /// An escrow that contradicts a stored key gets a receipt, as if it were that key.
+    AcknowledgeConflict = "acknowledge-conflict",
+    /// What a device that has proved nothing says ends the assignments of others.
+    BelieveAnyDevice = "believe-any-device",
+    /// A node ignores what it had acknowledged, according to the leader.
+    ForgetAcknowledged = "forget-acknowledged",
+    /// A node votes although its log has lost entries that it acknowledged.
+    ForgetDoubt = "forget-doubt",
+    /// A machine keeps only its newest name.
+    ForgetFormerNames = "forget-former-names",
+    /// A repeated request is applied again.
+    ForgetRequests = "forget-requests",
+    /// A vote is not persisted.
+    ForgetVote = "forget-vote",
+    /// The users of a new disk get the keys of the one before.
+    GiveKeysOfOldDisks = "give-keys-of-old-disks",
+    /// A new machine of another domain takes the name without a domain.
+    GiveNameToNewcomer = "give-name-to-newcomer",
+    /// A user gets keys that were retired before the assignment began.
+    GiveRetiredKeys = "give-retired-keys",
+    /// The users of a self-named device get keys that it has not sent.
+    GiveUnprovedKeys = "give-unproved-keys",
+    /// All users of a machine get the keys of any device that claims its name.
+    GiveWithheldKeys = "give-withheld-keys",
+    /// The policy's `domains` give a person the known name of another.
+    GuessKnownNames = "guess-known-names",
+    /// Two machines of one name are one, whatever their serial numbers.
+    IgnoreSerials = "ignore-serials",
+    /// A node accepts calls for another disk, such as its previous one.
+    IgnoreStorageId = "ignore-storage-id",
+    /// Any account with a name is the person of that name.
+    IgnoreSubjects = "ignore-subjects",
+    /// A reveal without a quorum reaches the journal only with the next change, after the key was shown.
+    JournalAfterShowing = "journal-after-showing",
+    /// A released name keeps its assignments.
+    KeepLeaversMachines = "keep-leavers-machines",
+    /// A newer import leaves the users of older ones.
+    KeepOlderImports = "keep-older-imports",
+    /// An officer's removal ends no assignment.
+    KeepRemovedUsers = "keep-removed-users",
+    /// A local read is labelled as a quorum read.
+    LabelLocalQuorum = "label-local-quorum",
+    /// An installed snapshot does not remove the rows that were there before (openraft's sledstore).
+    MergeSnapshot = "merge-snapshot",
+    /// A new system volume ends no assignment.
+    MissNewVolume = "miss-new-volume",
+    /// A node accepts entries that contradict what it knows to be committed.
+    MixHistories = "mix-histories",
+    /// No assignment lapses.
+    NeverLapse = "never-lapse",
+    /// The applied position is written separately from the rows, and before them (etcd 3.5.0 to 3.5.2).
+    PositionApart = "position-apart",
+    /// A reveal can be repeated without a limit.
+    RepeatForEver = "repeat-for-ever",
+    /// A small file is replaced without a sync.
+    ReplaceUnsynced = "replace-unsynced",
+    /// A self-named device retires keys that it has not sent.
+    RetireUnprovedKeys = "retire-unproved-keys",
+    /// The batches of a large write to the base leave no mark.
+    RunUnmarked = "run-unmarked",
+    /// A quorum read is answered from the local replica without asking the leader (etcd #20418).
+    SkipReadIndex = "skip-read-index",
+    /// The log is purged before the snapshot that replaces it is synced.
+    SnapshotUnsynced = "snapshot-unsynced",
+}
+
+impl Mutation {
+    /// Whether this rule is broken in this process.
+    #[cfg(not(feature = "mutations"))]
+    #[inline(always)]
+    pub const fn is_active(self) -> bool {
+        false
+    }
+
+    /// Whether this rule is broken in this process.
+    #[cfg(feature = "mutations")]
+    pub fn is_active(self) -> bool {
+        *ACTIVE == Some(self)
+    }
+}
+
+#[cfg(feature = "mutations")]
+#[allow(clippy::disallowed_methods, reason = "a build for tests selects its mutation at run time")]
+static ACTIVE: LazyLock<Option<Mutation>> = LazyLock::new(|| {
+    let name = std::env::var_os(VARIABLE)?;
+    let named = Mutation::ALL.into_iter().find(|mutation| name == mutation.name());
+    // A run with a wrong name would prove nothing.
+    Some(named.unwrap_or_else(|| {
+        panic!("{VARIABLE}: one of {:?}, not {name:?}", Mutation::ALL.map(Mutation::name))
+    }))
+});
+
+/// Logs a warning if this build can break rules.
+pub fn announce() {
+    #[cfg(feature = "mutations")]
+    tracing::warn!(
+        mutation = ACTIVE.map_or("none", Mutation::name),
+        "BROKEN ON PURPOSE: this build has the feature `mutations`, for tests only; trust it with nothing"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(not(feature = "mutations"))]
+    fn without_the_feature_no_rule_can_be_broken() {
+        // A constant, so nothing at run time can change it.
+        const BROKEN: usize = {
+            let (mut broken, mut at) = (0, 0);
+            while at < Mutation::ALL.len() {
+                broken += Mutation::ALL[at].is_active() as usize;
+                at += 1;
+            }
+            broken
+        };
+        assert_eq!((BROKEN, VERSION), (0, env!("CARGO_PKG_VERSION")));
+    }
+
+    #[test]
+    fn the_documentation_names_a_test_for_each_mutation() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/README.md");
+        let table = std::fs::read_to_string(path).unwrap();
+        for mutation in Mutation::ALL {
+            let row = format!("\n| `{}` |", mutation.name());
+            assert!(table.contains(&row), "tests/README.md has no row of {}", mutation.name());
+        }
+    }
+}

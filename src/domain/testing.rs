@@ -1,0 +1,169 @@
+//! A replica in memory, and the commands that many tests begin with. Other crates get it with the feature `testing`.
+#![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
+
+use uuid::Uuid;
+
+use crate::domain::apply::{apply, sealed_digest};
+use crate::domain::command::{
+    Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey, Reveal,
+};
+use crate::domain::compliance::MachineReport;
+use crate::domain::features::FeatureLevel;
+use crate::domain::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use crate::domain::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::domain::memory::Memory;
+use crate::domain::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
+use crate::domain::secrets::SecretKind;
+
+/// A state, and the index of the last entry that was applied to it.
+pub struct TestReplica {
+    pub state: Memory,
+    pub index: u64,
+}
+
+impl TestReplica {
+    /// A cluster at this feature level.
+    pub fn new(level: FeatureLevel) -> Self {
+        let mut replica = Self { state: Memory::new(), index: 0 };
+        for action in [initialize(1), Action::RaiseFeatureLevel(level)] {
+            let reply = replica.apply(Role::Node, action);
+            assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        }
+        replica
+    }
+
+    /// Applies a new request.
+    pub fn apply(&mut self, role: Role, action: Action) -> Reply {
+        self.apply_at(role, Timestamp(1), action)
+    }
+
+    /// Applies a new request, in a command stamped `at`.
+    pub fn apply_at(&mut self, role: Role, at: Timestamp, action: Action) -> Reply {
+        self.index += 1;
+        self.again(&Command { at, ..command(self.index.into(), role, action) })
+    }
+
+    /// Applies a command that may have been applied before.
+    pub fn again(&mut self, command: &Command) -> Reply {
+        apply_to_end(&mut self.state, LogPosition { term: 1, index: self.index }, command)
+    }
+}
+
+/// Applies a command, and again with the sealings that it asks for, as a node does.
+pub fn apply_to_end(state: &mut Memory, position: LogPosition, command: &Command) -> Reply {
+    let again =
+        |state: &mut Memory, action| apply_to_end(state, position, &Command { action, ..command.clone() });
+    match (apply(state, position, command).unwrap(), command.action.clone()) {
+        (Reply::NeedsSealing(requests), action) => again(state, action.with_sealings(sealings(requests))),
+        (Reply::EscrowedMany(mut answers), action) => {
+            for (place, answer) in answers.iter_mut().enumerate() {
+                let EscrowAnswer::NeedsSealing(requests) = answer.clone() else { continue };
+                let key = match &action {
+                    Action::Filing(Filing::ImportKeys(keys), _) => keys[place].clone(),
+                    Action::ImportKeys(keys) => (keys[place].clone(), RowNotes::default()),
+                    Action::EscrowMany(keys) => {
+                        let BatchedEscrow { request, escrow } = keys[place].clone();
+                        (
+                            ImportedKey { request, escrow, domain: String::new(), made_at: None },
+                            RowNotes::default(),
+                        )
+                    }
+                    other => panic!("{other:?}"),
+                };
+                let action = Action::Filing(Filing::ImportKeys(vec![key]), sealings(requests));
+                let Reply::EscrowedMany(mut one) = again(state, action) else { panic!() };
+                *answer = one.remove(0);
+            }
+            Reply::EscrowedMany(answers)
+        }
+        (reply, _) => reply,
+    }
+}
+
+pub fn sealings(requests: Vec<SealingRequest>) -> Vec<SealedCopy> {
+    let seal = |SealingRequest { key, to }: SealingRequest| {
+        let (key_id, was) = (key.id, sealed_digest(&key));
+        SealedCopy {
+            key: ResealedKey { key_id, was, sealed: key.sealed, sealed_package: key.sealed_package },
+            to,
+        }
+    };
+    requests.into_iter().map(seal).collect()
+}
+
+pub fn identity(role: Role, name: &str) -> Identity {
+    Identity::new("acme".parse().unwrap(), role, name).unwrap()
+}
+
+/// A command by person 1, through one of three nodes.
+pub fn command(request: u128, role: Role, action: Action) -> Command {
+    Command {
+        request: RequestId(Uuid::from_u128(request)),
+        at: Timestamp(1),
+        by: identity(role, "1"),
+        source: Source { node: 1 + (request % 3) as u64, address: "192.0.2.7".to_owned() },
+        action,
+    }
+}
+
+/// The first command of a cluster.
+pub fn initialize(cluster: u128) -> Action {
+    Action::Initialize(Initialize {
+        cluster: ClusterId(Uuid::from_u128(cluster)),
+        name: "acme".parse().unwrap(),
+        offline_recipient: "age1offline".to_owned(),
+        node: node(1, 1),
+        keyring: keyring(1),
+    })
+}
+
+pub fn node(id: u64, storage: u128) -> NodeRecord {
+    NodeRecord {
+        id,
+        peer_address: format!("node{id}:7421"),
+        api_address: format!("node{id}:7420"),
+        zone: String::new(),
+        storage: Uuid::from_u128(storage),
+        recipient: "age1node".to_owned(),
+        admitted_at: Timestamp(0),
+    }
+}
+
+pub fn keyring(generation: u64) -> KeyringRecord {
+    KeyringRecord { generation, current_key_version: 1, age_file: vec![1] }
+}
+
+pub fn machine() -> MachineId {
+    "PC-0001".parse().unwrap()
+}
+
+/// Key `number` of the machine, with a secret of its own.
+pub fn escrow(number: u128) -> Escrow {
+    let mut fingerprint = [0; 32];
+    fingerprint[..16].copy_from_slice(&number.to_be_bytes());
+    Escrow {
+        key_id: KeyId(Uuid::from_u128(number)),
+        key_id_given: true,
+        machine: machine(),
+        volume: "C:".parse().unwrap(),
+        kind: SecretKind::BitlockerPassword,
+        sealed: Sealed { key_version: 1, nonce: [0; 12], ciphertext: vec![1; 20] },
+        sealed_package: None,
+        fingerprint: Fingerprint(fingerprint),
+        user: None,
+    }
+}
+
+/// A request to see key 1.
+pub fn reveal() -> Action {
+    Action::Reveal(Reveal { key_id: KeyId(Uuid::from_u128(1)), user: None, reason: "lost PIN".to_owned() })
+}
+
+/// A small compliance report. Each `error` makes a state of its own.
+pub fn report(machine: &str, at: u64, error: u64) -> MachineReport {
+    let document = format!(
+        r#"{{"machine": "{machine}", "at": "@{at}ms", "policy": {{"enforcement": "enforced"}},
+            "error": {{"code": {error}}}, "volumes": []}}"#
+    );
+    MachineReport::from_json(&document).unwrap()
+}

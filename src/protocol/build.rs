@@ -1,0 +1,187 @@
+//! Compiles `proto/` with protox, so that no `protoc` is needed.
+
+use std::path::PathBuf;
+
+use prost_types::FileDescriptorSet;
+use tonic_prost_build::Builder;
+
+/// The folder `proto/` of the repository.
+const PROTO: &str = "../../proto";
+const SERVICES: [&str; 13] = [
+    "strongroom/v1/access.proto",
+    "strongroom/v1/audit.proto",
+    "strongroom/v1/backup.proto",
+    "strongroom/v1/cluster.proto",
+    "strongroom/v1/compliance.proto",
+    "strongroom/v1/corrections.proto",
+    "strongroom/v1/enrolment.proto",
+    "strongroom/v1/escrow.proto",
+    "strongroom/v1/keyring.proto",
+    "strongroom/v1/peer.proto",
+    "strongroom/v1/policy.proto",
+    "strongroom/v1/portal.proto",
+    "strongroom/v1/recovery.proto",
+];
+
+/// Messages that carry plaintext: what shows them is written by hand, in `proto.rs`.
+const SECRET_MESSAGES: [&str; 5] = [
+    ".strongroom.v1.CustodyRequest",
+    ".strongroom.v1.EnrolRequest",
+    ".strongroom.v1.EscrowRequest",
+    ".strongroom.v1.RecoverResponse",
+    ".strongroom.v1.SignInLinkResponse",
+];
+
+/// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
+/// times are known by their names, see [`time_field`].
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 42] = [
+    ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
+    ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
+    ("BackupStatus", &[]),
+    ("ConfirmKeyResponse", &[]),
+    ("CorrectionStep", &[("next", TEXT_OR_NULL)]),
+    ("CustodyAnswer", &[("node", r#"rename = "id""#)]),
+    ("CustodyResponse", &[]),
+    ("Departure", &[("purge_asked_by", TEXT_OR_NULL), ("retired_by", TEXT_OR_NULL)]),
+    ("DeviceFacts", &[]),
+    ("DeviceRefusal", &[("machine", TEXT_OR_NULL)]),
+    ("DrillResponse", &[("fault", TEXT_OR_NULL)]),
+    ("EnrolledDevice", &[]),
+    ("EnrolmentKeyFacts", &[("machine", TEXT_OR_NULL)]),
+    ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
+    ("FindResponse", &[]),
+    ("Freshness", &[]),
+    ("ImportFacts", &[]),
+    ("Key", &[("replaced_by", TEXT_OR_NULL)]),
+    ("KeyFacts", &[("stands_for", TEXT_OR_NULL)]),
+    ("KeyringStatus", &[]),
+    ("ListApprovalsResponse", &[]),
+    ("ListDeparturesResponse", &[("next", TEXT_OR_NULL)]),
+    ("ListExemptionsResponse", &[("next", TEXT_OR_NULL)]),
+    ("ListImportsResponse", &[]),
+    ("ListLapsedResponse", &[("next", TEXT_OR_NULL)]),
+    ("ListRefusalsResponse", &[]),
+    ("MachineFacts", &[("serial", TEXT_OR_NULL)]),
+    ("Members", &[]),
+    ("NameFacts", &[("source", TEXT_OR_NULL)]),
+    ("PersonFacts", &[("acts_as", TEXT_OR_NULL), ("subject", TEXT_OR_NULL)]),
+    ("RecipientFacts", &[("agreed_by", TEXT_OR_NULL), ("asked_by", TEXT_OR_NULL), ("plugin", TEXT_OR_NULL)]),
+    ("RecipientList", &[]),
+    (
+        "ReportHeader",
+        &[
+            ("columns", r#"serialize_with = "json::names""#),
+            ("expired_until_ms", r#"skip_serializing_if = "Option::is_none""#),
+        ],
+    ),
+    ("ReportTotals", &[("next", TEXT_OR_NULL)]),
+    ("RotationKey", &[]),
+    ("RotationResponse", &[]),
+    ("ShowCompliancePolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
+    ("ShowPolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
+    ("SignInLinkResponse", &[]),
+    ("StepChange", &[("key_id", TEXT_OR_NULL), ("machine", TEXT_OR_NULL)]),
+    ("VerifiedKey", &[("remark", TEXT_OR_NULL)]),
+    ("VerifyKeysResponse", &[]),
+];
+/// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
+const API_MESSAGES: [&str; 26] = [
+    "AssignmentFacts",
+    "BackupStatus",
+    "ConfirmKeyResponse",
+    "CorrectionStep",
+    "Departure",
+    "DeviceFacts",
+    "DeviceRefusal",
+    "Exemption",
+    "FindResponse",
+    "Freshness",
+    "ImportFacts",
+    "Key",
+    "KeyFacts",
+    "ListDeparturesResponse",
+    "ListExemptionsResponse",
+    "ListImportsResponse",
+    "ListLapsedResponse",
+    "ListRefusalsResponse",
+    "MachineFacts",
+    "NameFacts",
+    "PersonFacts",
+    "RotationKey",
+    "RotationResponse",
+    "StepChange",
+    "VerifiedKey",
+    "VerifyKeysResponse",
+];
+const DOCUMENT: &str = r#"serialize_with = "json::document""#;
+const TEXT_OR_NULL: &str = r#"serialize_with = "json::text_or_null""#;
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    println!("cargo:rerun-if-changed={PROTO}");
+    let descriptors = protox::compile(SERVICES, [PROTO])?;
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
+    // The public services describe themselves to gRPC reflection; the peer service is nobody's to explore.
+    let public = protox::compile(SERVICES.iter().filter(|file| !file.ends_with("peer.proto")), [PROTO])?;
+    std::fs::write(out.join("public.bin"), prost::Message::encode_to_vec(&public))?;
+    std::fs::write(out.join("methods.rs"), methods(&descriptors))?;
+    let config = tonic_prost_build::configure()
+        .bytes(".strongroom.v1.peer")
+        .bytes(".strongroom.v1.BackupChunk")
+        // Bytes may be of an owner that wipes them.
+        .bytes(".strongroom.v1.RecoverResponse")
+        .boxed(".strongroom.v1.peer.RelayedKey.response")
+        .skip_debug(SECRET_MESSAGES);
+    printed(config, &descriptors).compile_fds(descriptors)?;
+    Ok(())
+}
+
+/// Derives `Serialize` for [`PRINTED_MESSAGES`], and a schema for [`API_MESSAGES`].
+fn printed(mut config: Builder, descriptors: &FileDescriptorSet) -> Builder {
+    for message in descriptors.file.iter().flat_map(|file| &file.message_type) {
+        let Some((name, formats)) = PRINTED_MESSAGES.iter().find(|(name, _)| *name == message.name()) else {
+            continue;
+        };
+        let path = format!(".strongroom.v1.{name}");
+        config = config.message_attribute(&path, "#[derive(serde::Serialize)]");
+        let has_schema = API_MESSAGES.contains(name);
+        if has_schema {
+            config = config.message_attribute(&path, "#[derive(utoipa::ToSchema)]");
+        }
+        let times = message.field.iter().filter_map(|field| time_field(field.name()));
+        let formats = formats.iter().map(|(field, format)| (*field, (*format).to_owned()));
+        for (field, format) in times.chain(formats) {
+            let schema = match (has_schema, format.as_str()) {
+                (false, _) => "",
+                (true, TEXT_OR_NULL) => "#[schema(value_type = Option<String>)]",
+                (true, _) => "#[schema(value_type = Option<String>, format = DateTime)]",
+            };
+            config =
+                config.field_attribute(format!("{path}.{field}"), format!("#[serde({format})] {schema}"));
+        }
+    }
+    config
+}
+
+/// The format of a field with a moment in milliseconds: `at_ms`, `owed_since_ms`, `until_ms`. Others, such as
+/// `quorum_age_ms`, are durations and stay numbers.
+fn time_field(field: &str) -> Option<(&str, String)> {
+    let name = field.strip_suffix("_ms")?;
+    let is_time = ["at", "since", "until"].contains(&name.rsplit('_').next()?);
+    is_time.then(|| (field, format!(r#"rename = "{name}", serialize_with = "json::time""#)))
+}
+
+/// The table of all methods: path, service without its package, method, whether either side streams.
+fn methods(descriptors: &FileDescriptorSet) -> String {
+    let mut rows = String::new();
+    for file in &descriptors.file {
+        for service in &file.service {
+            for method in &service.method {
+                let (package, service, name) = (file.package(), service.name(), method.name());
+                let streams = method.client_streaming() || method.server_streaming();
+                let path = format!("/{package}.{service}/{name}");
+                rows.push_str(&format!("    ({path:?}, {service:?}, {name:?}, {streams}),\n"));
+            }
+        }
+    }
+    format!("&[\n{rows}]\n")
+}

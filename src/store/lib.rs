@@ -1,0 +1,282 @@
+//! Storage: the only room that names sled and raft-log.
+//!
+//! # Writes
+//!
+//! 1. [`log`]: the entry is appended to the Raft log and fsynced; one fsync covers many entries. The log is
+//!    the truth. An acknowledgement rests on the logs of a majority and on nothing else.
+//! 2. [`machine`]: once committed, the entry is applied. Its rows, the applied position and the digest take
+//!    effect together, in memory: in the *overlay*.
+//! 3. In the background, the *base writer* thread moves runs of entries from the overlay to the *base*, which
+//!    is sled. A run takes effect with its position, or not at all. The base is never fsynced for an
+//!    acknowledgement: it is a cache of snapshot and log, and saves replaying everything at a restart.
+//! 4. [`snapshot`]: now and then ([`policy`]) the base writer scans the base as it is at one index and writes
+//!    it to a file, fsynced. Between the slices of the scan it goes on with step 3. The log is purged on the
+//!    strength of this file alone.
+//!
+//! # Reads
+//!
+//! A [`view::View`] is the overlay at one index (it keeps the versions of its rows) over the base.
+//! The base must not run ahead of a view, so a run of entries reaches the base only after all views from
+//! before its end are dropped. Views are therefore for requests. A report scans the base once ([`export`])
+//! into temporary files ([`spool`]), and its reader, however slow, reads those.
+//!
+//! Tables with a single row (the keyring, the policy) stay in the overlay: nearly every entry and request
+//! reads one, and never waits for the disk.
+//!
+//! # Crashes
+//!
+//! What the node does when it starts after:
+//!
+//! - *a kill:* The base stands at some earlier entry, once an interrupted run is finished. The log is applied
+//!   from there.
+//! - *a power loss:* The base may hold anything, so it is read through. With a wrong digest it counts as
+//!   damaged.
+//! - *a base that is damaged, older than the snapshot, or of another history than the log:* It is moved aside
+//!   and rebuilt from the newest snapshot. The log is applied from there.
+//! - *a base ahead of the log:* Applied entries are committed, so a snapshot is made of the base, and the log
+//!   begins there.
+//! - *a log that is lost, cut short or older:* The node is in [doubt](promises). The raft room lets it vote
+//!   again once it has caught up.
+//! - *a cluster that went on without entries that were committed here:* The state is set [aside](replaced).
+//!   The node begins with nothing, in doubt.
+//! - *a log, base or snapshot that cannot be read at the moment:* The start fails with the name of the file.
+//!   Nothing is moved or begun anew.
+//! - *a base that could not be synced when it was closed:* It is read through, as after a power loss.
+//! - *a purged log without a snapshot:* The start fails with [`StoreError::Unrecoverable`], and the raft room
+//!   fetches a snapshot from a peer.
+//! - *rows that changed on the disk during use:* The scrub finds them, and the raft room replaces the state
+//!   by a peer's.
+//! - *a kill while the state was replaced:* The old base is in use, or the new one. [`quarantine`] says that
+//!   the repair is not complete.
+//! - *a kill while a snapshot was installed:* The old state is in use, or the base is rebuilt from the new
+//!   snapshot.
+//! - *a kill while a snapshot was written or received:* The temporary file is removed.
+//! - *a kill while the base was compacted:* The old base is in use, or the new one. The other is removed.
+//! - *a kill while a report was made:* Its temporary files have no names, so nothing is left.
+//! - *a torn record at the end of the log:* It was never acknowledged, and is cut off.
+//! - *other damage to the log:* The start fails with [`StoreError::Log`]. Acknowledged entries may be lost,
+//!   so the node must be replaced. The offline tools still read its [`remains`].
+//! - *a newer release:* The start fails with [`StoreError::Newer`] and changes nothing. The newer release has
+//!   to come back.
+//! - *a build before the first release:* The start fails with [`StoreError::Unreleased`] and changes nothing.
+//!   The node must be set up anew.
+//!
+//! # Files
+//!
+//! | file | contents |
+//! |---|---|
+//! | [`directory`] | the data directory, its identity and lock |
+//! | `files` | durable file operations |
+//! | [`mod@format`] | versioned encoding; the only file that names bincode |
+//! | [`log`] | the Raft log, over raft-log |
+//! | [`machine`] | the state machine: apply, view, snapshot, install |
+//! | `shared`, `overlay`, `versions`, `base`, `base_dir`, `base_writer`, `rebuild`, [`scan`], `scrub` | its parts |
+//! | `filter` | rows that the base certainly lacks |
+//! | `removal` | removal of large files in small steps |
+//! | [`compaction`] | rewriting the base when its files have grown far beyond its rows |
+//! | [`block`] | how rows are packed into sled's values |
+//! | [`view`] | reading at one index, and the transaction of one entry |
+//! | [`applied`], [`digest`] | the applied position, and the digest of all rows |
+//! | [`snapshot`] | snapshot files: write, read, receive |
+//! | [`policy`] | when a snapshot is due |
+//! | [`export`] | whole tables at one index, from one scan |
+//! | [`spool`] | temporary files of reports, and sorting in them |
+//! | [`note`] | notes that must outlive a restart |
+//! | [`quarantine`] | why this node has taken itself out of service |
+//! | [`promises`] | how far the log went, and that it came back shorter |
+//! | [`journal`] | reveals without a quorum, until they are in the audit trail |
+//! | [`replaced`] | old states with keys that their replacement lacks |
+//! | [`cut_off`] | the keys of entries that Raft has removed from the log |
+//! | [`remains`] | reading whatever is left on a damaged disk |
+//! | [`recovery`] | an unfinished `recover-cluster` on this node's data |
+//! | [`staging`] | filling an empty data directory from a backup |
+
+pub mod applied;
+mod base;
+mod base_dir;
+mod base_writer;
+pub mod block;
+pub mod compaction;
+pub mod cut_off;
+pub mod digest;
+pub mod directory;
+pub mod export;
+mod files;
+mod filter;
+pub mod format;
+pub mod journal;
+pub mod log;
+pub mod machine;
+pub mod metrics;
+pub mod note;
+mod overlay;
+pub mod policy;
+pub mod promises;
+pub mod quarantine;
+mod rebuild;
+pub mod recovery;
+pub mod remains;
+mod removal;
+pub mod replaced;
+pub mod scan;
+mod scrub;
+mod shared;
+pub mod snapshot;
+pub mod spool;
+pub mod staging;
+mod versions;
+pub mod view;
+
+use crate as store;
+use strongroom_domain::{self as domain, mutation};
+use strongroom_util::{mutex, task};
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::domain::state::StateError;
+
+/// A failure of this node's storage: of its disk or of this program, never of a caller.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum StoreError {
+    /// sled failed. If need be, the base is rebuilt when the node opens again.
+    #[error("base: {0}")]
+    Base(#[from] sled::Error),
+    /// Writes are so heavy that a report would delay them.
+    #[error("writes are too heavy at the moment for a report; try again, or use another node")]
+    Crowded,
+    /// A reader kept an old view for too long.
+    #[error("a reader holds on to an old state; the base cannot be written")]
+    Busy,
+    #[error("the caller has gone away")]
+    Abandoned,
+    #[error("the state is closed")]
+    Closed,
+    /// The base does not hold what was written to it. It is rebuilt when the node opens again.
+    #[error("base: {0}")]
+    Damaged(String),
+    /// This release may not open the data directory.
+    #[error("data directory {}: {reason}", path.display())]
+    Directory { path: PathBuf, reason: String },
+    /// This release cannot apply a committed entry.
+    #[error("entry {index}: {reason}")]
+    Entry { index: u64, reason: String },
+    /// The file system failed.
+    #[error("{action} {}: {source}", path.display())]
+    Io { action: &'static str, path: PathBuf, source: io::Error },
+    /// Too little disk is free for work that can wait.
+    #[error("it takes {needed} bytes of free disk, and there are {free}")]
+    NoRoom { needed: u64, free: u64 },
+    /// A report has used up its share of the disk.
+    #[error("the temporary files of a report: {0}")]
+    SpoolFull(String),
+    #[error("data directory {} is in use by another process", .0.display())]
+    Locked(PathBuf),
+    /// The Raft log cannot be opened or written.
+    #[error("raft log: {0}")]
+    Log(#[source] io::Error),
+    /// A snapshot file is damaged, or not the announced one.
+    #[error("snapshot {}: {reason}", path.display())]
+    Snapshot { path: PathBuf, reason: String },
+    /// A newer release wrote something on the disk. It is left as it is.
+    #[error(
+        "{} {what} of format {found}, and this release opens up to format {supported}: it was written by a newer \
+         release, which has to be installed again; nothing was changed",
+        path.display()
+    )]
+    Newer { path: PathBuf, what: &'static str, found: u32, supported: u32 },
+    /// A row could not be read while an entry was applied.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// An earlier failure ended applying.
+    #[error("stopped after an earlier failure: {0}")]
+    Stopped(String),
+    /// A build before the first release wrote the data directory. It is left as it is.
+    #[error(
+        "data directory {} is of format {found}, and this release opens format {oldest} and newer: it was written by a \
+         build before the first release, whose data cannot be read; set the node up anew with an empty data directory, \
+         as a replacement of this one, and it is filled from the others; nothing was changed",
+        path.display()
+    )]
+    Unreleased { path: PathBuf, found: u32, oldest: u32 },
+    /// Neither base nor snapshot reaches up to the beginning of the log.
+    #[error(
+        "the state cannot be rebuilt: the log was purged up to index {}, the newest snapshot stands at {}; \
+         remove this node from the cluster and add it again with an empty data directory",
+        index_text(purged),
+        index_text(snapshot)
+    )]
+    Unrecoverable { purged: Option<u64>, snapshot: Option<u64> },
+}
+
+fn index_text(index: &Option<u64>) -> String {
+    index.map_or_else(|| "none".to_owned(), |index| index.to_string())
+}
+
+/// Whether the disk or its file system failed, as opposed to what the file holds or who may use it.
+pub fn is_of_the_disk(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    // The standard library has no names for them. A read-only file system is not among them: a systemd unit
+    // may have made it so on purpose.
+    [Errno::IO, Errno::UCLEAN, Errno::BADMSG].iter().any(|of| error.raw_os_error() == Some(of.raw_os_error()))
+}
+
+impl StoreError {
+    /// Makes an error out of one of the file system, for `map_err`.
+    fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |source| Self::Io { action, path: path.to_owned(), source }
+    }
+
+    /// For bytes by [`format`](self::format) that a newer release wrote.
+    fn newer(path: &Path, what: &'static str, found: u8) -> Self {
+        Self::Newer { path: path.to_owned(), what, found: found.into(), supported: format::VERSION.into() }
+    }
+
+    /// As the function [`is_of_the_disk`]: such a failure may pass.
+    pub fn is_of_the_disk(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_of_the_disk(source))
+    }
+
+    /// Whether the base cannot be relied on any more.
+    fn is_of_the_base(&self) -> bool {
+        matches!(self, Self::Base(_) | Self::Damaged(_))
+    }
+
+    /// Whether the base or a snapshot does not hold what was written to it, as opposed to being unreadable
+    /// for now.
+    pub fn is_damage(&self) -> bool {
+        use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+        match self {
+            Self::Base(sled::Error::Io(error)) => {
+                matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
+            }
+            Self::Io { source, .. } => matches!(source.kind(), InvalidData | UnexpectedEof),
+            Self::Base(_) | Self::Damaged(_) | Self::Snapshot { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Rewords an error that occurred while a fresh base was filled from the snapshot at `path`: the base in
+    /// use is not affected.
+    fn of_a_fresh_base(self, path: &Path) -> Self {
+        match self {
+            Self::Base(sled::Error::Io(error)) => Self::io("loading", path)(error),
+            Self::Base(_) | Self::Damaged(_) => {
+                Self::Snapshot { path: path.to_owned(), reason: format!("it cannot be loaded: {self}") }
+            }
+            other => other,
+        }
+    }
+}
+
+impl From<StoreError> for io::Error {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Log(error) => error,
+            StoreError::Io { ref source, .. } => Self::new(source.kind(), error),
+            error => Self::other(error),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Counters and timers of the log and the state.
+
+use strongroom_util::label;
+use strongroom_util::metrics::{Counter, Counters, Histogram};
+
+/// Metrics of the log. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct LogMetrics {
+    /// Entries handed to the log.
+    pub appended_entries: Counter,
+    /// Their bytes.
+    pub appended_bytes: Counter,
+    /// From the append until the data is on disk.
+    pub flush: Histogram,
+    /// Failed flushes; after one the log accepts no more.
+    pub flush_failures: Counter,
+}
+
+/// Metrics of the state. Clones share them.
+#[derive(Debug, Clone)]
+pub struct MachineMetrics {
+    /// Applying one entry, including the wait for room in the overlay.
+    pub apply: Histogram,
+    /// Writing a snapshot.
+    pub snapshot_build: Histogram,
+    /// Bytes of snapshots written.
+    pub snapshot_built_bytes: Counter,
+    /// Replacing the state with a received snapshot.
+    pub snapshot_install: Histogram,
+    /// Bytes of snapshots installed.
+    pub snapshot_installed_bytes: Counter,
+    /// Snapshots that could not be written or installed.
+    pub snapshot_failures: Counters<SnapshotAction>,
+}
+
+impl Default for MachineMetrics {
+    fn default() -> Self {
+        Self {
+            apply: Histogram::of_short_times(),
+            snapshot_build: Histogram::of_long_times(),
+            snapshot_built_bytes: Counter::default(),
+            snapshot_install: Histogram::of_long_times(),
+            snapshot_installed_bytes: Counter::default(),
+            snapshot_failures: Counters::default(),
+        }
+    }
+}
+
+label! {
+    /// A step with a snapshot.
+    SnapshotAction, "action" {
+        /// Writing it.
+        Build = "build",
+        /// Replacing the state with it.
+        Install = "install",
+    }
+}
