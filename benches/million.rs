@@ -1,20 +1,10 @@
-//! One replica with many machines, without Raft: `cargo bench --bench million [-- MACHINES]`.
+//! One replica with many machines, without Raft: `benches/run million [MACHINES]`.
 //!
 //! A state machine applies reports of 200,000 machines (or as many as given) with two volumes each. Then the
 //! machines repeat their reports, first alone and then while a snapshot is written. The output has rates, the
 //! slowest entry, memory and disk. Compare only figures of one run.
 
-#[path = "shared/cluster.rs"]
-mod cluster;
-#[path = "shared/keys.rs"]
-mod keys;
-#[path = "shared/machines.rs"]
-mod machines;
-
 use std::time::{Duration, Instant};
-
-use cluster::initialize;
-use machines::{bytes_under, document, memory_mib};
 
 use strongroom::domain::apply::COMPLIANCE_BATCH_MAX;
 use strongroom::domain::command::{Action, Command, Contact, Reply, UploadOutcome};
@@ -26,6 +16,8 @@ use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};
 use strongroom::store::machine::{Machine, MachineOptions};
 use strongroom::store::snapshot::Snapshots;
+use strongroom_benches::machines::{bytes_under, document, memory_mib};
+use strongroom_testing::sample::initialization;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
@@ -76,7 +68,7 @@ impl Bed {
         let machine = Machine::open(&dir.path().join("base"), &MachineOptions::default(), snapshots, &log)
             .expect("a machine");
         let mut bed = Self { machine, machines, next: 0, now: BEGINNING_MS, dir, _log: log };
-        bed.apply(Role::Node, initialize());
+        bed.apply(Role::Node, initialization());
         bed.apply(Role::Node, Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
         bed
     }

@@ -1,20 +1,14 @@
-//! The cost of operations for the clients of a running cluster: `cargo bench --bench operations [--
-//! MACHINES]`.
+//! The cost of operations for the clients of a running cluster: `benches/run operations [MACHINES]`.
 //!
 //! A cluster of real processes is filled with 100,000 machines (or as many as given). Then an operator's
 //! changes are made once each, under the load of a few clients. For each, the output has its duration, the
 //! longest time without an acknowledged write, and the failed requests. A failover is included for
 //! comparison. `STRONGROOM_PROGRAM` measures another binary than the one that is built with the bench.
 
-#[path = "../tests/common/mod.rs"]
-mod common;
-
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{TestCluster, deposit};
 use strongroom::domain::ids::NodeId;
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::membership_change::Change;
@@ -22,6 +16,7 @@ use strongroom::proto::replace_member::Replacement;
 use strongroom::proto::{
     DemoteMember, MembershipChange, PromoteMember, RemoveMember, ReplaceMember, TransferLeader,
 };
+use strongroom_testing::{self as common, TestCluster, deposit};
 use tokio::task::JoinSet;
 
 /// Default number of machines.
@@ -110,7 +105,7 @@ async fn main() {
 async fn cluster() -> TestCluster {
     let dir = tempfile::tempdir().expect("a directory");
     let plan = ClusterPlan { nodes: 6, members: 3, ..common::plan("") };
-    let program = std::env::var_os("STRONGROOM_PROGRAM").map_or_else(common::program, PathBuf::from);
+    let program = common::program();
     let mut cluster = LocalCluster::open_or_create(dir.path(), &plan, program).expect("a layout");
     cluster.form().await.expect("a cluster forms");
     TestCluster { cluster, dir }

@@ -1,13 +1,9 @@
 //! The store alone: append with real fsync, apply, drain, lookup. Compare ratios, never times of different
 //! machines.
 
-#[path = "shared/cluster.rs"]
-mod cluster;
-
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use cluster::initialize;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use strongroom::domain::command::{Action, Command, Escrow};
 use strongroom::domain::ids::{Identity, KeyId, RequestId, Role, Timestamp};
@@ -18,6 +14,7 @@ use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};
 use strongroom::store::machine::{Machine, MachineOptions};
 use strongroom::store::snapshot::Snapshots;
+use strongroom_testing::sample::initialization;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
@@ -138,7 +135,7 @@ impl Bed {
         let snapshots = Snapshots::open(&dir.path().join("snapshots")).expect("snapshots");
         let machine = Machine::open(&dir.path().join("base"), &MachineOptions::default(), snapshots, &log);
         let mut bed = Self { machine: machine.expect("a machine"), next: 0, _dir: dir, _log: log };
-        bed.apply(&format::encode(&command(0, Role::Node, initialize())));
+        bed.apply(&format::encode(&command(0, Role::Node, initialization())));
         bed
     }
 

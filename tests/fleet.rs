@@ -3,8 +3,6 @@
 //!
 //! Each device has its own certificate and connections, and uses the agent's calls and pauses. It has no disk.
 
-mod common;
-
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -16,6 +14,7 @@ use strongroom::domain::compliance::MachineReport;
 use strongroom::domain::ids::Role;
 use strongroom::domain::secrets::luks;
 use strongroom::tls::ca::{Authority, IssueRequest};
+use strongroom_testing as common;
 use tokio::task::JoinSet;
 
 use self::common::*;

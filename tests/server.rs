@@ -1,8 +1,6 @@
 //! A node inside this process: whom its peer port answers, and what is left of it when it has stopped. A test binary of its
 //! own, because a node sets the umask of its process.
 
-mod common;
-
 use common::peers::propose;
 use common::*;
 use futures_util::stream;
@@ -21,6 +19,7 @@ use strongroom::server::{Server, ServerError, StopSignals, initialize};
 use strongroom::store::format;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
+use strongroom_testing as common;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;

@@ -47,7 +47,7 @@ pub async fn show(test: &mut TestCluster) {
 /// Seconds that `strongroom backup` takes with these arguments.
 async fn timed(test: &TestCluster, words: &str) -> f64 {
     let like = test.command(&test.cluster.layout().profile("operator"), &[1], &[]);
-    let mut command = tokio::process::Command::new(crate::running::program());
+    let mut command = tokio::process::Command::new(crate::common::program());
     command.envs(like.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let began = Instant::now();
     let output = command

@@ -7,7 +7,7 @@ use strongroom::domain::ids::NodeId;
 use crate::common::{ALL, TestCluster};
 use crate::load::documents;
 use crate::nodes::{data, mib_under};
-use crate::restarted::{Started, start};
+use strongroom_benches::restart::{Started, start};
 
 /// Machines that report before the node goes down, and again while it is down.
 const SPEAKING: u64 = 4_096;

@@ -204,7 +204,7 @@ async fn show_failovers(ours: &mut Ours) {
 
 /// Measures and prints escrows during snapshots of a cluster with so many machines.
 pub async fn snapshots_under_load(disk: &Disk, machines: u64) {
-    let ours = Ours::start(OURS, running::program(), disk.directory(), SNAPSHOTS_OFTEN).await;
+    let ours = Ours::start(OURS, crate::common::program(), disk.directory(), SNAPSHOTS_OFTEN).await;
     let test = &ours.test;
     running::takes_compliance(test).await;
     ours.fill(machines).await;

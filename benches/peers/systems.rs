@@ -32,8 +32,9 @@ impl Systems {
     /// Starts the systems and prints their versions.
     pub async fn start(disk: Disk, arguments: &Arguments) -> Self {
         let trust = Trust::new(disk.directory());
-        println!("{OURS}: {}", running::program().display());
-        let mut all = vec![System::Ours(Ours::start(OURS, running::program(), disk.directory(), "").await)];
+        println!("{OURS}: {}", crate::common::program().display());
+        let mut all =
+            vec![System::Ours(Ours::start(OURS, crate::common::program(), disk.directory(), "").await)];
         for program in &arguments.against {
             let name = program.display().to_string();
             all.push(System::Ours(Ours::start(&name, program.clone(), disk.directory(), "").await));

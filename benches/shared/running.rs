@@ -10,11 +10,6 @@ use tempfile::TempDir;
 
 use crate::common::{self, ALL, SOON, TestCluster};
 
-/// The measured program: the one that is built with the bench, unless `STRONGROOM_PROGRAM` names another.
-pub fn program() -> PathBuf {
-    std::env::var_os("STRONGROOM_PROGRAM").map_or_else(common::program, PathBuf::from)
-}
-
 /// A cluster of `program` in `dir`, with additional lines in the configuration of its nodes.
 pub async fn form(program: PathBuf, dir: TempDir, config: &str) -> TestCluster {
     let mut cluster =

@@ -18,27 +18,17 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "../common/mod.rs"]
-mod common;
 mod edges;
 mod files;
 mod formats;
 mod mangled;
-#[path = "../common/rows.rs"]
-#[allow(dead_code, reason = "each test binary uses its own part")]
-mod rows;
-#[path = "../storage/sample.rs"]
-#[allow(dead_code, reason = "each test binary uses its own part")]
-mod sample;
-#[path = "../storage/support.rs"]
-#[allow(dead_code, reason = "each test binary uses its own part")]
-mod support;
 mod texts;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
+use strongroom_testing::{self as common, sample, support};
 
 use mangled::mangled;
 

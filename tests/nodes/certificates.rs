@@ -29,12 +29,12 @@ fn now() -> u64 {
 }
 
 /// A layout in which every node has a revocation list of its own, as on hosts of its own. Nothing runs yet.
-fn layout() -> TestCluster {
+fn layout() -> Site {
     layout_with("")
 }
 
 /// As [`layout`], with more lines in each configuration.
-fn layout_with(extra: &str) -> TestCluster {
+fn layout_with(extra: &str) -> Site {
     let dir = tempfile::tempdir().expect("a directory for the test");
     let cluster = LocalCluster::open_or_create(dir.path(), &plan(extra), program()).expect("a layout");
     let shared = cluster.layout().authority().join("crl.pem");
@@ -45,7 +45,7 @@ fn layout_with(extra: &str) -> TestCluster {
         let config = config.replace(&shared.display().to_string(), &own.display().to_string());
         std::fs::write(node.config_path(), config).expect("written");
     }
-    TestCluster { cluster, dir }
+    Site(TestCluster { cluster, dir })
 }
 
 /// A load whose clients watch their files for as long as this lives.
@@ -65,8 +65,24 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// What is done to files, by the command line, and around it.
-impl TestCluster {
+/// A cluster, with the operations on its certificate files.
+struct Site(TestCluster);
+
+impl std::ops::Deref for Site {
+    type Target = TestCluster;
+
+    fn deref(&self) -> &TestCluster {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Site {
+    fn deref_mut(&mut self) -> &mut TestCluster {
+        &mut self.0
+    }
+}
+
+impl Site {
     fn path(&self, name: &str) -> PathBuf {
         self.cluster.layout().dir.join(name)
     }
@@ -237,7 +253,7 @@ async fn a_rolling_change_of_ca_under_load_fails_no_request() {
 
 /// A receipt of the old CA's time verifies with that CA, and one of the new CA's with the profile.
 fn receipts_of_both(
-    test: &TestCluster,
+    test: &Site,
     early: &strongroom::signed::receipt::Receipt,
     late: &strongroom::signed::receipt::Receipt,
 ) {

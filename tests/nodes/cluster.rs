@@ -1,8 +1,5 @@
 //! The promises that are about processes, kept by real ones: the built binary, real sockets, real TLS, real kill -9.
 
-#[path = "../common/rows.rs"]
-mod rows;
-
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};

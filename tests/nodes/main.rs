@@ -2,9 +2,6 @@
 //!
 //! One test binary for all of them: linking one takes as long as most of their tests.
 
-#[path = "../common/mod.rs"]
-mod common;
-
 mod access;
 mod agent;
 mod audit;
@@ -50,3 +47,5 @@ mod succession;
 mod survivors;
 mod upgrade;
 mod without_quorum;
+
+use strongroom_testing as common;

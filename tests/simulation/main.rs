@@ -65,15 +65,9 @@ mod older;
 mod opening;
 mod oracle;
 mod replica;
-#[path = "../common/rows.rs"]
-mod rows;
 mod run;
 mod salvage;
-#[path = "../storage/sample.rs"]
-mod sample;
 mod scenarios;
-#[path = "../common/seeded.rs"]
-mod seeded;
 mod skewed;
 mod transfer;
 mod types;
@@ -85,6 +79,7 @@ use std::thread;
 
 use mutation::Mutation;
 use run::{Outcome, Watched, run, run_as};
+use strongroom_testing::{rows, sample, seeded};
 use world::Counts;
 
 /// How many seeds a normal run has: half a minute's worth on two cores, unoptimised.

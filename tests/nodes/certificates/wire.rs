@@ -26,7 +26,7 @@ struct Bad {
 }
 
 /// A CA for another cluster, which node 1 believes as well, and bad certificates of all kinds.
-fn bad_certificates(test: &TestCluster) -> Vec<Bad> {
+fn bad_certificates(test: &Site) -> Vec<Bad> {
     let ours = Authority::open(&test.path("ca")).expect("the CA");
     let other_ca =
         Authority::create(&test.path("stranger"), "test".parse().expect("a name"), None).expect("a CA");

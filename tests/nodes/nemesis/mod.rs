@@ -50,7 +50,6 @@
 mod changes;
 mod clients;
 mod clocks;
-mod disks;
 mod failing_disk;
 mod faults;
 mod full_disk;

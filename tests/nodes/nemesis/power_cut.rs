@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use strongroom::domain::ids::NodeId;
 
+use crate::common::loop_disk::Disk;
 use crate::common::*;
-use crate::nemesis::disks::Disk;
 use crate::nemesis::trial::Trial;
 
 /// How many clients escrow at once.

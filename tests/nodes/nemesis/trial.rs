@@ -15,12 +15,12 @@ use strongroom::local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::common::loop_disk::Disk;
 use crate::common::network::Network;
 use crate::common::trail::{self, all_on_record, settled_audit_after, shown};
 use crate::common::*;
 use crate::nemesis::changes;
 use crate::nemesis::clients::{At, Clients};
-use crate::nemesis::disks::Disk;
 use crate::nemesis::history::Seen;
 use crate::nemesis::namespaces::Namespaces;
 use crate::nemesis::plan::Plan;

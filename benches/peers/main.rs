@@ -1,4 +1,4 @@
-//! Strongroom beside etcd and PostgreSQL: `cargo bench --bench peers [-- --help]`.
+//! Strongroom beside etcd and PostgreSQL: `benches/run peers [--help]`.
 //!
 //! Three nodes of ours, three of etcd, and PostgreSQL with two standbys, one of which must have each commit
 //! on disk, run on one disk with real fsync and mutual TLS. They are driven in turn with the same closed
@@ -12,60 +12,28 @@
 //! Everything is in the directory for temporary files (`TMPDIR`), which must be on a disk. Compare only
 //! figures of one run.
 
-#[path = "../tests/common/mod.rs"]
-mod common;
-#[path = "peers/disk.rs"]
 mod disk;
-#[path = "peers/echo.rs"]
 mod echo;
-#[path = "peers/encrypted.rs"]
 mod encrypted;
-#[path = "peers/etcd.rs"]
 mod etcd;
-#[path = "peers/figures.rs"]
 mod figures;
-#[path = "shared/keys.rs"]
-mod keys;
-#[path = "peers/load.rs"]
 mod load;
-#[allow(dead_code, reason = "only the documents are needed here")]
-#[path = "shared/machines.rs"]
-mod machines;
-#[path = "peers/meter.rs"]
 mod meter;
-#[path = "shared/metrics.rs"]
-mod metrics;
-#[path = "peers/ours.rs"]
 mod ours;
-#[path = "peers/ours_alone.rs"]
 mod ours_alone;
-#[path = "peers/payload.rs"]
 mod payload;
-#[path = "peers/postgres.rs"]
 mod postgres;
-#[path = "peers/process.rs"]
 mod process;
-#[path = "shared/restart.rs"]
-mod restart;
-#[path = "shared/running.rs"]
-mod running;
-#[path = "shared/snapshots.rs"]
-mod snapshots;
-#[path = "shared/steady.rs"]
-mod steady;
-#[path = "peers/systems.rs"]
 mod systems;
-#[path = "peers/trust.rs"]
 mod trust;
-#[path = "shared/upload.rs"]
-mod upload;
-#[path = "peers/visits.rs"]
 mod visits;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use strongroom_benches::{keys, machines, restart, running, snapshots, steady};
+use strongroom_testing as common;
 
 use figures::{Figures, Table};
 use systems::Systems;

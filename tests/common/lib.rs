@@ -1,19 +1,23 @@
 //! What the tests of running clusters share: a cluster of real processes in a directory of its own, keys to put
 //! into it, and the command line as a caller uses it.
-#![allow(dead_code, unused_imports, reason = "each test binary uses its own part")]
+#![allow(missing_docs, clippy::unwrap_used, reason = "only tests and benchmarks use it")]
 
 mod admin;
-mod base;
 mod browser;
 mod disk;
 mod held;
 mod load;
 mod logs;
-mod seeded;
 mod terminal;
 
+pub mod base;
+pub mod loop_disk;
 pub mod network;
 pub mod peers;
+pub mod rows;
+pub mod sample;
+pub mod seeded;
+pub mod support;
 pub mod trail;
 
 use std::ffi::OsStr;
@@ -74,9 +78,12 @@ pub struct TestCluster {
     pub dir: tempfile::TempDir,
 }
 
-/// The binary under test.
+/// The program under test: the one that `STRONGROOM_PROGRAM` names, or the one that Cargo built with the running test.
 pub fn program() -> PathBuf {
-    PathBuf::from(env!("CARGO_BIN_EXE_strongroom"))
+    std::env::var_os("STRONGROOM_PROGRAM").map(PathBuf::from).unwrap_or_else(|| {
+        let test = std::env::current_exe().expect("the path of the test");
+        test.parent().expect("the folder `deps`").with_file_name("strongroom")
+    })
 }
 
 /// A command that runs `program` without the settings of whoever runs the tests.

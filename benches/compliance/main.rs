@@ -1,4 +1,4 @@
-//! Keys and compliance of many machines: `cargo bench --bench compliance [-- [MACHINES] [backup]]`.
+//! Keys and compliance of many machines: `benches/run compliance [MACHINES] [backup]`.
 //!
 //! A cluster of three real processes takes 20,000 machines (or as many as given), as a migration would bring
 //! them: first the inventory of a directory, then two recovery keys of each machine by bulk import, then a
@@ -28,32 +28,10 @@
 //! Everything runs on one machine, beside the bench, in the directory for temporary files (`TMPDIR`), which
 //! should be on a disk. Compare only figures of one run.
 
-#[path = "compliance/backup.rs"]
 mod backup;
-#[path = "../tests/common/mod.rs"]
-mod common;
-#[path = "shared/keys.rs"]
-mod keys;
-#[path = "compliance/load.rs"]
 mod load;
-#[path = "shared/machines.rs"]
-mod machines;
-#[path = "shared/metrics.rs"]
-mod metrics;
-#[path = "compliance/nodes.rs"]
 mod nodes;
-#[path = "compliance/restart.rs"]
 mod restart;
-#[path = "shared/restart.rs"]
-mod restarted;
-#[path = "shared/running.rs"]
-mod running;
-#[path = "shared/snapshots.rs"]
-mod snapshots;
-#[path = "shared/steady.rs"]
-mod steady;
-#[path = "shared/upload.rs"]
-mod upload;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -62,6 +40,8 @@ use std::time::{Duration, Instant};
 use common::{ALL, TestCluster};
 use steady::{Steady, Tally};
 use strongroom::domain::ids::Timestamp;
+use strongroom_benches::{keys, machines, metrics, running, snapshots, steady, upload};
+use strongroom_testing as common;
 
 /// Default number of machines.
 const MACHINES: u64 = 20_000;
@@ -80,7 +60,7 @@ async fn main() {
     // `cargo bench` passes a flag of its own.
     let machines = std::env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(MACHINES);
     let beginning = running::now_ms() - BEFORE_MS;
-    let mut test = running::form(running::program(), tempfile::tempdir().expect("a directory"), CONFIG).await;
+    let mut test = running::form(common::program(), tempfile::tempdir().expect("a directory"), CONFIG).await;
     running::takes_compliance(&test).await;
 
     load::machines(&test, machines).await.show("machines imported");

@@ -1,11 +1,8 @@
 //! Commands to fill a state with.
 
-#[path = "../../benches/shared/cluster.rs"]
-mod cluster;
-
-use strongroom::domain::command::{Action, Command, Escrow, Reveal};
-use strongroom::domain::ids::{Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom::domain::records::{Fingerprint, Sealed, Source};
+use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
+use strongroom::domain::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom::domain::records::{Fingerprint, KeyringRecord, NodeRecord, Sealed, Source};
 use strongroom::domain::secrets::SecretKind;
 use uuid::Uuid;
 
@@ -19,9 +16,29 @@ pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command 
     }
 }
 
+/// The action that creates a cluster.
+pub fn initialization() -> Action {
+    let node = NodeRecord {
+        id: 1,
+        peer_address: "node1:7421".to_owned(),
+        api_address: "node1:7420".to_owned(),
+        zone: String::new(),
+        storage: Uuid::nil(),
+        recipient: "age1node".to_owned(),
+        admitted_at: Timestamp(0),
+    };
+    Action::Initialize(Initialize {
+        cluster: ClusterId(Uuid::nil()),
+        name: "acme".parse().expect("a name"),
+        offline_recipient: "age1offline".to_owned(),
+        node,
+        keyring: KeyringRecord { generation: 1, current_key_version: 1, age_file: vec![1] },
+    })
+}
+
 /// The first entry of a cluster.
 pub fn initialize() -> Command {
-    command(0, Role::Node, "1", cluster::initialize())
+    command(0, Role::Node, "1", initialization())
 }
 
 /// The id of key `number`.
