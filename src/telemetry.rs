@@ -6,6 +6,8 @@
 //! All log lines of a request carry its [trace id](crate::metadata). Actions of people, refusals and new
 //! leaders are logged at `info`, the routine of agents at `debug`.
 
+mod old_targets;
+
 use std::env::VarError;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -103,7 +105,9 @@ pub fn init(default: LevelFilter) -> Result<(), TelemetryError> {
 
 /// Words of the filter that are neither a level nor a module of a known crate.
 fn unknown_words(asked: &str) -> Vec<&str> {
-    let is_module = |word: &str| CRATES.contains(&word.split("::").next().unwrap_or(word));
+    let is_module = |word: &str| {
+        word.starts_with("strongroom_") || CRATES.contains(&word.split("::").next().unwrap_or(word))
+    };
     let words =
         asked.split(',').map(str::trim).filter(|word| !word.is_empty() && !word.contains(['=', '[', ']']));
     words.filter(|word| word.parse::<LevelFilter>().is_err() && !is_module(word)).collect()
@@ -135,7 +139,8 @@ impl Drop for OrderlyStop {
 fn filter(default: LevelFilter, asked: Option<&str>) -> Result<EnvFilter, TelemetryError> {
     // A later directive for the same target replaces an earlier one, so the user's come last.
     let asked = asked.map(str::trim).filter(|asked| !asked.is_empty());
-    let directives = [Some(QUIET), asked].into_iter().flatten().collect::<Vec<_>>().join(",");
+    let directives =
+        asked.map_or(QUIET.to_owned(), |asked| format!("{QUIET},{}", old_targets::translated(asked)));
     EnvFilter::builder()
         .parse(format!("{default},{directives}"))
         .map_err(|source| TelemetryError::Filter { value: asked.unwrap_or_default().to_owned(), source })
@@ -239,6 +244,38 @@ mod tests {
     }
 
     #[test]
+    fn filters_with_the_targets_of_the_single_crate_still_select_their_lines() {
+        for (asked, expected) in [
+            ("strongroom=debug", "task leader operation peer flush round command"),
+            ("strongroom::raft=debug", "task leader"),
+            ("strongroom::raft::upkeep::reseal", "task"),
+            ("strongroom::raft::upkeep=off,strongroom::raft=debug", "leader"),
+            ("strongroom::rpc=debug", "operation peer"),
+            ("strongroom::store::base_writer=debug,strongroom::agent=trace", "flush round"),
+            ("strongroom::cli=debug", "command"),
+            ("strongroom_node::service=debug", "operation"),
+        ] {
+            let captured = Captured::default();
+            let (writer, filter) = (captured.clone(), filter(LevelFilter::OFF, Some(asked)).unwrap());
+            let subscriber = subscriber(filter, Style::Json, move || writer.clone(), &STOPPING);
+            tracing::subscriber::with_default(subscriber, || {
+                tracing::debug!(target: "strongroom_node::raft::maintenance::reseal", "task");
+                tracing::debug!(target: "strongroom_node::raft::consensus::leader", "leader");
+                tracing::debug!(target: "strongroom_node::service::escrow", "operation");
+                tracing::debug!(target: "strongroom_node::grpc::peer", "peer");
+                tracing::debug!(target: "strongroom_store::flusher", "flush");
+                tracing::debug!(target: "strongroom_agent::round", "round");
+                tracing::debug!(target: "strongroom::cli::server", "command");
+            });
+            let bytes = captured.0.lock().unwrap().clone();
+            let lines = serde_json::Deserializer::from_slice(&bytes).into_iter::<serde_json::Value>();
+            let said: Vec<_> =
+                lines.map(|line| line.unwrap()["message"].as_str().unwrap().to_owned()).collect();
+            assert_eq!(said.join(" "), expected, "{asked}");
+        }
+    }
+
+    #[test]
     fn json_lines_have_the_fields_on_top() {
         let text = logged(LevelFilter::INFO, None, Style::Json);
         let lines: Vec<serde_json::Value> =
@@ -288,7 +325,7 @@ mod tests {
             ("loud", &["loud"][..]),
             ("debug, verbose,openraft=info", &["verbose"]),
             ("", &[]),
-            ("WARN,openraft::core,strongroom,sled=off,[span]=info", &[]),
+            ("WARN,openraft::core,strongroom,strongroom_store::log,sled=off,[span]=info", &[]),
         ] {
             assert_eq!(unknown_words(asked), expected, "{asked}");
         }
