@@ -1,5 +1,4 @@
-//! A fleet that comes back at one moment after an outage. It is a binary of its own, because it takes all
-//! processors.
+//! A whole fleet reconnects at once after an outage. This test has its own binary, because it uses all processors.
 //!
 //! Each device has its own certificate and connections, and uses the agent's calls and pauses. It has no disk.
 

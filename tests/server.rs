@@ -1,5 +1,5 @@
-//! A node inside this process: whom its peer port answers, and what is left of it when it has stopped. A test binary of its
-//! own, because a node sets the umask of its process.
+//! Runs a node inside the test process, to check whom its peer port answers and what remains after it stops. These
+//! tests have their own binary, because a node sets the umask of its process.
 
 mod common;
 

@@ -1,4 +1,4 @@
-//! The pages of a node's admin port, as a monitoring system reads them.
+//! Reads the pages of a node's admin port, as a monitoring system does.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The rows of a stopped node's base, for tests that look at them or damage them.
+//! Opens the database of a stopped node, for tests that inspect or damage its rows.
 
 use std::collections::BTreeMap;
 use std::path::Path;

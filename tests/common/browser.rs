@@ -1,4 +1,4 @@
-//! A person who is signed in to the portal of one node.
+//! A browser session that is signed in to the portal of one node.
 
 use std::path::PathBuf;
 use std::process::Command;

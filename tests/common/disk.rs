@@ -1,4 +1,4 @@
-//! File systems of a size of our choosing.
+//! Small in-memory file systems of a chosen size.
 
 use std::path::PathBuf;
 use std::process::Command;

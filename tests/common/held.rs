@@ -1,4 +1,4 @@
-//! Whether what was acknowledged is there.
+//! Checks that a node has every acknowledged key.
 
 use futures_util::StreamExt as _;
 use strongroom::client::{ClientError, Deposit};

@@ -1,4 +1,4 @@
-//! Clients that keep a cluster busy: some escrow, some look up what was acknowledged, some reveal it.
+//! Clients that keep a cluster busy. Some escrow keys, and others look up or reveal the acknowledged keys.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! What nodes have written to their logs.
+//! Reads the logs of nodes, and waits for lines in them.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! What the tests of running clusters share: a cluster of real processes in a directory of its own, keys to put
-//! into it, and the command line as a caller uses it.
+//! Shared code for tests of running clusters: a cluster of real processes in a temporary directory, sample keys, and
+//! helpers that run the command line.
 #![allow(dead_code, unused_imports, reason = "each test binary uses its own part")]
 
 mod admin;

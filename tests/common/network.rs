@@ -1,23 +1,23 @@
-//! A network between real node processes that can be cut link by link, while clients on every side go on asking.
+//! A proxy between real node processes, whose links can be cut one by one while clients keep sending requests.
 //!
-//! Each node listens for its peers where the layout says, and advertises a port of this proxy instead: all that nodes
-//! say to each other goes through here. Clients reach the nodes directly, so that a node which is cut off from its peers
-//! still answers whoever is on its side.
+//! Each node listens for peers at the address in the layout, but advertises a port of this proxy. So all traffic
+//! between nodes passes through here. Clients connect to the nodes directly, so an isolated node still answers its
+//! clients.
 //!
-//! A link is directed: [`Network::cut`] from 1 to 2 stops whatever node 1 says to node 2, over connections that either
-//! of them made, and leaves what node 2 says to node 1 alone. A cut is of one of two kinds ([`Cut`]):
+//! A link has a direction. [`Network::cut`] from 1 to 2 stops all data from node 1 to node 2, whichever node opened the
+//! connection. Data from node 2 to node 1 still flows. There are two kinds of [`Cut`]:
 //!
-//! - *silent*, as a switch that fails: nobody is told. What was said meanwhile is kept back and comes late, after the
-//!   heal, as TCP sends again what was lost; if its connection was given up meanwhile, the end of it comes behind. Who
-//!   dials is not answered, and forgotten if it has given up by the heal.
-//! - *reset*, as a firewall that rejects: connections between the two break at once, and new ones as soon as they are
-//!   made. A connection cannot be broken in one direction, so this concerns both, whichever is cut.
+//! - *Silent*, like a failed switch: neither node is notified. Data is held back and delivered after the heal, as TCP
+//!   retransmits lost packets. If the sender has closed the connection meanwhile, the close follows the data. A new
+//!   connection gets no answer, and is dropped if the caller has given up before the heal.
+//! - *Reset*, like a firewall that rejects: connections between the two nodes break at once, and so does every new one.
+//!   A connection cannot break in only one direction, so this always affects both.
 //!
-//! A delay holds up every byte of a link by as long, in order.
+//! A delay holds back every byte of a link for the same time, and keeps the order.
 //!
-//! Who dials cannot be seen from a connection, so it is looked up in the kernel's tables (`caller.rs`): that works on
-//! Linux, and needs no rights but those of the user who runs the nodes. The proxy has a thread of its own: a test that
-//! blocks does not stop its network.
+//! A connection does not show which node opened it, so `caller.rs` looks that up in the kernel's tables. This works on
+//! Linux, and needs only the rights of the user who runs the nodes. The proxy has its own thread, so a test that blocks
+//! does not stop its network.
 
 mod caller;
 mod relay;

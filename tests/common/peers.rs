@@ -1,4 +1,4 @@
-//! The peer service as a caller that is no well-behaved node uses it.
+//! Calls the peer service directly, in ways that a correct node would not.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,4 +1,4 @@
-//! Two states, row by row.
+//! Compares two states row by row.
 
 use strongroom::domain::access::MachineAccess;
 use strongroom::domain::audit::expiry::AuditExpiry;

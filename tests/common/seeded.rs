@@ -1,4 +1,4 @@
-//! Chance that can be repeated.
+//! A random number generator that a seed makes repeatable.
 
 /// A small generator (xorshift): what is drawn is told by the seed.
 pub struct Seeded(u64);

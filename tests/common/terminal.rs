@@ -1,4 +1,4 @@
-//! The command line at a terminal, with a person who answers its questions.
+//! Runs the command line in a terminal, and answers its prompts.
 
 use std::process::Command;
 

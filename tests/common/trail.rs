@@ -1,4 +1,4 @@
-//! What the audit trail says of reveals, and whether all of them have reached it.
+//! Reads the reveals in the audit trail, and waits until all journaled reveals have reached it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

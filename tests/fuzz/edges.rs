@@ -1,5 +1,5 @@
-//! The ports of a running node: whatever is sent there, before a handshake, inside of one, or in a request that is half
-//! right, the node stays ready, serves its clients and keeps its memory.
+//! Fuzzes the ports of a running node: before the TLS handshake, during it, and with partly valid requests. The node
+//! must stay ready and serve its clients, and its memory use must stay bounded.
 
 use std::fs;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Files of a node's data directory, and those that it is given: the log, snapshots, journals, keyrings, certificates.
+//! Fuzzes the files that a node stores or is given: the log, snapshots, journals, keyrings and certificates.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Bytes that rest in the base and in the log, or travel between nodes.
+//! Fuzzes the binary formats of the database, the log and the messages between nodes.
 
 use std::fmt::Debug;
 

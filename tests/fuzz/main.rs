@@ -1,20 +1,21 @@
-//! Fuzzing: whatever is stored or received, damaged, cut, spliced or made up, is refused or is something valid.
+//! Fuzz tests. Stored and received data is damaged, truncated, spliced or generated. Each such input must be refused or
+//! decode to a valid value.
 //!
-//! # What must hold of every input
+//! # What must hold for every input
 //!
 //! - Nothing panics, and nothing takes longer than [`CASE_MAX`].
-//! - No more memory is taken than the format's own bound says ([`Bound`]), whatever lengths the input claims.
-//! - What decodes is encoded again to something that decodes to the same.
-//! - Where there is a checksum, a signature or a hash, every single flipped bit is refused.
+//! - Memory use stays within the [`Bound`] of the format, whatever lengths the input claims.
+//! - A decoded value can be encoded again, and then decodes to the same value.
+//! - If the format has a checksum, a signature or a hash, every single flipped bit is refused.
 //!
-//! # Why it is made like this
+//! # Design
 //!
-//! Plain property tests, which need neither nightly Rust nor another tool and run in every normal run. Inputs begin with
-//! what the program itself has made ([`mangled`]), so that they get past the first bytes; without feedback from coverage
-//! that is what counts. A case that fails is made smaller, and told in hexadecimal. What is found becomes a test beside
-//! the decoder.
+//! These are plain property tests. They need neither nightly Rust nor another tool, so they are part of every normal
+//! run. There is no coverage feedback. Instead, inputs start from samples that the program has produced ([`mangled`]),
+//! so that they get past the first bytes. A failing input is shrunk and printed in hexadecimal. Each bug that is found
+//! becomes a test beside the decoder.
 //!
-//! `STRONGROOM_FUZZ_CASES` is how many times as many inputs there are as in a normal run; see `tests/README.md`.
+//! `STRONGROOM_FUZZ_CASES` multiplies the number of inputs; see `tests/README.md`.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Inputs: samples that the program itself has made, damaged in a few places, and noise.
+//! Generates inputs: valid samples that are damaged in a few places, and random bytes.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,4 +1,5 @@
-//! What people and other systems write: ids, secrets, documents, tables, configuration; and what nodes sign.
+//! Fuzzes text from people and other systems (ids, secrets, documents, tables and configuration), and text that nodes
+//! sign.
 
 use std::fmt::{Debug, Display};
 use std::io::Cursor;

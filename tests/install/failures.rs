@@ -1,4 +1,5 @@
-//! A real obstacle at each step: the tree stays as it was, and the last line has the reason.
+//! Each step of the installer meets a real obstacle. The file tree must stay unchanged, and the last line of output
+//! must give the reason.
 
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;

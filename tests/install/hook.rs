@@ -1,4 +1,4 @@
-//! The hook by the contract of VMware Tools, and the annotations by that of Velero.
+//! Checks the hook against the contract of VMware Tools, and the annotations against the contract of Velero.
 //!
 //! VMware Tools pass `freeze`, then `thaw` or `freezeFail`. Any exit code but 0 fails the snapshot.
 

@@ -1,5 +1,5 @@
-//! Who gets in: certificates of a wrong role, of a wrong machine, of another cluster, revoked, expired. Each is
-//! refused with an error that says why, and nothing is changed.
+//! Access control. A certificate is refused if it has the wrong role, names the wrong machine, belongs to another
+//! cluster, is revoked or has expired. The error gives the reason, and nothing changes.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;

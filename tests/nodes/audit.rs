@@ -1,5 +1,5 @@
-//! The audit trail as auditors take it away: the same from every node, gone on with where it ended, refused to others,
-//! and nothing done to it stays unseen.
+//! Exports of the audit trail. Every node exports the same trail, and an export can be resumed. Other roles than
+//! auditors are refused, and verification detects tampering.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The commands of the pages for operators, run as they stand: every block of them, in the order of [`PAGES`], in one shell
-//! session. A block that cannot be run here says why, in a comment right before it: `<!-- not run: reason -->`.
+//! Runs every block of commands in the operators' pages unchanged, in the order of [`PAGES`], in one shell session. A
+//! block that cannot run here gives the reason in a comment right before it: `<!-- not run: reason -->`.
 
 use std::fmt::Write;
 use std::process::Stdio;

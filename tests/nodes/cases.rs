@@ -1,16 +1,17 @@
-//! What people do with files as they really have them, and what must come of it: the files `cases*.txt`, against a cluster.
+//! Runs the scripts `cases*.txt` against a cluster. They pass realistic files to the command line, and check the
+//! results.
 //!
-//! | line | is |
+//! | line | meaning |
 //! |---|---|
-//! | `== title` | a case |
-//! | `-- NAME [crlf] [bom] [utf-16]` | a file, up to the next line that begins so; saved as its other words say |
-//! | `PROFILE$ ARGUMENTS` | a command; what stands in single quotes is one argument |
-//! | `= CODE` | its exit code |
-//! | `+ TEXT`, `- TEXT` | what it must say, and what it must not |
+//! | `== title` | starts a case |
+//! | `-- NAME [crlf] [bom] [utf-16]` | a file, up to the next such marker; the options say how it is saved |
+//! | `PROFILE$ ARGUMENTS` | a command; text in single quotes is one argument |
+//! | `= CODE` | the command's exit code |
+//! | `+ TEXT`, `- TEXT` | text that the output must contain, or must not contain |
 //!
-//! The profiles `agent-MACHINE` and `self-service-NAME`, of the user `CORP\NAME`, are made when they are first used.
+//! The profiles `agent-MACHINE` and `self-service-NAME` (for the user `CORP\NAME`) are created on first use.
 //!
-//! `{7}` is the seventh recovery password, `{bytes ID}` the bytes of a GUID as a directory has them, in base64.
+//! `{7}` is the seventh recovery password. `{bytes ID}` is a GUID in base64, with its bytes as a directory stores them.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! Certificates in life, on running clusters: renewal and a change of CA under load, certificates that end, and what
-//! nodes say to each other's bad ones.
+//! Certificates on running clusters: renewal and a change of CA under load, expiry, and how nodes treat bad
+//! certificates of their peers.
 
 mod wire;
 

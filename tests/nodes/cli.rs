@@ -1,5 +1,4 @@
-//! The command line from outside: exit codes, errors, and that no secret leaks. No cluster is needed: what is
-//! tested here must hold without one.
+//! The command line without a cluster: exit codes, error messages, and that no secret leaks.
 #![allow(clippy::unwrap_used)] // a test that cannot go on should stop where it is
 
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! The promises that are about processes, kept by real ones: the built binary, real sockets, real TLS, real kill -9.
+//! The core guarantees of a cluster, tested with the built binary, real sockets, TLS and `kill -9`.
 
 #[path = "../common/rows.rs"]
 mod rows;

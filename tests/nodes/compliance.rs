@@ -1,5 +1,5 @@
-//! Compliance over the real ports: any node takes what devices say and makes the reports, with a node down as well, and
-//! every node makes the same ones.
+//! Compliance over the real ports. Any node accepts uploads and creates reports, even while another node is down. All
+//! nodes create the same reports.
 
 use std::process::{Command, Output};
 use std::time::Instant;

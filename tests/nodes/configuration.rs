@@ -1,4 +1,5 @@
-//! A node's configuration from outside: what keeps `server` from starting, and what `--check` says and leaves alone.
+//! A node's configuration: the mistakes that stop `server` from starting, and `--check`, which reports them and changes
+//! nothing.
 #![allow(clippy::unwrap_used)] // a test that cannot go on should stop where it is
 
 use std::fs::{self, Permissions};

@@ -1,4 +1,5 @@
-//! Whether every node holds what was acknowledged and can open it: asked with `custody`, and tried by every node by itself.
+//! Every node must hold each acknowledged key and be able to decrypt it. The command `custody` checks this on request,
+//! and each node also checks itself.
 
 use crate::common::peers::{caller_as, propose};
 use crate::common::*;

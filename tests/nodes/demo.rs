@@ -1,5 +1,5 @@
-//! The main job in one command, and that it leaves no secret anywhere: not in what it prints, not in what the nodes
-//! print, not in any file.
+//! `demo` runs the main use case in one command. No secret may be left in its output, in the output of the nodes, or in
+//! any file.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,5 +1,5 @@
-//! The files of `cluster/` that run a real cluster: every configuration in them is one that the node accepts, and what
-//! they say of each other fits.
+//! The deployment files in `cluster/`. The node must accept every configuration in them, and the files must agree with
+//! each other.
 #![allow(clippy::unwrap_used)] // a test that cannot go on should stop where it is
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! The recovery desk: what each role may do, over the real ports; the policy, limits and approvals, the same wherever one
-//! asks.
+//! The help desk over the real ports: the rights of each role, and the policy, limits and approvals, which are the same
+//! on every node.
 
 use std::path::PathBuf;
 use std::process::Output;

@@ -1,4 +1,4 @@
-//! `dev` and `demo`, as people and scripts run them: real processes on loopback.
+//! Runs `dev` and `demo` as people and scripts do, with real processes on the loopback interface.
 #![allow(clippy::unwrap_used)] // a test that cannot go on should stop where it is
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! What the documentation of the tests says of them is so.
+//! Checks that the tests named in `tests/README.md` exist.
 
 use std::fs;
 use std::path::Path;

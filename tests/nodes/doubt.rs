@@ -1,4 +1,4 @@
-//! Nodes whose logs come back with less than they had acknowledged.
+//! Recovering nodes: they restart with a log that lacks entries which they had acknowledged.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! How a node stops: what it waits for, for how long, and what the service manager is told meanwhile.
+//! Graceful shutdown: what a node waits for, how long it waits, and what it tells the service manager.
 
 use std::fs::File;
 use std::os::unix::net::UnixDatagram;

@@ -1,4 +1,4 @@
-//! `tests/run` itself, on a small package whose tests fail at their first attempt.
+//! Tests `tests/run` itself, with a small package whose tests fail at their first attempt.
 
 use std::fs;
 use std::path::Path;

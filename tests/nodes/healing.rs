@@ -1,4 +1,4 @@
-//! P7 on real processes: a node whose state differs, is damaged or lost, heals itself from the others.
+//! A node whose state has diverged, is damaged or is lost repairs itself from the other nodes.
 
 use std::fs;
 use std::io::{Read, Write};

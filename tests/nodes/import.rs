@@ -1,5 +1,5 @@
-//! Bulk import over real processes: what is in a file is in the cluster, whoever is killed meanwhile; what is wrong is
-//! told by its line; and no secret is in anything that is written on the way.
+//! Bulk import into real nodes. Every key of a file arrives, even if nodes are killed meanwhile. Errors name their
+//! line, and no output or file on the way contains a secret.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! The edges of a node: bad input to every command and every RPC gets a clear error that names the field, the exit
-//! code or status of the contract, and changes nothing (P11); and what a node says of itself.
+//! Bad input to every command and every RPC. The error names the field, has the documented exit code or status, and
+//! nothing changes. Also covers a node's health and reflection services.
 
 use std::process::Command;
 

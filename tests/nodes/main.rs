@@ -1,6 +1,6 @@
-//! Real nodes: processes of the program over mutual TLS, and the program itself on the command line.
+//! Process tests: real nodes over mutual TLS, and the command line.
 //!
-//! One test binary for all of them: linking one takes as long as most of their tests.
+//! They share one test binary, because linking a binary takes as long as running most of these tests.
 
 #[path = "../common/mod.rs"]
 mod common;

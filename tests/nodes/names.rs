@@ -1,4 +1,4 @@
-//! One machine, whatever it is called: what an older release kept under several names, once every node has this one.
+//! An older release stored one machine under several names. These records are merged once every node is upgraded.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! What operators and their tools see of a running cluster: metrics, readiness, status, and the id that finds a request
-//! in the logs of every node it passed. Real processes; what is read is what Prometheus and a person would read.
+//! What operators and their tools see of a running cluster: metrics, readiness, status, and the request id in the logs
+//! of every node that a request passed. The tests read the same output as Prometheus or a person would.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

@@ -1,4 +1,5 @@
-//! The README and the pages under `docs/`: short enough to read, linked to what exists, and complete where they are a reference.
+//! Checks the README and the pages under `docs/`: they are short enough, their links work, and the references are
+//! complete.
 
 use std::collections::BTreeSet;
 use std::fs;

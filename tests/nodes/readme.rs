@@ -1,4 +1,4 @@
-//! The first key of the README and the tour, run as they stand.
+//! Runs the commands of the README's first key and of the tour, unchanged.
 
 use std::fs::File;
 use std::path::Path;

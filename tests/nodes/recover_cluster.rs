@@ -1,4 +1,4 @@
-//! Going on after the quorum is lost for ever: real processes, real kill -9, and the dead that come back.
+//! `recover-cluster` after a permanent loss of the quorum, with real processes, `kill -9`, and lost nodes that return.
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};

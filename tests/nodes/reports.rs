@@ -1,5 +1,6 @@
-//! Reports and uploads while nodes die, stop, are full or have no place: whoever knows other nodes notices little, whoever
-//! knows no other is told why. Real processes, real kill -9.
+//! Reports and uploads while nodes are killed, shut down, or run out of disk space or free slots. A client that knows
+//! other nodes fails over to them. A client that knows no other node gets the reason. The tests use real processes and
+//! `kill -9`.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Output, Stdio};

@@ -1,5 +1,5 @@
-//! Rotation after a reveal, and what the desk is shown, over the real ports: nodes are killed between the steps, and at
-//! none of them is there a device whose working key is not kept.
+//! Key rotation after a reveal, and what the help desk sees, over the real ports. Nodes are killed between the steps.
+//! At every step, the device's working key must be in escrow.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! `strongroom salvage`: keys that the cluster lacks come back from the disk of a node that is gone.
+//! `strongroom salvage` recovers keys that the cluster lacks from the disk of a lost node.
 
 use std::path::Path;
 use std::process::{Command, Output};

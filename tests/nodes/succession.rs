@@ -1,4 +1,4 @@
-//! After a restore, exactly one cluster takes keys, and it gets those of the others.
+//! After a restore, exactly one cluster accepts keys, and it receives the keys of the other clusters.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A node that lacks entries still gives the help desk what another node has.
+//! A node that lacks entries still gives the help desk the keys that another surviving node has.
 
 use std::collections::BTreeMap;
 use std::fs;

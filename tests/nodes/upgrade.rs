@@ -1,4 +1,4 @@
-//! Releases side by side: the feature level in a rolling upgrade, and data of a newer release.
+//! Mixed releases: the feature level during a rolling upgrade, and data that a newer release has written.
 
 use std::collections::BTreeMap;
 use std::fs;

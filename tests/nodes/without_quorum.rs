@@ -1,5 +1,5 @@
-//! Reveals where no quorum answers: shown on any survivor, never without a record, and each on record exactly once after
-//! the heal. Real processes, real kill -9.
+//! Reveals without a quorum. Any surviving node shows keys, but never without a journal entry. After the heal, each
+//! reveal is audited exactly once. The tests use real processes and `kill -9`.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

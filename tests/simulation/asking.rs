@@ -1,5 +1,5 @@
-//! A node's side of a request: asking whoever leads, again and again, as `raft::leader` does. That one cannot be used: it
-//! knows the leader by gRPC.
+//! A node's handling of a request: it forwards the request to the leader and retries, as `raft::consensus::forwarding`
+//! does. That module cannot be used here, because it calls the leader over gRPC.
 
 use std::future::Future;
 use std::sync::Arc;

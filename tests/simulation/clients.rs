@@ -1,4 +1,4 @@
-//! Clients: they escrow, reveal and look up at whichever node comes, and ask again if they hear nothing.
+//! Simulated clients. They escrow, reveal and look up keys at random nodes, and retry if they get no answer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};

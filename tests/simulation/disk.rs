@@ -1,7 +1,7 @@
-//! The disk under a node's log, in memory: what is written to it, and how much of that a power loss leaves.
+//! An in-memory disk for a node's log, which tracks the writes that a power loss would keep.
 //!
-//! Writes are taken in order, as a write-ahead log takes them, and a sync makes all of them durable up to a point. A crash
-//! leaves what was synced and some beginning of the rest.
+//! Writes are ordered, as in a write-ahead log, and a sync makes all writes up to a point durable. A crash keeps the
+//! synced writes and a prefix of the others.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,5 +1,6 @@
-//! A node's side of what a disk has forgotten, as `raft::doubt` and `raft::fork` have it: those are bound to `raft::Node`. What decides
-//! is the product's: its marks and notes ([`Storage::open`]), [`Trust`], and [`contradicts`].
+//! A node's handling of lost log entries and diverged histories. It stands in for the code in `raft::disk_loss`, which
+//! is bound to `raft::Node`. The decisions are still made by the product: its watermarks and marker files
+//! ([`Storage::open`]), [`Trust`] and [`contradicts`].
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is done to a run: to its network, its disks, its clocks and its nodes.
+//! Injects faults into the network, the disks, the clocks and the nodes of a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A simulated node: its disks, its clock, and its lives, each of which a crash ends.
+//! A simulated node with its disks and its clock. A "life" is the time from one start of the node to its next crash.
 
 use std::fs;
 use std::io;

@@ -1,8 +1,8 @@
-//! What must hold of the nodes, looked at whenever one of them takes a step.
+//! The invariants of the nodes, checked whenever one of them takes a step.
 //!
-//! The ledger is the committed log as the first replica that applied each entry had it, and a second implementation of
-//! the state over it: the product's `apply` on rows in an ordered map. Whatever a node applies, answers and holds is
-//! compared with that.
+//! The ledger holds the committed log, with each entry as the first replica applied it. It also holds a reference
+//! state: the product's `apply`, run on rows in an ordered map. Everything that a node applies, answers and stores is
+//! compared with the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The network between simulated nodes: what is late, lost, cut or delivered twice.
+//! The network between simulated nodes. It delays, loses and duplicates messages, and its links can be cut.
 
 use std::collections::BTreeSet;
 use std::future::{Future, pending};

@@ -1,4 +1,4 @@
-//! openraft's log storage over a simulated [`Disk`]: what takes a sync takes its time.
+//! openraft's log storage on a simulated [`Disk`], where each sync takes simulated time.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,52 +1,56 @@
-//! Simulation: the product's domain, its store and openraft, over a network, disks and clocks that are simulated, so that
-//! what happens is told by a seed alone.
+//! A deterministic simulation. The product's domain, its store and openraft run on a simulated network, disks and
+//! clocks, so the seed alone determines a run.
 //!
 //! # What runs
 //!
 //! | real | simulated |
 //! |---|---|
-//! | `escrow::apply`, lookups, the audit chain | clients, and what they hold against what they were told ([`oracle`]) |
-//! | `store::machine` with base, snapshots and base writer, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, with what is written and not synced ([`disk`]) |
-//! | `raft::state_machine`, `raft::log_store`'s formats, openraft as `raft::node` sets it up | the network ([`links`], [`wire`]) and time ([`openraft_rt_sim`]) |
+//! | `domain::apply`, lookups, the audit chain | clients, and the check of the answers that they got ([`oracle`]) |
+//! | the state store with its database, snapshots and flusher, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, including unsynced writes ([`disk`]) |
+//! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`openraft_rt_sim`]) |
 //!
-//! What cannot be simulated is what is bound to sockets and to tokio's clock: `raft::Node` with its peers, journal,
-//! healing and reads. [`asking`] stands in for its way of asking the leader. openraft is named here as in `raft`: a test
-//! needs the seams that the product has there.
+//! Code that is bound to sockets or to tokio's clock cannot be simulated: `raft::Node` with its peers, journal, repairs
+//! and reads. [`asking`], [`doubt`] and [`salvage`] stand in for its forwarding, its recovery of lost logs and its
+//! salvage. So no seed finds a bug in the product's own sequence of those steps. Like `raft`, these tests use openraft
+//! directly, because they replace the same interfaces.
 //!
 //! # What must hold
 //!
-//! After each step ([`ledger`]): one leader a term, one vote a voter and term; every replica applies the same entries, with
-//! the same answers and digests as a replay of the committed log in memory; logs hold nothing else below what is applied;
-//! acknowledged entries are on the disks of a majority ([`world::World::acknowledged`]). After each start, between faults
-//! and at the end: every row and the whole audit chain. What clients were told ([`oracle`]): nothing acknowledged is missing
-//! or changed, no request is done twice, no quorum read is older than what was known before it. In the end everything
-//! heals, all members are level, and each takes a new key.
+//! - After each step ([`ledger`]): a term has one leader, and a voter gives one vote in a term. Every replica applies
+//!   the same entries, with the same answers and digests as an in-memory replay of the committed log. Up to the applied
+//!   index, logs hold no other entries. Acknowledged entries are on the disks of a majority
+//!   ([`world::World::acknowledged`]).
+//! - After each start, between faults and at the end: every row and the whole audit chain match that replay.
+//! - For the answers to clients ([`oracle`]): nothing acknowledged is missing or changed, and no request is applied
+//!   twice. No quorum read is older than what was known before it.
+//! - At the end: all faults heal, all members catch up, and each accepts a new key.
 //!
 //! # Determinism
 //!
-//! One thread runs all tasks of a run in the order in which they became ready, on openraft's simulated runtime; every chance
-//! is drawn from the seed. The store's own threads are waited for within one step and do nothing unasked, so nothing rests
-//! on how long they take. A test compares two runs of a seed, step by step as the runtime took them.
+//! One thread runs all tasks of a run on openraft's simulated runtime, in the order in which they became ready. All
+//! randomness comes from the seed. The store's own threads work only on request, and are awaited within one step, so
+//! their speed does not matter. A test compares two runs of the same seed step by step.
 //!
 //! # Broken rules
 //!
-//! A test breaks one rule at a time ([`mutation`]) and wants some seed to find it:
+//! A test breaks one rule at a time ([`mutation`]), and requires that some seed detects it:
 //!
-//! | broken | found by |
+//! | broken rule | check that detects it |
 //! |---|---|
-//! | acknowledged before it is synced | acknowledged entries are on the disks of a majority |
+//! | an entry is acknowledged before it is synced | acknowledged entries are on the disks of a majority |
 //! | apply reads the clock | digests and answers equal those of a replay |
-//! | a voter whose disk lost a part votes as before | the same entries everywhere; acknowledged entries are on the disks of a majority |
-//! | a vote is not persisted; a voter with a wiped disk returns | one vote a voter and term; one leader a term; the same entries everywhere |
-//! | a snapshot is said to be installed and is not | the store refuses an entry that does not follow; answers part |
-//! | a quorum read without ReadIndex | no quorum read is older than what was known |
-//! | a leader that restarts goes on in its old term | the same entries everywhere; found by these seeds in openraft's default |
-//! | a request that comes again has another id | no request is on record twice |
+//! | a voter that lost a part of its log still votes | the same entries everywhere; acknowledged entries are on the disks of a majority |
+//! | a vote is not persisted; a voter returns with a wiped disk | one vote per voter and term; one leader per term; the same entries everywhere |
+//! | a snapshot is reported as installed, but is not | the store refuses an entry that leaves a gap; answers differ |
+//! | a quorum read skips ReadIndex | no quorum read is older than what was known |
+//! | a restarted leader resumes its old term | the same entries everywhere; these seeds found this in openraft's default settings |
+//! | a retried request gets a new id | no request is audited twice |
 //!
 //! # Running it
 //!
-//! - `STRONGROOM_SIMULATION_SEEDS=10000` runs the seeds from 1 to that, `2001-4000` those, instead of [`SEEDS`] of them;
-//! - `STRONGROOM_SIMULATION_SEED=17` runs this one alone and tells what happens in it.
+//! - `STRONGROOM_SIMULATION_SEEDS=10000` runs the seeds from 1 to 10000, instead of [`SEEDS`] seeds. A range such as
+//!   `2001-4000` works too.
+//! - `STRONGROOM_SIMULATION_SEED=17` runs only that seed, and prints its events.
 
 #![allow(clippy::unwrap_used)]
 

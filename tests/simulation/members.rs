@@ -1,4 +1,4 @@
-//! Members that join, are promoted and leave, step by step as `raft::membership` takes them.
+//! Adds, promotes and removes members, with the same steps as `raft::membership`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Faults of the program, as opposed to those of its surroundings: each breaks a rule that a promise rests on, in the
-//! harness's own part of a node. The suite is worth what it finds of them.
+//! Deliberate bugs in the simulation's own part of a node. Each breaks a rule that a guarantee depends on, to prove
+//! that the simulation detects it.
 
 /// A rule that is broken on purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

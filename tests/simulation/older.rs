@@ -1,6 +1,6 @@
-//! Disks that come back older than they were, as the image of a machine does. A node cannot notice that by itself, and where a majority
-//! has forgotten something, histories part: Raft promises nothing any more. What must hold is that no acknowledged key is missing in the
-//! end, unless it is on no disk.
+//! Disks that are rolled back to an older state, as when a machine image is restored. A node cannot notice this by
+//! itself. If a majority has forgotten an entry, histories diverge and Raft guarantees nothing. Even then, no
+//! acknowledged key may be missing in the end, unless it is on no disk at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

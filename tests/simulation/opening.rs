@@ -1,7 +1,7 @@
-//! Opening a node's storage as its server does it, on what the simulated disk has kept of the log.
+//! Opens a node's storage as the server does, with the log that the simulated disk has kept.
 //!
-//! The log of a simulated node lives in memory. Here it is put into the files of a real one, so that it is the product
-//! that finds log, snapshots and base as a crash has left them, and makes them fit each other.
+//! A simulated node has its log in memory. This module writes it to real log files. The product's own code then finds
+//! log, snapshots and database as the crash left them, and reconciles them.
 
 use std::fs;
 use std::io;

@@ -1,4 +1,4 @@
-//! What clients asked for and were told, held against what the nodes have.
+//! Records the requests and answers of the clients, and compares them with the state of the nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

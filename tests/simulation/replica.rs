@@ -1,8 +1,9 @@
-//! openraft's state machine of a simulated node: the product's own, over its own store on a real (temporary) disk.
+//! The openraft state machine of a simulated node. It is the product's own, with its store in a real temporary
+//! directory.
 //!
-//! The store's threads know nothing of simulated time. They are waited for within one step of it, so that whatever they
-//! take, it is nothing; and they do nothing by themselves (see [`opening`](crate::opening)), so that a crash finds the
-//! base where the seed has put it. How long applying and snapshots take is drawn.
+//! The store's threads do not know simulated time. They are awaited within one step, so their work takes no simulated
+//! time. They also start no work by themselves (see [`opening`](crate::opening)), so the seed decides what is in the
+//! database at a crash. The durations of applying and of snapshots are drawn from the seed.
 
 use std::io;
 use std::sync::Arc;

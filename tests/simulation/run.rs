@@ -1,4 +1,4 @@
-//! One run, from a cluster that forms to one that has healed.
+//! One run: the cluster forms, suffers faults, and heals.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

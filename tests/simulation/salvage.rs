@@ -1,5 +1,5 @@
-//! A node's side of giving back what the cluster lost, as `raft::salvage` has it. What lies there and what of it is missing is told by the
-//! product ([`Replaced`], [`missing`]).
+//! A node's handling of keys that the cluster has lost. It stands in for `raft::disk_loss::salvage`. The product still
+//! decides which old states exist ([`Replaced`]) and which of their keys are [`missing`].
 
 use std::io;
 use std::sync::Arc;

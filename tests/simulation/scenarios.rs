@@ -1,4 +1,5 @@
-//! Single stories that seeds have told, or other systems' bugs, with little chance or none.
+//! Scripted scenarios with little or no randomness. They reproduce failures that seeds have found, and bugs of other
+//! systems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

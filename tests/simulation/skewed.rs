@@ -1,4 +1,5 @@
-//! For [`Mutation::ApplyByOwnClock`](crate::mutation::Mutation): an entry as a replica would see it that reads its clock.
+//! Changes an entry as if the replica had read its own clock, for
+//! [`Mutation::ApplyByOwnClock`](crate::mutation::Mutation).
 
 use openraft::EntryPayload;
 use strongroom::domain::command::Command;

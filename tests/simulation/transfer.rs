@@ -1,4 +1,4 @@
-//! A snapshot on its way from one node to another, in chunks that the product's own receiver takes.
+//! Sends a snapshot from one node to another in chunks, which the product's own receiver reads.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! openraft's parameters as the product fixes them, on simulated time. Votes, entries, log ids and snapshots are the very
-//! types of `strongroom::raft::types`: only the runtime differs.
+//! The product's type parameters for openraft, with the simulated runtime. Votes, entries, log ids and snapshots have
+//! the same types as in `strongroom::raft::types`.
 
 use openraft::impls::leader_id_std;
 use openraft_rt_sim::SimRuntime;

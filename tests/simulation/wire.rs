@@ -1,5 +1,5 @@
-//! openraft's network over the simulated one: unary calls that may overtake each other and come twice, or, as the product
-//! has it, one stream of appends in order, with many under way.
+//! openraft's network interface on the simulated network. It has two modes: unary calls, which may be reordered and
+//! duplicated, and one ordered, pipelined stream of appends, as in the product.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One simulated run: its nodes, its network, its chance, and what is known of it.
+//! The state of one simulated run: its nodes, its network, its random numbers, and its checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! The base is written anew while the state is written and read.
+//! Compaction rewrites the database while the state is being read and written.
 
 use std::time::Duration;
 

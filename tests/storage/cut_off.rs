@@ -1,4 +1,4 @@
-//! The keys of entries that are removed from the log.
+//! Keys are preserved when their entries are removed from the log.
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use strongroom::domain::ids::KeyId;

@@ -1,4 +1,4 @@
-//! Handing out tables at one index, and what reports make of them.
+//! Exports of tables as of one index, and the reports that are built from them.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The storage of a node: what must hold across crashes, snapshots and damage.
+//! The storage of a node: its guarantees across crashes, snapshots and damage.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! The power is cut: what is left is what was synced. In the process of the test, so that nothing but the one write that is
-//! looked at goes to the disk; of whole clusters it is in `tests/nodes/nemesis`.
+//! After a power cut, only synced data is left. The store runs inside the test process, so that only the write under
+//! test reaches the disk. `tests/nodes/nemesis` cuts the power of whole clusters.
 
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

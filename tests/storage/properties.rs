@@ -1,4 +1,4 @@
-//! Random histories.
+//! Property tests with random sequences of operations on the store.
 
 use proptest::prelude::*;
 use strongroom::domain::command::Command;

@@ -1,4 +1,4 @@
-//! Replacing a state that is wrong.
+//! Replaces a wrong state with a peer's snapshot.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Commands to fill a state with.
+//! Sample commands that fill a state.
 
 #[path = "../../benches/shared/cluster.rs"]
 mod cluster;

@@ -1,4 +1,4 @@
-//! A node's storage without the network: entries are appended, committed and applied as openraft does it.
+//! A node's storage without the network. It appends, commits and applies entries as openraft does.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Which node dials: the kernel knows which process holds the other end of a connection.
+//! Finds the node that opened a connection, by asking the kernel which process owns the other end.
 
 use std::fs;
 use std::net::SocketAddr;

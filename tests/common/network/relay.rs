@@ -1,4 +1,4 @@
-//! Passing on what two nodes say to each other, as far as the links between them let it.
+//! Relays the traffic between two nodes, subject to the cuts and delays of their links.
 
 use std::io;
 use std::net::{self, SocketAddr};

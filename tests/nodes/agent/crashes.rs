@@ -1,4 +1,4 @@
-//! The agent is killed before and after it stores each step, and `cryptsetup` in the middle of its work.
+//! Kills the agent before and after it stores each step, and kills `cryptsetup` in the middle of its work.
 
 use super::device::*;
 use crate::common::{cases, one_node};

@@ -1,4 +1,4 @@
-//! Certificates from the cluster. The script `enrolment` of the domain has the rules for names.
+//! Devices get their certificates from the cluster. The domain's golden script `enrolment` covers the rules for names.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Taking over, proving and rotating, and what the agent refuses to encrypt.
+//! The agent takes over volumes, proves and rotates their keys, and refuses to encrypt unsuitable ones.
 
 use super::device::*;
 use crate::common::*;

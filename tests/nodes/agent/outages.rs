@@ -1,4 +1,4 @@
-//! Nodes that are down, full disks and wrong clocks.
+//! The agent copes with nodes that are down, full disks and wrong clocks.
 
 use std::time::{Duration, Instant};
 

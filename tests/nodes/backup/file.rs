@@ -1,4 +1,4 @@
-//! `create`, `verify` and `show`.
+//! The commands `backup create`, `backup verify` and `backup show`.
 
 use std::os::unix::fs::PermissionsExt as _;
 

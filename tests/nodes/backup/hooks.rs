@@ -1,4 +1,4 @@
-//! Freeze and thaw at real nodes. `tests/install` has the contracts of the programs that call the hook.
+//! Freezes and thaws real nodes. `tests/install` covers the contracts of the programs that call the hook.
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::client::ClientError;

@@ -1,4 +1,4 @@
-//! The day on which only a backup and an offline identity are left, and a forger who knows it.
+//! A restore when only a backup and an offline identity are left. A forged backup must not pass as the real one.
 
 use strongroom::backup::Backup;
 use strongroom::config::Config;

@@ -1,4 +1,4 @@
-//! A cluster comes back from a backup.
+//! Restores a cluster from a backup.
 
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::process::Stdio;

@@ -1,5 +1,5 @@
-//! Bad certificates on the wire between nodes. A node that runs refuses to load most of them itself, so here one end is
-//! a process of a node and the other one is the test.
+//! Bad certificates on connections between nodes. A node refuses to load most of them, so one end is a real node and
+//! the test plays the other.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The last key before a power cut, which only one follower has and does not know to be committed.
+//! After a power cut, only one follower has the last key, and it does not know that the key is committed.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `keyring open`, `salvage` and `recover-cluster` read whatever is left.
+//! `keyring open`, `salvage` and `recover-cluster` read whatever is left on a damaged disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};

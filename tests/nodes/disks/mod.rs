@@ -1,4 +1,4 @@
-//! The offline tools on disks that are damaged, and keys that Raft cuts off the log.
+//! The offline tools on damaged disks, and keys in entries that Raft truncates from the log.
 
 mod cut_off;
 mod damage;

@@ -1,4 +1,4 @@
-//! A node's identity: its file under either name, `identity.command`, and the advice about a plain file.
+//! A node's identity: both names of its file, `identity.command`, and the warning about an unencrypted file.
 
 mod recipes;
 

@@ -1,4 +1,4 @@
-//! The recipes of docs/identity.md, taken from the page: with a software TPM, and with a stand-in for a key service.
+//! Runs the recipes in `docs/identity.md`, with a software TPM and a stand-in for a key service.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

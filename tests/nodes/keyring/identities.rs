@@ -1,4 +1,4 @@
-//! What the loss of a private identity costs.
+//! The consequences of losing a private identity.
 
 use std::path::Path;
 use std::process::{Command, Output};

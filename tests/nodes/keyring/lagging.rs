@@ -1,4 +1,4 @@
-//! A member that has not heard of a removal yet seals with a key that the removed node has.
+//! A member that has not yet heard of a removal seals secrets with a data key that the removed node has.
 
 use std::time::Duration;
 

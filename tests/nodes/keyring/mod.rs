@@ -1,4 +1,4 @@
-//! The keyring in life, with real processes: nothing new is sealed with a data key that a removed node has.
+//! The keyring on running clusters. No new secret is sealed with a data key that a removed node has.
 
 mod identities;
 mod lagging;

@@ -1,4 +1,4 @@
-//! Rotating the data key, and sealing everything under it, while clients go on.
+//! Rotates the data key and reseals every secret, while clients keep working.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What lies on the disk of a stopped node, and who can open it.
+//! Reads the disk of a stopped node, and tries to decrypt the secrets on it.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! What is refused before anything starts, by real processes: exit code, reason, and what to do instead.
+//! Membership changes that are refused before they start. The tests check the exit code, the reason and the hint.
 
 use std::fs;
 use std::process::Command;

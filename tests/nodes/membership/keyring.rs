@@ -1,4 +1,4 @@
-//! What a node that was removed can still open: what it could open before, and nothing that was escrowed since.
+//! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
 use strongroom::config::Config;
 use strongroom::domain::ids::{KeyId, NodeId};

@@ -1,5 +1,5 @@
-//! Changes under continuous load whose leader is killed in the middle: nothing acknowledged is lost, reads and writes go
-//! on, and what was left half-done is finished or undone without help.
+//! The leader is killed in the middle of a membership change, under load. No acknowledged key is lost, and reads and
+//! writes continue. The cluster finishes or undoes the change by itself.
 
 use strongroom::domain::ids::NodeId;
 use strongroom::proto::StatusResponse;

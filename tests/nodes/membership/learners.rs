@@ -1,4 +1,4 @@
-//! A read replica for a branch office.
+//! Learners, such as a read replica for a branch office.
 
 use serde_json::Value;
 use strongroom::domain::ids::NodeId;

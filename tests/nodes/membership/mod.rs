@@ -1,5 +1,5 @@
-//! Changing who is in the cluster, with real processes: under load, against the guard rails, and with leaders, members
-//! and operators that go away in the middle.
+//! Membership changes with real processes: under load, against the safety checks, and with leaders, members or
+//! operators that disappear halfway.
 
 mod guard_rails;
 mod keyring;

@@ -1,4 +1,4 @@
-//! Nodes that run and are no members yet.
+//! Nodes that are running but are not members yet.
 
 use strongroom::proto::{Consistency, FindRequest};
 

@@ -1,4 +1,4 @@
-//! What a change says that it came to, as the operator reads it.
+//! The result that a membership change prints for the operator.
 
 use serde_json::{Value, json};
 use strongroom::domain::ids::NodeId;

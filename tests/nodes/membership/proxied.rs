@@ -1,4 +1,4 @@
-//! Changes asked of a follower, which passes them on to the leader.
+//! Membership changes that a follower forwards to the leader.
 
 use rustix::process::Signal;
 use strongroom::client::ClientError;

@@ -1,4 +1,4 @@
-//! A node that was removed is told so, serves nobody, and says why.
+//! A removed node learns of its removal, refuses all requests, and gives the reason.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Taking dead nodes, leaders and slow ones out, and new ones in.
+//! Removes dead nodes, slow nodes and leaders, and adds new nodes.
 
 use std::time::{Duration, Instant};
 

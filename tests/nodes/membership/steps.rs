@@ -1,4 +1,4 @@
-//! What the tests of membership share: changes as an operator makes them, and changes whose leader dies at a given step.
+//! Shared code for the membership tests: makes changes as an operator does, and kills the leader at a given step.
 
 use std::process::Output;
 use std::time::{Duration, Instant};

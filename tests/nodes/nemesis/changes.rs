@@ -1,4 +1,5 @@
-//! Changes of the membership: one in the midst of everything, which may fail, and what is settled after the heal.
+//! Membership changes for the nemesis: one that runs during the faults and may fail, and those that restore the
+//! membership after the heal.
 
 use std::time::{Duration, Instant};
 

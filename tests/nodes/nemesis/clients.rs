@@ -1,5 +1,5 @@
-//! Clients at every node at the same time: they escrow, look keys up in the node's replica and by a quorum, and reveal
-//! them. All that they do and are told goes on record.
+//! Concurrent clients at every node. They escrow keys, look them up with local and quorum reads, and reveal them. Every
+//! request and answer is recorded.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

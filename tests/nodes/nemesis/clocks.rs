@@ -1,8 +1,8 @@
-//! Clocks that jump under nodes that run, by hours and days, forward and back.
+//! The clocks of running nodes jump forward and back, by hours and days.
 //!
-//! Limits and approvals are judged by the stamps of commands, which never go back: one stamp from a clock that runs ahead would
-//! hold all later ones, and keep a grant valid for longer than it says (`raft/clock.rs`). Leases and quorum reads go by the
-//! clock that nobody can set.
+//! Limits and approvals use the timestamps of commands, which never go back. One timestamp from a fast clock would
+//! freeze all later ones, and keep a grant valid for too long (see `raft::admission::clock_skew`). Leases and quorum
+//! reads use the monotonic clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -1,8 +1,8 @@
-//! A disk of its own for a node: ext4 in a file, on a loop device. It can be filled, and its power can be cut.
+//! A separate disk for a node: ext4 in a file, on a loop device. A test can fill it or cut its power.
 //!
-//! What a file system has not written to its disk yet is in memory, and no copy of the disk has it. So a copy of the file
-//! under the file system is what a power cut would leave, if it is of one moment: the node is stopped (SIGSTOP) for it,
-//! and the copy is made again if the kernel wrote anything meanwhile.
+//! Data that the file system has not written yet is only in memory. So a copy of the backing file is what a power cut
+//! would leave, provided that the copy is atomic. The node is therefore paused (SIGSTOP) during the copy, and the copy
+//! is repeated if the kernel wrote anything meanwhile.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

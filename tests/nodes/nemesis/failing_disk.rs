@@ -1,9 +1,10 @@
-//! Disks that fail while there is room: an fsync or a read that ends in an error of input and output, once or until it is
-//! mended.
+//! Disks that fail although they have free space. An fsync or a read returns an I/O error, once or until the test ends
+//! the fault.
 //!
-//! After a failed fsync nobody knows what is on the disk: the kernel may have dropped what it could not write, and tells of it
-//! once (fsyncgate, PostgreSQL 2018). So nothing that was written before may count as synced by a later fsync that succeeds.
-//! And what cannot be read is not absent: whoever asks is told of an error, or by another node.
+//! After a failed fsync, the content of the disk is unknown. The kernel may have dropped the pages that it could not
+//! write, and it reports that only once (fsyncgate, PostgreSQL 2018). So a later successful fsync must not make earlier
+//! writes count as synced. Likewise, unreadable data must not be reported as absent: the caller gets an error, or an
+//! answer from another node.
 
 use std::collections::BTreeMap;
 use std::fs;

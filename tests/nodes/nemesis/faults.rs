@@ -1,4 +1,4 @@
-//! Doing to a cluster what a plan says, and undoing all of it.
+//! Applies the faults of a plan to a cluster, and undoes them.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Full disks (design §10; Vault #18943): a clear error, reads go on, and writes resume by themselves when there is room.
+//! Full disks (Vault #18943). The error is clear, reads continue, and writes resume by themselves when there is disk
+//! space again.
 
 use std::fs;
 use std::path::Path;

@@ -1,9 +1,9 @@
-//! What clients were told of one key, in the order of time, and whether a single copy of that key could have told it.
+//! The history of the operations on one key, and the check that it is linearizable.
 //!
-//! A history is linearizable if each operation can be taken to happen at one moment between its call and its answer.
-//! That is so of all keys together exactly if it is so of each by itself, so each is checked by itself: by the checker of
-//! Wing, Gong and Lowe in `todc-utils`. An operation whose caller was told nothing may happen at any time after its call,
-//! or never: it is answered at the end of all time, where it changes nothing that anybody sees.
+//! A history is linearizable if each operation appears to take effect at one moment between its call and its answer.
+//! This holds for all keys together if and only if it holds for each key. So each key is checked alone, with the
+//! algorithm of Wing, Gong and Lowe in `todc-utils`. An operation without an answer may take effect at any time after
+//! its call, or never. It is given an answer at the very end, where nobody can observe its effect.
 
 use std::time::Instant;
 

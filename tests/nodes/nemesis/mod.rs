@@ -1,51 +1,52 @@
-//! A nemesis on real processes: three nodes, or five, over mutual TLS, with clients at each of them, and plans of faults of
-//! which several strike at once, a change of the membership among them. Then everything heals, and what clients were
-//! told meanwhile must go together with what there is.
+//! A nemesis: injects faults into three or five real nodes over mutual TLS, with clients at every node. A plan has
+//! several faults at once, including a membership change. Then all faults are healed, and the answers that clients got
+//! must be consistent with the final state.
 //!
 //! # Faults
 //!
-//! | fault | how it is made |
+//! | fault | how it is injected |
 //! |---|---|
-//! | kill | SIGKILL, and started again later |
-//! | pause | SIGSTOP and SIGCONT, half the time of the leader; the moment it goes on it is asked by a quorum what others may have changed |
-//! | partition | a proxy between all nodes (`common/network.rs`) lets nothing through, or breaks connections: of one node, one direction of it, or one pair |
-//! | flapping links | the same, on and off every few heartbeats |
-//! | slow links | the proxy holds up what one node says and hears |
-//! | lost packets | in a test of its own ([`namespaces`]): each node in a network namespace, and rules of nftables between them |
-//! | full disk | the node's ext4 in a file on a loop device ([`disks`]) is filled to the last block, and emptied again. The node ends by itself, and is started again as its service manager would |
-//! | power cut of a node, or of all at once | the file under the running node's file system is copied while the node is under load, the node is killed, and the copy takes the place of the disk: what was not synced is not in it |
-//! | failed sync | an fsync of the log fails once ([`shim`]): the node ends by itself, and is started again. Everything else that may fail in a disk: [`failing_disk`] |
-//! | clock jump | the node's wall clock is hours or days ahead, or behind, until it is set right ([`shim`]) |
-//! | clone | in a test of its own ([`worst_day`]): a member is shut down and copied, both start, and the others are killed or paused |
-//! | restore | there too: all nodes are killed under load, an older backup is restored, and the old nodes return in any order |
-//! | change of the membership | a leader that hands over; a voter demoted and promoted; a new node in the place of a member, or added before one is removed |
+//! | kill | SIGKILL, and a later restart |
+//! | pause | SIGSTOP and SIGCONT, in half of the cases to the leader. As soon as the node resumes, it gets quorum reads for keys that may have changed |
+//! | partition | a proxy between all nodes (`common/network.rs`) blocks traffic or breaks connections: for one node, one direction of a node, or one pair |
+//! | flapping links | the same, switched on and off every few heartbeats |
+//! | slow links | the proxy delays the traffic from and to one node |
+//! | lost packets | in a separate test ([`namespaces`]): each node has a network namespace, with nftables rules between them |
+//! | full disk | the node's ext4 on a loop device ([`disks`]) is filled to the last block, and emptied later. The node exits, and is restarted as a service manager would do |
+//! | power cut of one node or all | the backing file of the node's disk is copied under load. The node is killed, and the copy replaces the disk, so unsynced data is lost |
+//! | failed sync | one fsync of the log fails ([`shim`]). The node exits and is restarted. [`failing_disk`] covers all other disk failures |
+//! | clock jump | the node's wall clock is hours or days ahead or behind, until it is corrected ([`shim`]) |
+//! | clone | in a separate test ([`worst_day`]): a member is shut down and copied, both start, and the others are killed or paused |
+//! | restore | also in that module: all nodes are killed under load, an older backup is restored, and the old nodes return in any order |
+//! | membership change | the leader hands over; a voter is demoted and promoted; a new node replaces a member, or is added before one is removed |
 //!
-//! The proxy needs no rights, and can be slow; it cannot lose what it has taken. Where this process may not mount, full disks and
-//! power cuts are `SKIPPED` in the output, and so is what needs network namespaces where it may not make them.
+//! The proxy needs no privileges. It can delay data, but cannot lose data that it has accepted. If this process may not
+//! mount, full disks and power cuts print `SKIPPED`. So does the test of lost packets if it may not create network
+//! namespaces.
 //!
 //! # What is checked
 //!
-//! | of | what |
+//! | subject | check |
 //! |---|---|
-//! | each key | escrows, quorum reads and reveals are linearizable ([`history`], by `todc-utils`); one secret, wherever it is seen |
+//! | each key | escrows, quorum reads and reveals are linearizable ([`history`], with `todc-utils`); the secret is the same everywhere |
 //! | all keys | a quorum read is not older than any entry that a client knew to be committed when it asked |
-//! | a node's own replica | a read is at least as fresh as it says and as was asked for, shows nothing that nobody has begun, and names no quorum that the node cannot have heard of ([`record`]) |
-//! | the heal | within a bound each member takes a new key, half-made changes are settled, who got no answer gets one |
-//! | every member | every key ever acknowledged, opened for some of them; equal digests at the equal index |
-//! | the audit trail | the same everywhere, its chain whole, every reveal that was shown in it once, and none that nobody asked for |
-//! | processes | none ends by itself, but for a disk that is full or fails, and then it says so |
+//! | local reads | a read is at least as fresh as requested and as it claims. It shows no key that nobody has sent, and claims no quorum contact that the node cannot have had ([`record`]) |
+//! | the heal | within a deadline, each member accepts a new key, unfinished changes are settled, and unanswered requests get an answer |
+//! | every member | it has every acknowledged key, and can decrypt a sample; digests are equal at equal indexes |
+//! | the audit trail | it is the same everywhere and its chain is intact. It has every shown reveal once, and none that nobody requested |
+//! | processes | a node exits only if its disk is full or fails, and then it gives that reason |
 //!
-//! That what this rests on can fail is tested beside it: histories that no single copy could have had are refused, and a
-//! power cut takes what was not synced. Run with a preloaded `fdatasync` that does nothing, the power cuts of all nodes are
-//! found by a quorum read that is older than what was acknowledged.
+//! Separate tests prove that these checks can fail: the checker rejects histories that are not linearizable, and a
+//! power cut loses unsynced data. With a preloaded `fdatasync` that does nothing, a power cut of all nodes is detected:
+//! a quorum read is then older than an acknowledged write.
 //!
 //! # Running it
 //!
-//! A plan is told by its seed, but for what the machine does with the time. A seed that fails is named, and its nodes'
-//! directories are left where it says.
+//! The seed determines the plan, but not the timing on the machine. A failure prints its seed, and the place where the
+//! directories of its nodes are left.
 //!
-//! - `STRONGROOM_NEMESIS_SEEDS=100` runs the seeds from 1 to that, instead of [`SEEDS`];
-//! - `STRONGROOM_NEMESIS_SEED=17` runs this one alone, in a cluster of its own.
+//! - `STRONGROOM_NEMESIS_SEEDS=100` runs the seeds from 1 to 100, instead of [`SEEDS`] seeds.
+//! - `STRONGROOM_NEMESIS_SEED=17` runs only that seed, in its own cluster.
 
 mod changes;
 mod clients;

@@ -1,14 +1,14 @@
-//! Nodes in network namespaces of their own, and packets between them that are lost. A proxy can only close connections or
-//! hold back what was said on them, and acknowledges it to whoever said it; here nothing arrives, nothing is acknowledged, and
-//! after the heal it is TCP that sends again what was lost.
+//! Packet loss between nodes in separate network namespaces. A proxy can only close connections or hold data back, and
+//! it still acknowledges that data to the sender. Here nothing arrives and nothing is acknowledged, and TCP retransmits
+//! after the heal.
 //!
-//! The test runs itself once more in a network, process and mount namespace (`unshare`), the hub. Each node has another
-//! network namespace, with one cable to the hub, which forwards packets between nodes and loses those that nftables is told to.
-//! Nobody but the processes in them holds any of these namespaces, so the kernel takes all of it away with them, however they
-//! end; runs side by side do not see each other, and the machine's own network is not touched.
+//! The test runs itself again in a new network, process and mount namespace (`unshare`), called the hub. Each node has
+//! its own network namespace, with one virtual cable to the hub. The hub forwards packets between nodes, and drops
+//! those that match its nftables rules. Only the processes inside hold these namespaces, so the kernel removes them
+//! however those processes end. Parallel runs do not see each other, and the machine's own network is not touched.
 //!
-//! A layout has every address on the loopback interface. So in each namespace what goes to a port of a node there is sent to
-//! that node, and comes from the sender's own address.
+//! A layout puts every address on the loopback interface. So each namespace redirects packets for a node's port to that
+//! node, and gives them the sender's own address as their source.
 
 use std::fmt::Write as _;
 use std::fs;

@@ -1,4 +1,4 @@
-//! What happens to the nodes in a run, and when.
+//! The plan of a run: which faults hit which nodes, and when.
 
 use std::fmt;
 use std::time::Duration;

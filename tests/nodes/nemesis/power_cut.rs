@@ -1,4 +1,4 @@
-//! P1: power is cut under load, and everything that was acknowledged is there (design §10; etcd #14370, hiqlite).
+//! Every acknowledged key survives a power cut under load (etcd #14370, hiqlite).
 
 use std::fs::{self, File};
 use std::io::Write as _;

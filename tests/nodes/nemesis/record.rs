@@ -1,4 +1,4 @@
-//! Everything that the clients of one plan did and were told, and whether it goes together.
+//! Records all requests and answers of the clients during one plan, and checks that they are consistent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

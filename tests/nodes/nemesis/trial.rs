@@ -1,4 +1,4 @@
-//! A cluster that goes through one plan after the other, and what must hold after each.
+//! Runs one plan after another on a cluster, and checks the guarantees after each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

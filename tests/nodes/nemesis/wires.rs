@@ -1,5 +1,5 @@
-//! What nodes say to each other goes through one of two: a proxy, which needs no rights and can be slow, or cables between
-//! namespaces, which lose packets.
+//! The two kinds of network between nodes: a proxy, which needs no privileges and can delay data, and virtual cables
+//! between namespaces, which can lose packets.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Two faults of operators: a clone of a member, and a restore while the old nodes return.
+//! Two mistakes of operators: a clone of a member, and old nodes that return after a restore.
 
 use std::collections::BTreeSet;
 use std::fs;

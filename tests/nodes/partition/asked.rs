@@ -1,4 +1,4 @@
-//! What clients asked for, and what they were told.
+//! The requests of the clients, and the answers that they got.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Clients at every node at the same time: they escrow, look up, reveal, and ask for what they may not see.
+//! Concurrent clients at every node. They escrow, look up and reveal keys, and also request keys that they may not see.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

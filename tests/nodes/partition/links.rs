@@ -1,4 +1,4 @@
-//! The network itself, and what a cut that is no partition looks like from either side.
+//! Tests the proxy network itself, and how single cut links look from both sides.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

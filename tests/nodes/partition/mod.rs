@@ -1,12 +1,12 @@
-//! Partitions with clients on every side at the same time (P4, P5): nodes that run, and a network between them that is
-//! cut, one node alone, in one direction, or altogether, while keys are escrowed, looked up and revealed at each of them
-//! and nodes are killed. After the heal the audit trail has every reveal once, and nothing that was not asked for.
+//! Network partitions, with clients on every side. The network isolates one node, cuts one direction, or cuts all
+//! links. Meanwhile nodes are killed, and clients escrow, look up and reveal keys at every node. After the heal, the
+//! audit trail must have every reveal exactly once, and none that nobody requested.
 //!
-//! What happens in a run is told by its seed, but for what the machine does with the time. A run that fails names its
-//! seed, and leaves its nodes' directories where it says. Two environment variables:
+//! The seed determines the plan of a run, but not the timing on the machine. A failure prints its seed, and the place
+//! where the directories of its nodes are left.
 //!
-//! - `STRONGROOM_PARTITION_SEEDS=100` runs the seeds from 1 to that, instead of [`SEEDS`] of them;
-//! - `STRONGROOM_PARTITION_SEED=17` runs this one alone.
+//! - `STRONGROOM_PARTITION_SEEDS=100` runs the seeds from 1 to 100, instead of [`SEEDS`] seeds.
+//! - `STRONGROOM_PARTITION_SEED=17` runs only that seed.
 
 mod asked;
 mod clients;

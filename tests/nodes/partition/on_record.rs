@@ -1,4 +1,4 @@
-//! Whether the audit trail says what happened: all of it, once, and nothing else.
+//! Checks that the audit trail has every reveal exactly once, and no reveal that did not happen.
 
 use std::collections::{BTreeMap, BTreeSet};
 

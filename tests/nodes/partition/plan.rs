@@ -1,4 +1,4 @@
-//! What happens in a run, and when.
+//! The plan of a run: which links are cut, which nodes are killed, and when.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Programs and nodes of different releases read the audit trail, and nobody calls a sound record "altered".
+//! Programs and nodes of different releases read the audit trail, and never report a valid record as "altered".
 //!
 //! The other release is imitated here. `rolling.rs` runs the released programs themselves.
 

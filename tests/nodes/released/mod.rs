@@ -1,4 +1,4 @@
-//! What released versions stored is opened, and what they were told is understood: see `tests/released`.
+//! This version opens the data of released versions, and accepts their commands. See `tests/released`.
 
 mod audit;
 mod rolling;

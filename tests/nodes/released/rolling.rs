@@ -1,4 +1,4 @@
-//! The programs of released commits beside this one. `tests/long upgrade` builds them from the history.
+//! Runs the programs of released commits beside this one. `tests/long upgrade` builds them from the git history.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,5 +1,5 @@
-//! Disks that fail and clocks that jump, under nodes that run: a library of ours (`shim.c`) stands between each node and the
-//! C library, and does as the node's page says.
+//! Injects disk errors and clock jumps into running nodes. A preloaded library (`shim.c`) sits between each node and
+//! the C library. It reads the current faults from the node's page, a small file that the test writes.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
