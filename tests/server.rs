@@ -128,7 +128,7 @@ fn assert_denied<T>(answer: Result<T, Status>, why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_no_member_is_told_so_and_a_member_speaks_only_for_itself() {
+async fn the_peer_port_accepts_only_members_that_speak_for_themselves() {
     let fixture = Fixture::new().await;
     let running = fixture.serve().await;
 
@@ -153,7 +153,7 @@ async fn a_node_that_is_no_member_is_told_so_and_a_member_speaks_only_for_itself
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_names_no_data_directory_is_told_who_answers_and_nothing_else() {
+async fn a_peer_that_names_no_data_directory_may_only_call_describe() {
     let fixture = Fixture::new().await;
     let running = fixture.serve().await;
     // A member's own certificate: what is missing is all that speaks against it.
@@ -172,7 +172,7 @@ async fn a_call_that_names_no_data_directory_is_told_who_answers_and_nothing_els
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_stopped_leaves_nothing_behind_and_starts_again_in_the_same_process() {
+async fn a_stopped_node_can_start_again_in_the_same_process() {
     let fixture = Fixture::new().await;
     for _ in 0..2 {
         let running = fixture.serve().await;

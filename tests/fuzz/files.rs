@@ -55,7 +55,7 @@ fn held(log: &Log) -> Held {
 /// A chunk of the log that is damaged is refused. Only of the last one the end may be missing, as a crash leaves it; never is
 /// there anything that was not written. (That a flipped bit makes it forget nothing is tested beside it.)
 #[test]
-fn a_chunk_of_the_log_is_refused_or_holds_nothing_that_was_not_written() {
+fn a_damaged_log_chunk_never_yields_data_that_was_not_written() {
     let dir = scratch();
     let options = LogOptions { chunk_max_bytes: 512, ..LogOptions::default() };
     let whole = runtime().block_on(async {
@@ -97,7 +97,7 @@ fn chunks(dir: &Path) -> Vec<PathBuf> {
 
 /// A snapshot is set aside if anything in it is not as it was written, its own hash made to fit or not.
 #[test]
-fn a_snapshot_is_taken_only_as_it_was_written() {
+fn a_modified_snapshot_is_refused() {
     let dir = scratch();
     let file = runtime().block_on(async {
         let mut node = Node::begin(dir.path(), support::small()).await;
@@ -137,7 +137,7 @@ fn the_name(dir: &Path) -> String {
 /// A journal that is damaged opens, says so and takes nothing; one whose hash was made to fit as well is told by its chain, or
 /// holds entries.
 #[test]
-fn a_journal_is_whole_or_takes_nothing() {
+fn a_damaged_journal_accepts_no_entries() {
     let entries: Vec<JournalEntry> = crate::formats::golden(&["journal entry"])
         .iter()
         .map(|bytes| format::decode(bytes).unwrap())
@@ -174,7 +174,7 @@ fn a_journal_is_whole_or_takes_nothing() {
 
 /// A note of a quarantine that cannot be read counts: it was written for a reason.
 #[test]
-fn a_note_of_a_quarantine_is_never_overlooked() {
+fn a_damaged_quarantine_marker_is_never_ignored() {
     let dir = scratch();
     let path = dir.path().join("quarantine.json");
     let note = br#"{"cause":"differs","index":41,"since_ms":1700000000000,"stage":"waiting"}"#.to_vec();

@@ -46,7 +46,7 @@ fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8])
 }
 
 #[test]
-fn a_row_of_any_table_is_refused_or_comes_back() {
+fn a_row_of_any_table_is_refused_or_round_trips() {
     macro_rules! each {
         ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(comes_back::<$row>(bytes);)* } };
     }
@@ -87,7 +87,7 @@ fn a_row_of_any_table_is_refused_or_comes_back() {
 }
 
 #[test]
-fn what_is_in_the_log_is_refused_or_comes_back() {
+fn a_log_record_is_refused_or_round_trips() {
     let log = golden(&["log "]);
     fuzz("log records", 1_000, VALUE, log, |bytes| {
         if let Ok(payload) = Payload::decode(bytes) {
@@ -109,7 +109,7 @@ fn what_is_in_the_log_is_refused_or_comes_back() {
 }
 
 #[test]
-fn a_block_of_rows_is_refused_or_comes_back() {
+fn a_block_of_rows_is_refused_or_round_trips() {
     let rows = golden(&["row "]);
     let keys: Vec<Vec<u8>> = (0..rows.len()).map(|at| format!("key {at:03}").into_bytes()).collect();
     let pack = |rows: &block::BlockRows<'_>| Packer::default().pack(rows, LAST_BOUND).remove(0).1;
@@ -130,7 +130,7 @@ fn a_block_of_rows_is_refused_or_comes_back() {
 
 /// A few bytes that say that gigabytes follow.
 #[test]
-fn a_length_that_is_made_up_takes_no_memory_to_speak_of() {
+fn a_false_length_causes_no_large_allocation() {
     let lengths: [&[u8]; 3] = [
         &[0xfc, 0xff, 0xff, 0xff, 0xff],
         &[0xfd, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],

@@ -150,7 +150,7 @@ fn a_configuration_is_refused_or_reads_back() {
 }
 
 #[test]
-fn whatever_is_imported_ends_and_says_what_is_wrong() {
+fn an_import_of_any_bytes_terminates_and_reports_its_errors() {
     let secret = bitlocker::from_halves([1, 2, 3, 4, 5, 6, 7, 8]);
     let secret = std::str::from_utf8(secret.expose()).unwrap();
     let keys = format!(

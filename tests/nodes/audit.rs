@@ -111,7 +111,7 @@ fn json(line: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_exports_the_same_trail_and_it_is_gone_on_with_where_it_ended() {
+async fn every_node_exports_the_same_resumable_trail() {
     let desk = Desk::new().await;
     let index = desk.settled().await;
     let exports = ALL.map(|node| desk.export(node, index, &[]));
@@ -186,7 +186,7 @@ async fn every_node_exports_the_same_trail_and_it_is_gone_on_with_where_it_ended
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_done_to_an_export_is_found_and_named() {
+async fn tampering_with_an_export_is_detected() {
     let desk = Desk::new().await;
     let index = desk.settled().await;
     let export = desk.export(1, index, &[]);
@@ -260,7 +260,7 @@ async fn what_is_done_to_an_export_is_found_and_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_trail_of_the_cluster_is_read_by_auditors_alone_with_and_without_a_quorum() {
+async fn only_auditors_read_the_trail_with_or_without_a_quorum() {
     let mut desk = Desk::new().await;
     let index = desk.settled().await;
     let head = desk.export(1, index, &[]).len() as u64 - 1;

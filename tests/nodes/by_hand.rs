@@ -108,7 +108,7 @@ fn every_command_of_the_pages_is_run_or_says_why_not() {
 }
 
 #[test]
-fn the_pages_run_as_they_stand() {
+fn the_commands_of_the_pages_run_unchanged() {
     let repository = env!("CARGO_MANIFEST_DIR");
     let mut script = String::new();
     for name in PAGES {

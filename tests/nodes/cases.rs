@@ -102,7 +102,7 @@ fn has_secret(text: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_as_people_have_them_do_what_people_expect() {
+async fn realistic_files_give_the_expected_results() {
     run_cases("cases.txt").await;
 }
 

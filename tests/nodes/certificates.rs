@@ -257,7 +257,7 @@ fn receipts_of_both(
 
 /// Connections live longer than certificates: what was renewed in time goes on when the first certificates end.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_is_renewed_in_time_outlives_its_first_certificates_without_a_failed_request() {
+async fn a_cluster_that_is_renewed_in_time_outlives_its_first_certificates() {
     let mut test = layout();
     let authority = Authority::open(&test.path("ca")).expect("the CA");
     let end = now() + 75;

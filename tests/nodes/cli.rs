@@ -193,7 +193,7 @@ fn usage_errors_exit_with_2_and_help_with_0() {
 
 /// See `src/mutation.rs`: in any other build than one for that, the variable is nobody's.
 #[test]
-fn a_build_that_can_break_its_rules_says_so_and_no_other_heeds_the_variable() {
+fn only_a_build_with_mutations_obeys_the_mutation_variable() {
     for named in Mutation::ALL.map(Mutation::name).into_iter().chain(["nonsense"]) {
         let mut command = Command::new(program());
         let output = command.arg("--version").env(mutation::VARIABLE, named).output().unwrap();
@@ -219,7 +219,7 @@ fn the_environment_stands_in_for_flags() {
 }
 
 #[test]
-fn a_receipt_that_is_none_is_bad_input() {
+fn a_malformed_receipt_is_bad_input() {
     let world = World::new();
     let ca = world.path("ca/ca.crt");
     let too_long = vec![b' '; 300_000];

@@ -55,7 +55,7 @@ async fn start_with_clone(test: &mut TestCluster, nodes: &[NodeId]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clone_gets_no_votes_and_one_that_cannot_be_called_does_not_stay_the_leader() {
+async fn a_clone_gets_no_votes_while_its_original_runs() {
     let mut test = three_of(4, "").await;
     let mut kept = escrow(&test, &ALL, 1, 1).await;
     start_with_clone(&mut test, &[2, 4, 1, 3]).await;

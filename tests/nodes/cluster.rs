@@ -100,7 +100,7 @@ async fn a_cluster_killed_whole_and_restarted_has_every_acknowledged_key() {
 
 /// P2: two of three down.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_an_escrow_ends_with_75_within_its_deadline_and_stores_nothing() {
+async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
     let mut test = three_nodes().await;
     let survivor = test.leader().await;
     let known = deposit(1);
@@ -175,7 +175,7 @@ async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
 
 /// P3: a follower takes an escrow and shows its own write, whichever node leads.
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_takes_any_request_and_a_quorum_read_anywhere_sees_what_was_acknowledged() {
+async fn a_quorum_read_at_any_node_sees_an_acknowledged_write() {
     let test = three_nodes().await;
     for (n, node) in (100..).zip(ALL) {
         let receipt = test.client("importer", &[node]).escrow(&deposit(n)).await.expect("any node takes it");
@@ -193,7 +193,7 @@ async fn any_node_takes_any_request_and_a_quorum_read_anywhere_sees_what_was_ack
 
 /// P2: the same request again is the same record; another secret under the same id is refused (P8).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_makes_no_second_record_and_nothing_acknowledged_is_overwritten() {
+async fn a_repeated_escrow_neither_duplicates_nor_overwrites_a_key() {
     let test = three_nodes().await;
     let importer = test.client("importer", &ALL);
     let first = importer.escrow(&deposit(7)).await.expect("kept");
@@ -369,7 +369,7 @@ async fn a_cluster_restarted_one_by_one_keeps_serving_and_agrees() {
 /// Followers proxy, never redirect: whoever speaks to one node only, and never tries again, has its write done and its
 /// answer from that node. A client that follows a redirect may make a lookup of a write (seen with Crypt and curl).
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_does_what_it_is_asked_itself_and_sends_nobody_elsewhere() {
+async fn a_follower_forwards_requests_and_never_redirects() {
     let test = three_nodes().await;
     for (n, node) in (1..).zip(ALL) {
         let importer = test.channel("importer", node).await;
@@ -407,7 +407,7 @@ fn escrow_request(n: u64) -> EscrowRequest {
 /// etcd 3.5.0 to 3.5.2 kept how far it had applied apart from what it had applied. Here a node is killed with kill -9 under
 /// load, and what is on its disk is, row by row, a replay of its log up to where its base says that it stands.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_base_of_a_node_killed_under_load_is_a_replay_of_its_log() {
+async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
     let mut test = three_nodes().await;
     let load = Load::start(&test, 4).with_readers(&test, &ALL);
     let node = test.leader().await;

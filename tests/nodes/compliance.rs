@@ -96,7 +96,7 @@ fn csv_of(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_a_node_down_uploads_and_reports_go_on_and_every_node_makes_the_same_ones() {
+async fn uploads_and_reports_continue_with_a_node_down() {
     let mut test = cluster().await;
     let importer = test.client("importer", &ALL);
     for n in 1..=4 {
@@ -368,7 +368,7 @@ async fn an_exemption_is_asked_for_granted_until_a_date_and_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_policy_judges_every_machine_anew() {
+async fn a_changed_policy_evaluates_every_machine_again() {
     let test = cluster().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     put(&test, &ALL, &document(1, &before()));
@@ -400,7 +400,7 @@ async fn a_changed_policy_judges_every_machine_anew() {
 
 /// What is found of a machine can be so much that, once for each volume, it would be more than a message takes.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_known_of_one_machine_fits_one_message_however_much_it_is() {
+async fn the_details_of_one_machine_always_fit_in_one_message() {
     const VOLUMES: u64 = 64;
     const MESSAGE_MAX_BYTES: usize = 4 * 1024 * 1024;
     let test = cluster().await;
@@ -441,7 +441,7 @@ async fn what_is_known_of_one_machine_fits_one_message_however_much_it_is() {
 
 /// While a member runs an older release, or is held back: that passes, and so is not what a caller is to give up over.
 #[tokio::test(flavor = "multi_thread")]
-async fn below_its_feature_level_compliance_is_not_there_yet() {
+async fn compliance_is_unavailable_below_its_feature_level() {
     let test = three_nodes_with("[upgrade]\nhold_feature_level = 3\n").await;
     let document = document(1, &before()).to_string();
     let own = document.replace("PC-00001", "PC-0001");

@@ -194,7 +194,7 @@ fn every_setting_of_a_released_agent_is_taken() {
 }
 
 #[test]
-fn each_thing_that_is_wrong_is_refused_before_a_socket_opens() {
+fn each_mistake_is_refused_before_a_socket_opens() {
     let world = World::new();
     for (flags, expected) in [
         (&["nonsense=1"][..], "nonsense: no such field (--set)"),
@@ -250,7 +250,7 @@ fn private_keys_that_others_may_read_are_refused() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once_and_where_it_was_said() {
+fn all_mistakes_are_reported_at_once_with_their_sources() {
     let world = World::new();
     world.write("[typo]\nx = 1\n[raft]\nheartbeat_ms = 1\n");
     let environment = [("STRONGROOM_NODE__LISTEN__PEER", "nowhere")];
@@ -281,7 +281,7 @@ fn everything_that_is_wrong_is_said_at_once_and_where_it_was_said() {
 }
 
 #[test]
-fn the_disk_of_another_node_or_of_a_newer_release_or_without_its_identity_is_refused() {
+fn a_data_directory_that_does_not_match_the_node_is_refused() {
     let world = World::new();
     world.succeed(&["init", "--config", "node.toml", "--offline-identity-out", "offline"]);
     let check = world.succeed(&["server", "--check", "--config", "node.toml"]);
@@ -318,7 +318,7 @@ fn the_disk_of_another_node_or_of_a_newer_release_or_without_its_identity_is_ref
 
 /// Releases before took it without a word, so it is no reason not to start.
 #[test]
-fn a_reveal_that_does_not_outlast_an_election_is_said_when_the_node_starts() {
+fn a_quorum_timeout_shorter_than_an_election_is_reported_at_startup() {
     let world = World::new();
     // What ends the node once it has said so.
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -60,7 +60,7 @@ async fn every_acknowledged_escrow_is_proven_by_every_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_a_key_and_one_that_never_heard_of_it_are_told_apart_without_a_quorum() {
+async fn without_a_quorum_custody_shows_which_nodes_have_a_key() {
     let mut test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -86,7 +86,7 @@ async fn a_node_that_has_a_key_and_one_that_never_heard_of_it_are_told_apart_wit
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secret_is_compared_with_the_kept_one_at_every_node_and_few_wrong_ones_are() {
+async fn custody_compares_a_secret_at_every_node_and_limits_wrong_guesses() {
     let test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     let id = key(1).to_string();
@@ -159,7 +159,7 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tries_to_open_all_it_keeps_and_raises_an_alarm_over_what_does_not() {
+async fn every_node_raises_an_alarm_for_a_key_that_it_cannot_decrypt() {
     let mut test = three_nodes().await;
     let importer = test.client("importer", &ALL);
     for n in 1..=5 {

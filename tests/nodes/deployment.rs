@@ -188,7 +188,7 @@ fn assert_mounts_its_own_pair(pod: &Yaml, container: &Yaml, index: usize) {
 }
 
 #[test]
-fn the_kubernetes_pods_are_nodes_of_one_cluster_and_the_first_is_the_one_that_was_initialised() {
+fn the_kubernetes_pods_are_nodes_of_one_cluster() {
     let (common, all) = (documents("kubernetes/config.yaml"), documents("kubernetes/strongroom.yaml"));
     let map = of_kind(&common, "ConfigMap");
     let set = of_kind(&all, "StatefulSet");
@@ -223,7 +223,7 @@ fn the_kubernetes_pods_are_nodes_of_one_cluster_and_the_first_is_the_one_that_wa
 }
 
 #[test]
-fn what_the_kubernetes_files_say_of_each_other_fits() {
+fn the_kubernetes_files_agree_with_each_other() {
     let (common, all) = (documents("kubernetes/config.yaml"), documents("kubernetes/strongroom.yaml"));
     let map = of_kind(&common, "ConfigMap");
     let spec = &of_kind(&all, "StatefulSet")["spec"];
@@ -440,7 +440,7 @@ impl Drop for Stuck {
 
 /// sd_notify(3): without EXTEND_TIMEOUT_USEC it is killed after TimeoutStartSec, and has to begin anew.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_manager_is_asked_for_time_as_long_as_a_node_that_starts_writes_something() {
+async fn a_starting_node_extends_its_timeout_while_it_makes_progress() {
     /// Longer than from one look of the node to the next.
     const SILENCE: Duration = Duration::from_secs(5);
     let dir = tempfile::tempdir().unwrap();

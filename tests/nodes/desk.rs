@@ -178,7 +178,7 @@ async fn limits_hold_when_one_person_asks_on_every_node_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_is_anothers_and_is_used_once_whatever_nodes_are_asked() {
+async fn an_approval_needs_another_person_and_works_once_across_nodes() {
     let desk = Desk::new().await;
     let key = desk.escrow(1).await.key_id;
     let machine = deposit(1).machine;

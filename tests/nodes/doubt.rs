@@ -37,7 +37,7 @@ async fn assert_whole(test: &TestCluster, kept: &[Kept]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged() {
+async fn a_voter_that_lost_its_log_elects_no_node_that_lacks_its_entries() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
@@ -68,7 +68,7 @@ async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_that_were_not_mounted_are_whole_when_they_are() {
+async fn a_start_with_unmounted_logs_loses_nothing() {
     let mut test = three_nodes().await;
     let kept = escrow(&test, &ALL, 1, 5).await;
     let logs = ALL.map(|node| log_of(&test, node));
@@ -99,7 +99,7 @@ async fn logs_that_were_not_mounted_are_whole_when_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_lost_the_end_of_its_log_is_filled_again_and_counts() {
+async fn a_follower_that_lost_the_end_of_its_log_recovers() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 25).await;
     let leader = test.leader().await;
@@ -140,7 +140,7 @@ async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_an_older_copy_and_an_absent_node_voted_away_come_back_with_the_node_that_has_them() {
+async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
@@ -193,7 +193,7 @@ async fn keys_that_an_older_copy_and_an_absent_node_voted_away_come_back_with_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_is_put_back_to_an_older_copy_is_told_and_filled_again() {
+async fn a_rolled_back_follower_is_detected_and_recovers() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;

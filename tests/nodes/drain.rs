@@ -112,7 +112,7 @@ impl Drop for Alone {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_never_ends_holds_a_stopping_node_up_no_longer_than_was_configured() {
+async fn a_hanging_request_delays_shutdown_only_until_the_timeout() {
     let mut node = Alone::start("[limits]\ndrain_timeout_ms = 700\n", &[]).await;
     node.leads().await;
     let request = open_request(&node.cluster, 1).await;
@@ -142,7 +142,7 @@ async fn a_second_signal_ends_a_stopping_node_at_once_and_in_order() {
 
 /// What systemd expects of `Type=notify`, sd_notify(3).
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_manager_is_told_when_the_node_serves_that_it_lives_and_that_it_stops() {
+async fn the_service_manager_is_notified_of_each_state_of_the_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");

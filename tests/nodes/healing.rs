@@ -126,7 +126,7 @@ async fn cluster_with_a_damaged_follower(unnoticed: bool) -> (TestCluster, NodeI
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_differs_is_quarantined_repairs_itself_and_serves_again_under_load() {
+async fn a_diverged_node_repairs_itself_under_load() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let load = Load::start(&test, 4);
     load.progress(20).await;
@@ -180,7 +180,7 @@ async fn rows_that_changed_on_the_disk_are_found_by_the_scrub_and_repaired() {
 
 /// P4: what is left is served, damaged or not, until there is somebody to repair it from.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_whose_rows_are_damaged_goes_on_serving_and_is_repaired_when_the_others_return() {
+async fn a_damaged_lone_survivor_serves_until_it_can_be_repaired() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(false).await;
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != damaged).collect();
     for id in &others {
@@ -324,7 +324,7 @@ async fn a_leader_that_differs_hands_over_and_no_acknowledged_key_is_lost() {
 
 /// A divergence that stops the node at an entry, at this start and at every other.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_apply_an_entry_to_its_state_takes_another_when_it_is_started_again() {
+async fn a_node_that_cannot_apply_an_entry_replaces_its_state_after_a_restart() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != damaged).collect();
     // Escrowed once more under no name, it is found by its fingerprint, which on one node leads to no key.
@@ -394,7 +394,7 @@ async fn a_node_whose_database_cannot_be_opened_rebuilds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_base_and_snapshots_with_a_purged_log_fetches_its_state() {
+async fn a_node_that_lost_database_and_snapshots_fetches_its_state() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
     let lost = a_follower(&test).await;
     let load = Load::start(&test, 16);

@@ -134,7 +134,7 @@ fn counts(output: &Output) -> [u64; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_import_goes_on_over_the_loss_of_the_leader_and_of_its_own_node_and_again_keeps_nothing_twice() {
+async fn an_import_survives_killed_nodes_without_duplicates() {
     const PART: u64 = 300;
     let mut test = bulk_cluster().await;
     let leader = test.leader().await;
@@ -231,7 +231,7 @@ fn spoilt_files(test: &TestCluster) -> [String; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_asks_nobody_and_whoever_may_not_import_changes_nothing() {
+async fn a_dry_run_or_a_denied_import_changes_nothing() {
     let test = bulk_cluster().await;
     let mut written = Written::default();
     let [csv, ldif] = spoilt_files(&test);
@@ -288,7 +288,7 @@ async fn assert_reported(test: &TestCluster, report: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_in_a_file_is_told_by_its_line_and_no_secret_is_written_anywhere() {
+async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
     let mut test = bulk_cluster().await;
     let mut written = Written::default();
     let [csv, ldif] = spoilt_files(&test);
@@ -347,7 +347,7 @@ async fn what_is_wrong_in_a_file_is_told_by_its_line_and_no_secret_is_written_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_cannot_be_read_and_the_library_call() {
+async fn unreadable_files_are_refused_and_the_library_imports_in_bulk() {
     let test = bulk_cluster().await;
     let path = |name: &str| test.dir.path().join(name).to_str().expect("UTF-8").to_owned();
     std::fs::write(path("other.csv"), "room,secret\nPC-1,hunter2\n").expect("written");
@@ -424,7 +424,7 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
 /// A node that is held still while the data key is rotated seals what waits in it with the old one; whole batches of it
 /// are sealed again, which the importer does not notice.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lagging_node_seals_with_an_old_data_key_is_sealed_again() {
+async fn keys_that_a_lagging_node_seals_with_an_old_data_key_are_resealed() {
     const PART: u64 = 500;
     const ROUNDS: u64 = 8;
     let test = bulk_cluster().await;
@@ -472,7 +472,7 @@ fn computer(test: &TestCluster, machine: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machines_of_a_table_are_known_before_they_report_and_change_nothing_that_a_device_says() {
+async fn imported_machines_never_override_what_a_device_reports() {
     const MACHINES: u64 = 1_000;
     let mut test = bulk_cluster().await;
     let path = test.dir.path().join("machines.csv");

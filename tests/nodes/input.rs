@@ -212,7 +212,7 @@ fn assert_field(answer: Result<(), Status>, field: &str) {
 
 /// gRPC health and reflection, for balancers and people with grpcurl; and the admin port, which needs no certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_its_health_and_its_services() {
+async fn a_node_reports_its_health_and_its_services() {
     use tonic_health::pb::health_check_response::ServingStatus;
     use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
     use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;

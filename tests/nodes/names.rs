@@ -12,7 +12,7 @@ use strongroom::proto::{FindRequest, ReadAuditRequest};
 const HOLD: &str = "[upgrade]\nhold_feature_level = 6\n";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machines_that_an_older_release_kept_under_two_names_are_joined_and_all_their_keys_open() {
+async fn a_machine_stored_under_two_names_is_merged_with_all_its_keys() {
     let mut test = three_nodes_with(HOLD).await;
     let names = ["PC-0700", "pc-0700", "Pc-0700.corp.example"];
     let importer = test.client("importer", &ALL);

@@ -377,7 +377,7 @@ async fn knock_without_tls(test: &TestCluster, node: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_conform_count_what_happened_and_are_all_that_dashboards_and_alerts_name() {
+async fn metrics_are_well_formed_accurate_and_complete() {
     let test = three_nodes().await;
     traffic(&test).await;
     knock_without_tls(&test, 1).await;
@@ -456,7 +456,7 @@ async fn wait_logged(test: &TestCluster, node: NodeId, request_id: &str, message
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_found_in_the_logs_of_every_node_it_passed_by_the_id_its_caller_was_told() {
+async fn a_request_id_appears_in_the_log_of_every_node_that_it_passed() {
     let test = three_nodes().await;
     let leader = test.leader().await;
     let follower = ALL.into_iter().find(|id| *id != leader).expect("three nodes");
@@ -523,7 +523,7 @@ fn warnings(status: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_and_readiness_say_what_is_wrong_while_nodes_go_away_and_come_back() {
+async fn status_and_readiness_follow_nodes_that_fail_and_return() {
     let mut test = three_nodes().await;
     let leader = test.leader().await;
     let followers: Vec<_> = ALL.into_iter().filter(|id| *id != leader).collect();

@@ -120,7 +120,7 @@ fn the_first_key_of_the_readme_comes_back() {
 }
 
 #[test]
-fn the_tour_runs_as_it_stands() {
+fn the_tour_runs_unchanged() {
     let tour = Tour::run(&["docs/tour.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
     for expected in ["the receipt holds", "exit code 4", "1 of 3 voters away", "tolerates 1 failure"] {

@@ -149,7 +149,7 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_of_three_goes_on_as_a_new_cluster_and_the_dead_cannot_return() {
+async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
     let mut test = cluster_of(&[1, 2, 3], 5).await;
     let acknowledged = escrow(&test, &ALL, 1, 20).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -347,7 +347,7 @@ async fn a_wrong_directory_is_not_made_into_a_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_put_itself_aside_or_was_removed_is_nothing_to_go_on_from() {
+async fn a_quarantined_or_removed_node_cannot_recover_the_cluster() {
     let mut test = cluster_of(&[1], 1).await;
     let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");

@@ -123,7 +123,7 @@ async fn is_known(client: &Client, n: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_whose_node_is_killed_go_on_at_another_with_nothing_lost_and_nothing_twice() {
+async fn uploads_whose_node_is_killed_fail_over_without_loss_or_duplicates() {
     let mut test = cluster().await;
     let leader = test.leader().await;
     let others: Vec<NodeId> = ALL.into_iter().filter(|id| *id != leader).collect();
@@ -167,7 +167,7 @@ async fn uploads_whose_node_is_killed_go_on_at_another_with_nothing_lost_and_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_finishes_its_reports_and_one_that_is_killed_says_by_their_end_that_it_did_not() {
+async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
     let mut test = loaded().await;
     let mut report = begun(&test.client("officer", &[1])).await;
     let pid = test.cluster.pid(1).expect("it runs");
@@ -198,7 +198,7 @@ async fn a_node_that_stops_finishes_its_reports_and_one_that_is_killed_says_by_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_that_a_node_cannot_make_is_made_by_the_next_and_if_none_can_it_says_why() {
+async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
     let test = cluster().await;
     let outcomes = test.client("importer", &ALL).put_compliance_many(&documents(3)).await;
     assert_all_taken(&outcomes.expect("taken"), 3);
@@ -245,7 +245,7 @@ async fn open_stream(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn places_are_few_and_who_finds_none_goes_to_another_node() {
+async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let test = loaded().await;
     let (one, both) = (test.client("officer", &[1]), test.client("officer", &[1, 2]));
     let mut reports = Vec::new();
@@ -303,7 +303,7 @@ async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere()
 
 /// A disk with room enough, until it has none.
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_full_disk_no_report_is_made_and_escrows_go_on_until_there_is_room_again() {
+async fn a_full_disk_stops_reports_but_not_escrows() {
     const MIB: u64 = 1 << 20;
     let mut test = cluster().await;
     test.cluster.kill(1).await.expect("killed");

@@ -308,7 +308,7 @@ async fn a_rotation_by_command_line() {
 /// P5 and P8 for every state a key can be in, sealed anew meanwhile: what a lone survivor shows is what was escrowed, and its
 /// receipts name the entries of the journal that come on record later.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_keys_of_every_state_are_shown_and_their_receipts_name_what_comes_on_record() {
+async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     let mut test = desk_cluster().await;
     let agent = test.client("agent-PC-0001", &ALL);
     let first = agent.escrow(&password(1, false)).await.expect("kept").key_id;

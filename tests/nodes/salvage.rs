@@ -52,7 +52,7 @@ fn ids(lacking: &Value, outcome: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_a_recovered_cluster_lacks_come_back_from_the_disk_of_a_node_that_was_left_behind() {
+async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let mut test = three_nodes().await;
     let kept = escrow(&test, &ALL, 1, 5).await;
     test.cluster.wait_settled(&ALL).await.expect("all have them");
@@ -127,7 +127,7 @@ async fn one_node() -> TestCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_disk_of_this_cluster_is_refused_and_left_as_it_is() {
+async fn a_disk_that_is_not_from_this_cluster_is_refused_unchanged() {
     let (test, mut other) = (one_node().await, one_node().await);
     let (disk, identity) = (data(&test, 1), test.cluster.layout().offline_identity());
     refused(&salvage(&test, "officer", &disk, &identity, &[]), 5, &["in use by another process"]);

@@ -69,7 +69,7 @@ async fn assert_serves_nobody(test: &TestCluster, node: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_nodes_that_return_after_a_restore_serve_nobody_and_hand_over_keys_and_reveals() {
+async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
     let mut test = three_nodes_with("[recovery]\nquorum_timeout_ms = 500\n").await;
     let mut kept = back_up(&test).await;
     let desk = test.client("helpdesk-advanced", &[2]);
@@ -131,7 +131,7 @@ async fn old_nodes_that_return_after_a_restore_serve_nobody_and_hand_over_keys_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_three_restores_that_could_not_see_each_other_one_goes_on_with_every_key() {
+async fn three_isolated_restores_end_as_one_cluster_with_every_key() {
     let mut test = three_nodes().await;
     let mut kept = back_up(&test).await;
     lose_all(&mut test).await;
@@ -166,7 +166,7 @@ async fn of_three_restores_that_could_not_see_each_other_one_goes_on_with_every_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_reach_both_clusters_write_to_the_successor_and_an_agent_escrows_again() {
+async fn clients_that_reach_both_clusters_write_to_the_successor() {
     let mut test = laid_out(&plan(""));
     let network = Network::between(test.cluster.layout());
     test.cluster.form().await.expect("formed");

@@ -29,7 +29,7 @@ fn reconfigure(test: &TestCluster, node: NodeId, from: &str, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_feature_level_rises_by_itself_once_the_last_node_of_a_rolling_upgrade_supports_it() {
+async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
     let mut test = three_nodes_with(HOLD).await;
     let remove = ["member", "remove", "3", "--any-voter-count"];
     let (code, error) = failure(&test.strongroom("operator", &ALL, &remove));
@@ -230,7 +230,7 @@ async fn a_log_with_entries_of_a_newer_format_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_of_a_newer_format_is_refused_and_not_set_aside() {
+async fn a_database_of_a_newer_format_is_refused_and_not_set_aside() {
     let mut stopped = Stopped::new().await;
     let base = stopped.data.join("base");
     let number = fs::read_to_string(base.join("current")).expect("a base is in use");

@@ -41,7 +41,7 @@ async fn escrow(test: &TestCluster, nodes: &[NodeId], keys: std::ops::Range<u64>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_that_restarted_finds_and_reveals_and_each_is_on_record_once_in_the_new_cluster() {
+async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
     let mut test = three_of(5, "").await;
     escrow(&test, &ALL, 1..5).await;
     let status = test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -224,7 +224,7 @@ async fn partition(test: &mut TestCluster, seed: u64, asked: &mut Asked) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn over_partitions_and_crashes_no_reveal_is_without_a_record_and_none_has_two() {
+async fn every_reveal_is_audited_once_across_partitions_and_crashes() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..5).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -252,7 +252,7 @@ async fn over_partitions_and_crashes_no_reveal_is_without_a_record_and_none_has_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_takes_nothing_means_no_reveal() {
+async fn an_unwritable_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -304,7 +304,7 @@ async fn a_journal_that_takes_nothing_means_no_reveal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_under_the_journal_means_no_reveal_until_there_is_room() {
+async fn a_full_disk_under_the_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -347,7 +347,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal_until_there_is_room() {
 
 /// The journal goes back to how it was, and numbers what it takes next as it numbered what it has forgotten.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_was_put_back_to_an_older_copy_loses_no_reveal_and_ends() {
+async fn a_rolled_back_journal_loses_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -465,7 +465,7 @@ async fn power_cut(test: &mut TestCluster, node: NodeId) {
 
 /// Asked for, granted by another and used once at the only node that is left, which dies after each step.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_has_a_reveal_approved_by_another_person_once_and_all_of_it_is_on_record_once() {
+async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..2).await;
     set_policy(&test, &ALL, r#"{"without_quorum": "approve"}"#).await;
@@ -571,7 +571,7 @@ async fn five_nodes() -> TestCluster {
 
 /// The one that was told is removed as well before it can say so; then it is all that has the reveal.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_hands_over_what_a_lost_one_had_told_it() {
+async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let mut test = five_nodes().await;
     test.cluster.wait_settled(&FIVE).await.expect("all have it");
     let rest = [1, 2, 3];
@@ -614,7 +614,7 @@ async fn a_removed_node_hands_over_what_a_lost_one_had_told_it() {
 
 /// Five voters, of which two are left; one of those reveals, tells the other, and is lost for ever.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lost_node_had_told_comes_on_record_without_it_and_once_if_it_comes_back_after_all() {
+async fn reveals_of_a_lost_node_are_audited_once_even_if_it_returns() {
     let mut test = five_nodes().await;
     let marked = format!(r#"{{"approval": {{"machines": ["{}"]}}}}"#, deposit(2).machine);
     set_policy(&test, &FIVE, &marked).await;
@@ -665,7 +665,7 @@ async fn what_a_lost_node_had_told_comes_on_record_without_it_and_once_if_it_com
 
 /// Cut off, asked, killed, and replaced meanwhile: it belongs to nothing any more when it comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_replaced_while_it_was_cut_off_hands_its_journal_over_even_if_it_is_quarantined() {
+async fn a_replaced_node_hands_over_its_journal_even_in_quarantine() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");

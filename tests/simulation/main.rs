@@ -128,12 +128,12 @@ const REPEATED_SEEDS: u64 = 4;
 const THREADS: u64 = 2;
 
 #[test]
-fn whatever_fails_nothing_acknowledged_is_lost_and_everything_heals() {
+fn nothing_acknowledged_is_lost_under_any_faults() {
     hold(SEEDS, &HAPPENS, |seed, watched| run(seed, None, watched));
 }
 
 #[test]
-fn whichever_disks_come_back_older_no_acknowledged_key_is_missing_that_is_on_any_disk() {
+fn rolled_back_disks_lose_no_key_that_any_disk_still_has() {
     hold(SEEDS_OF_OLDER_DISKS, &HAPPENS_WITH_OLDER_DISKS, |seed, watched| {
         run_as(seed, None, watched, async |world, clients| older::whole(&world, &clients).await)
     });
@@ -168,7 +168,7 @@ fn hold(seeds: u64, happens: &[&str], run: impl Fn(u64, Watched) -> Outcome + Sy
 }
 
 #[test]
-fn a_seed_tells_everything_that_happens() {
+fn the_same_seed_gives_the_same_run() {
     for seed in 1..=REPEATED_SEEDS {
         let once = run(seed, None, Watched::Recorded);
         let twice = run(seed, None, Watched::Recorded);

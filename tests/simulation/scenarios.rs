@@ -38,7 +38,7 @@ const LOOK: Duration = Duration::from_millis(20);
 /// A majority of followers commits what the leader has not on its own disk yet (Raft dissertation, §10.2.1). After a power
 /// loss the leader must not go on in its old term: it would put other entries where the committed ones are.
 #[test]
-fn a_leader_that_lost_what_its_followers_committed_does_not_lead_its_old_term() {
+fn a_leader_that_lost_committed_entries_does_not_resume_its_term() {
     assert_eq!(lose_what_followers_committed(None).broken, None);
     assert!(lose_what_followers_committed(Some(Mutation::ResumeOldTerm)).broken.is_some());
 }
@@ -95,7 +95,7 @@ fn isolate(world: &World, node: NodeId) {
 /// openraft #1802: of five voters, some ahead of the others, acknowledgements came in an order in which two were taken for
 /// a majority. Here they come in every order there is, out of joint configurations too, whose halves each need a majority.
 #[test]
-fn of_five_voters_nothing_is_acknowledged_by_fewer_than_a_majority_of_each_half() {
+fn five_voters_need_a_majority_of_each_half_of_a_joint_configuration() {
     let fair = acknowledge_oddly(None);
     assert_eq!(fair.broken, None);
     for what in ["escrows before it", "escrows in a joint configuration"] {
@@ -207,7 +207,7 @@ fn a_snapshot_over_an_uncommitted_membership_leaves_nothing_of_it() {
 /// openraft #1828: a leader that has purged all of its log, when nobody writes any more, has only its snapshot to give to
 /// who lags behind, and gives it.
 #[test]
-fn who_lags_behind_a_log_that_is_purged_whole_catches_up_without_another_write() {
+fn a_follower_behind_a_fully_purged_log_catches_up_without_a_write() {
     let outcome = run_as(SEED, None, Watched::No, async |world, clients| {
         begins_with(&world, 3);
         let (leader, raft) = world.leader().expect("it has formed");

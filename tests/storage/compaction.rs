@@ -35,7 +35,7 @@ fn current(dir: &std::path::Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing_is_lost() {
+async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), all_the_while()).await;
     for round in 0..8 {
@@ -65,7 +65,7 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_is_damaged_is_not_copied_and_the_node_goes_on_as_it_does_after_a_scrub() {
+async fn compaction_does_not_copy_a_damaged_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), StorageOptions { machine: undrained(), ..small() }).await;
     node.escrow(0, 40).await;

@@ -25,7 +25,7 @@ fn manual() -> StorageOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dropped_without_a_drain_the_state_is_replayed_from_the_log() {
+async fn unflushed_state_is_replayed_from_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 50).await;
@@ -35,7 +35,7 @@ async fn dropped_without_a_drain_the_state_is_replayed_from_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closed_cleanly_the_base_stands_where_the_log_ends() {
+async fn after_a_clean_close_the_database_has_the_whole_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 50).await;
@@ -56,7 +56,7 @@ async fn closed_cleanly_the_base_stands_where_the_log_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_between_drain_and_snapshot_loses_nothing() {
+async fn a_crash_between_flush_and_snapshot_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 30).await;
@@ -74,7 +74,7 @@ async fn a_crash_between_drain_and_snapshot_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_base_is_moved_aside_and_rebuilt_from_snapshot_and_log() {
+async fn a_damaged_database_is_rebuilt_from_snapshot_and_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 200).await;
@@ -147,7 +147,7 @@ fn remove_database(base: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_applied_is_kept_where_the_log_has_lost_it() {
+async fn applied_state_is_kept_when_the_log_has_lost_its_entries() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
@@ -183,7 +183,7 @@ async fn what_was_applied_is_kept_where_the_log_has_lost_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_is() {
+async fn only_a_log_that_lost_acknowledged_data_makes_a_node_recovering() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     let vote = |term| StoredVote { term, committed: true, node: 1 };
@@ -231,7 +231,7 @@ async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_base_and_snapshot_a_purged_log_is_refused() {
+async fn without_database_and_snapshot_a_purged_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
@@ -246,7 +246,7 @@ async fn without_base_and_snapshot_a_purged_log_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_nothing_could_replace_is_not_moved_aside() {
+async fn a_database_that_cannot_be_rebuilt_is_not_moved_aside() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
@@ -264,7 +264,7 @@ async fn a_base_that_nothing_could_replace_is_not_moved_aside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_is_only_out_of_reach_stays_and_is_used_again() {
+async fn a_temporarily_inaccessible_database_is_used_again() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
@@ -304,7 +304,7 @@ async fn an_entry_that_does_not_follow_the_last_one_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_changed_behind_our_back_are_found_by_a_scrub_and_healed_by_reopening() {
+async fn rows_changed_on_disk_are_found_by_a_scrub_and_healed_by_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
@@ -368,7 +368,7 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn applying_waits_while_the_overlay_is_full() {
+async fn applying_waits_while_the_memtable_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let machine =
         MachineOptions { overlay_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };

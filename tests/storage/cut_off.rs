@@ -30,7 +30,7 @@ fn kept(dir: &std::path::Path) -> Vec<KeyId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_kept_before_their_entries_are_cut_off_and_a_disk_that_takes_none_keeps_the_entries() {
+async fn entries_are_truncated_only_after_their_keys_are_saved() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), small()).await;
     node.escrow(0, 3).await;
@@ -70,7 +70,7 @@ async fn keys_are_kept_before_a_snapshot_replaces_their_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_oldest_file_gives_way_at_the_bound() {
+async fn the_oldest_file_is_deleted_at_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::begin(dir.path(), small()).await;
     let (first, folder) = (node.storage.log.state().unwrap().last.map(log_id), dir.path().join("cut-off"));
@@ -88,7 +88,7 @@ async fn the_oldest_file_gives_way_at_the_bound() {
 
 /// A missing, emptied or damaged file of the log hides no entry of the others.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_is_read_past_each_of_its_files() {
+async fn a_damaged_log_file_hides_no_entry_of_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), small()).await;
     node.escrow(0, 90).await;

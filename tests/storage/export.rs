@@ -207,7 +207,7 @@ impl RowSink for Writing {
 
 /// With little memory for rows as they were, and with enough.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_base_is_written_on_during_an_export_which_does_not_see_it() {
+async fn an_export_does_not_see_concurrent_writes_to_the_database() {
     for undo_max_bytes in [1, 4_000, usize::MAX] {
         let dir = tempfile::tempdir().unwrap();
         let scan_limits = ScanLimits { slice_max_rows: 5, undo_max_bytes, ..ScanLimits::default() };
@@ -243,7 +243,7 @@ fn report(machine: u64, at: u64, conversion: &str) -> MachineReport {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_spooled_of_each_machine_is_what_is_kept_of_it_but_for_secrets() {
+async fn the_spool_has_everything_about_a_machine_except_secrets() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     let raise = Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED);
@@ -304,7 +304,7 @@ async fn what_is_spooled_of_each_machine_is_what_is_kept_of_it_but_for_secrets()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spool_past_its_bytes_ends_the_report_and_leaves_nothing() {
+async fn a_spool_over_its_size_limit_ends_the_report_and_leaves_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 50).await;

@@ -42,7 +42,7 @@ async fn append(log: &Log, index: u64) {
 
 /// etcd #14370, hiqlite.
 #[tokio::test]
-async fn an_entry_that_the_log_says_is_on_the_disk_is_there_after_a_power_cut() {
+async fn an_acknowledged_log_entry_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let log = Log::open(&root, &LogOptions::default()).unwrap();
     for index in 1..=40 {
@@ -58,7 +58,7 @@ async fn an_entry_that_the_log_says_is_on_the_disk_is_there_after_a_power_cut() 
 }
 
 #[tokio::test]
-async fn a_vote_that_was_given_is_there_after_a_power_cut() {
+async fn a_granted_vote_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let log = Log::open(&root, &LogOptions::default()).unwrap();
     let vote = StoredVote { term: 3, committed: false, node: 2 };
@@ -70,7 +70,7 @@ async fn a_vote_that_was_given_is_there_after_a_power_cut() {
 }
 
 #[test]
-fn what_is_in_the_journal_of_reveals_is_there_after_a_power_cut() {
+fn a_journaled_reveal_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let journal = Journal::open(&root).unwrap();
     let appended = journal.append::<(), JournalError>(|_| Ok(Ok(JournalEvent::Reveal(reveal()))));
@@ -98,7 +98,7 @@ fn reveal() -> DegradedReveal {
 
 /// The log is purged on the strength of the snapshot alone: the base was never synced.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
+async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let options = || StorageOptions { machine: undrained(), ..small() };
     let mut node = Node::begin(&root, options()).await;
@@ -119,7 +119,7 @@ async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
 
 /// A full disk stops the run halfway. The kernel may have written sled's file by then, or not.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
+async fn a_power_cut_during_a_large_flush_loses_nothing() {
     const ROW_BYTES: u64 = 4_096;
     const KEYS: u64 = 1_500;
     for is_written in [false, true] {

@@ -37,7 +37,7 @@ async fn replace(node: &Node, file: SnapshotFile) -> Result<(), StoreError> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replaced_state_stands_where_the_old_one_stood_and_goes_on_from_there() {
+async fn a_replaced_state_continues_from_the_position_of_the_old_one() {
     let (dir, mut node, file) = node_and_file(100).await;
     // An own snapshot of the wrong state, newer than the peer's: it must not be taken again.
     let own = node.storage.machine.snapshot().await.unwrap();
@@ -107,7 +107,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
 
 /// A node that differs again and again would else never cut its log.
 #[tokio::test(flavor = "multi_thread")]
-async fn in_quarantine_only_a_peers_snapshot_stands_in_for_one_of_the_own_rows() {
+async fn a_quarantined_node_uses_a_peers_snapshot_instead_of_building_one() {
     let (_dir, node, file) = node_and_file(100).await;
     let quarantine = Quarantine { cause: Cause::Differs, index: 100, since_ms: 1, stage: Stage::Waiting };
     node.storage.quarantine.set(quarantine).unwrap();
@@ -132,7 +132,7 @@ async fn in_quarantine_only_a_peers_snapshot_stands_in_for_one_of_the_own_rows()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_of_a_node_in_quarantine_is_weighed_and_bounded() {
+async fn the_log_of_a_quarantined_node_is_bounded() {
     let (_dir, mut node, file) = node_and_file(100).await;
     assert_eq!(node.storage.held_log().unwrap(), None, "a node that is well cuts its log");
     let quarantine = Quarantine { cause: Cause::Scrub, index: 100, since_ms: 1, stage: Stage::Waiting };

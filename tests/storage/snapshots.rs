@@ -238,7 +238,7 @@ async fn a_reader_that_holds_a_snapshot_back_delays_it_and_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_no_snapshot_can_be_written_the_one_before_stays_and_entries_are_applied() {
+async fn a_failed_snapshot_keeps_the_previous_one_and_blocks_no_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = node_with(dir.path(), 20).await;
     let first = node.storage.machine.snapshot().await.unwrap();
@@ -256,7 +256,7 @@ async fn where_no_snapshot_can_be_written_the_one_before_stays_and_entries_are_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_refused_where_its_base_would_not_fit_beside_it() {
+async fn a_snapshot_is_refused_without_disk_space_for_its_database() {
     let dir = tempfile::tempdir().unwrap();
     let snapshots = Snapshots::open(dir.path()).unwrap();
     let half = snapshots.free_bytes().unwrap() / 2;
@@ -348,7 +348,7 @@ async fn an_uncommitted_tail_of_another_term_yields_to_an_installed_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn before_a_snapshot_the_log_is_kept_by_entries_and_by_bytes_and_is_cut_a_chunk_at_a_time() {
+async fn the_log_before_a_snapshot_is_bounded_by_entries_and_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let node = node_with(dir.path(), 300).await;
     let storage = &node.storage;
@@ -407,7 +407,7 @@ async fn with_few_writes_and_many_restarts_the_log_is_still_truncated() {
 /// index, whatever is sealed while it drains the overlay and reads the base. One that is not would stop the node, as over
 /// a damaged base.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_written_all_the_while_is_in_no_snapshot_by_halves() {
+async fn a_snapshot_taken_under_writes_is_consistent() {
     let dir = tempfile::tempdir().unwrap();
     let scan_limits = ScanLimits { slice_max_rows: 7, rest_max: Duration::ZERO, ..ScanLimits::default() };
     let machine = MachineOptions { generation_max_bytes: 1, scan_limits, ..MachineOptions::default() };

@@ -28,7 +28,7 @@ async fn an_encryption_goes_on_with_the_same_key_from_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn taking_over_and_rotating_go_on_from_every_step_also_after_a_restart() {
+async fn takeover_and_rotation_resume_from_every_step() {
     let test = one_node().await;
     for moment in cases(moments("added cleared made escrowed tested confirmed"), 4) {
         let device = Device::certified(&test, &moment, KEY_FILE).encrypted();
@@ -67,7 +67,7 @@ async fn a_restart_during_encryption_needs_the_key_from_the_help_desk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn half_a_header_and_half_an_encryption_lose_no_data() {
+async fn a_partial_header_or_encryption_loses_no_data() {
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     device.sh("seq -f 'plaintext %.0f' 2200000 >plain; cp plain disk");

@@ -18,7 +18,7 @@ fn officer(test: &TestCluster, words: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_enrols_devices_until_it_is_revoked_and_is_good_for_nothing_else() {
+async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
     let mut test = three_nodes().await;
     let file = test.dir.path().join("fleet.key");
     let created = officer(&test, &format!("create --devices 9 --out {}", file.display()));

@@ -38,7 +38,7 @@ async fn a_person_is_asked_once_and_a_key_that_stops_opening_is_a_finding() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_keys_go_even_without_the_state_but_a_slot_that_a_user_took_stays() {
+async fn a_rotation_removes_old_keys_but_not_a_slot_that_a_user_changed() {
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     device.agent("run --once", 0);
@@ -52,7 +52,7 @@ async fn old_keys_go_even_without_the_state_but_a_slot_that_a_user_took_stays() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_of_another_machine_is_reported_and_goes_only_on_command() {
+async fn the_key_of_another_machine_is_removed_only_on_command() {
     let mut test = one_node().await;
     let [first, second] = ["LNX-1", "LNX-2"].map(|name| Device::certified(&test, name, KEY_FILE).encrypted());
     let copy = |from: &Device, name: &str, to: &Device| to.sh(&format!("cp {} .", from.path(name).display()));
@@ -111,7 +111,7 @@ async fn two_volumes_keep_their_keys_until_the_schedule_replaces_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_device_is_encrypted_only_with_room_behind_its_file_system() {
+async fn a_block_device_is_encrypted_only_with_space_behind_its_file_system() {
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     device.agent("encrypt nothing", 2);

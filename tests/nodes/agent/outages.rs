@@ -15,7 +15,7 @@ async fn until(holds: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_nothing_starts_and_nobody_is_asked_until_it_is_back() {
+async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
     let mut test = three_nodes().await;
     let [device, swapped, laptop] =
         ["LNX-1", "LNX-2", "LNX-3"].map(|name| Device::certified(&test, name, ""));

@@ -11,7 +11,7 @@ use super::*;
 use crate::membership::steps::escrow;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_sealed_audited_and_shows_a_key_only_on_record() {
+async fn a_backup_shows_a_key_only_with_an_audit_record() {
     let mut test = cluster_of(1, "").await;
     escrow(&test, &[1], 1, 3).await;
     let (first, dir) = (deposit(1), test.dir.path().to_owned());
@@ -58,7 +58,7 @@ async fn a_backup_is_sealed_audited_and_shows_a_key_only_on_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_depth_finds_the_damage_that_it_is_for() {
+async fn each_verification_depth_finds_its_kind_of_damage() {
     let test = cluster_of(1, "").await;
     escrow(&test, &[1], 1, 3).await;
     done(&test, "backup create saved");

@@ -12,7 +12,7 @@ fn hook(step: &str, node: NodeId) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_freeze_leaves_a_fresh_backup_and_moves_the_leadership_unless_all_are_frozen() {
+async fn a_freeze_makes_a_backup_and_moves_the_leadership_if_it_can() {
     let test = cluster_of(3, "").await;
     let (load, leader) = (Load::start(&test, 2), test.leader().await);
     let [frozen, free] = others(leader)[..] else { unreachable!("three nodes") };
@@ -59,7 +59,7 @@ async fn a_hook_fails_only_for_a_stranger_a_failed_backup_or_a_node_that_hangs()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_installed_script_freezes_and_thaws_a_node_and_the_packaged_example_has_a_schedule() {
+async fn the_installed_script_freezes_and_thaws_a_node() {
     let (test, shipped) = (cluster_of(1, "").await, Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster"));
     for step in ["freeze", "thaw", "freeze", "freezeFail"] {
         let mut script = without_settings(shipped.join("hooks/backup-hook"));

@@ -14,7 +14,7 @@ fn tls_of(test: &TestCluster) -> Tls {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_and_an_identity_restore_under_a_new_ca_once_the_fingerprint_is_confirmed() {
+async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
     let mut old = cluster_of(1, "").await;
     let kept = escrow(&old, &[1], 1, 2).await;
     let ours = fingerprint(tls_of(&old).trust().certificates().next().expect("a CA"));

@@ -11,7 +11,7 @@ use super::*;
 use crate::membership::steps::escrow;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_under_load_and_the_loss_of_the_leader_restores_every_key_up_to_its_index() {
+async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     let mut test = cluster_of(3, "").await;
     // More than pipe and connection hold, so that the node is still sending when the leader dies.
     let importer = test.client("importer", &ALL);
@@ -116,7 +116,7 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_that_is_killed_or_has_no_room_serves_nothing_and_can_be_repeated() {
+async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
     // The backup of a cluster in the middle of an upgrade.
     let mut test =
         laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("[upgrade]\nhold_feature_level = 4\n") });

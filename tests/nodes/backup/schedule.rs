@@ -14,7 +14,7 @@ async fn backup_after(test: &TestCluster, index: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schedule_keeps_so_many_drills_them_and_lets_the_log_be_purged() {
+async fn a_schedule_keeps_the_configured_number_of_backups() {
     let mut test =
         cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '1s'\nkeep = 2\ndrill_every = '2s'\n").await;
     let (folder, mut index) = (test.dir.path().join("node-1/kept"), 0);
@@ -54,7 +54,7 @@ async fn a_schedule_keeps_so_many_drills_them_and_lets_the_log_be_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_repeats_no_backup_and_the_data_is_skipped_only_while_there_is_a_schedule() {
+async fn a_restart_does_not_repeat_a_scheduled_backup() {
     let mut test = cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '1d'\n").await;
     let (node, tag) = (test.dir.path().join("node-1"), trail::data(&test, 1).join("CACHEDIR.TAG"));
     backup_after(&test, 0).await;
@@ -99,7 +99,7 @@ async fn a_drill_leaves_one_record_and_fails_on_a_damaged_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_was_put_back_fails_its_drill_and_keeps_the_backup_that_has_more() {
+async fn a_rolled_back_cluster_fails_its_drill_and_keeps_the_newer_backup() {
     let mut test = cluster_of(1, "[backup]\nfolder = 'kept'\nkeep = 1\n").await;
     let (data, image) = (trail::data(&test, 1), test.dir.path().join("image"));
     test.cluster.stop(1).await.expect("stopped");
@@ -124,7 +124,7 @@ async fn a_cluster_that_was_put_back_fails_its_drill_and_keeps_the_backup_that_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_does_not_open_costs_neither_the_verified_backup_nor_the_newer_keys() {
+async fn a_backup_with_an_unreadable_key_is_kept_beside_the_verified_one() {
     let test = cluster_of(3, "").await;
     let freeze = "backup hook freeze --config node-3/node.toml --timeout 120";
     done(&test, freeze);

@@ -75,7 +75,7 @@ fn chain_and_key(issued: &Issued) -> (Vec<CertificateDer<'static>>, PrivateKeyDe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_with_bad_certificates_are_refused_on_the_peer_port_and_both_ends_know_why() {
+async fn the_peer_port_refuses_callers_with_bad_certificates() {
     let mut test = layout();
     let mut callers = bad_certificates(&test);
     let ours = Authority::open(&test.path("ca")).expect("the CA");
@@ -110,7 +110,7 @@ async fn callers_with_bad_certificates_are_refused_on_the_peer_port_and_both_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_answers_in_a_nodes_place_is_refused_and_both_ends_know_why() {
+async fn a_node_refuses_a_peer_that_answers_with_a_bad_certificate() {
     let mut test = layout();
     let mut servers = bad_certificates(&test);
     let ours = Authority::open(&test.path("ca")).expect("the CA");

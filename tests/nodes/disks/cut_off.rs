@@ -13,7 +13,7 @@ use crate::membership::steps::{done, escrow};
 const COMMIT_BYTES: usize = 28;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_key_before_a_power_cut_is_exported_and_comes_back_after_raft_has_cut_it_off() {
+async fn the_last_key_before_a_power_cut_survives_log_truncation() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 3).await;
     let is_raised = |status: &StatusResponse| status.feature_level >= 12;

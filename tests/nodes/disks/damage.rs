@@ -112,7 +112,7 @@ fn file_in(folder: &Path, is_meant: impl Fn(&str) -> bool) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whichever_file_is_damaged_or_removed_every_key_that_another_holds_is_given() {
+async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     let (test, kept) = stopped_node().await;
     let (whole, disk) = (data(&test, 1), test.dir.path().join("disk"));
     let (output, expected) = export(&test, &whole);

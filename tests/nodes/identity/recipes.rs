@@ -42,7 +42,7 @@ fn install(path: &Path, script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_identity_that_is_sealed_to_a_tpm_opens_with_no_other_and_sealing_fails_without_one() {
+async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
     if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
         return eprintln!("SKIPPED: swtpm or systemd-creds is not installed");
     }

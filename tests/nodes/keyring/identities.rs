@@ -79,7 +79,7 @@ fn open(test: &TestCluster, node: NodeId, identity: &Path, more: &[&str]) -> Out
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_offline_identity_alone_opens_what_the_disk_of_any_node_holds() {
+async fn the_offline_identity_alone_opens_the_disk_of_any_node() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 20).await;
     let mut with_package = deposit(50);

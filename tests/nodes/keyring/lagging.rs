@@ -56,7 +56,7 @@ async fn removed_behind_its_back(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lagging_member_seals_after_a_removal_the_removed_node_cannot_open() {
+async fn a_removed_node_cannot_open_keys_that_a_lagging_member_seals() {
     let leavers: [NodeId; 3] = [4, 5, 6];
     let mut test = three_of(6, "").await;
     removal_allowed(&test, &ALL).await;

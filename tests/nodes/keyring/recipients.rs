@@ -118,7 +118,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_officers_replace_the_offline_identity_and_the_old_one_opens_no_later_backup() {
+async fn a_replaced_offline_identity_opens_no_later_backup() {
     let site = Site::new().await;
     escrow(&site.test, &[1], 1, 2).await;
     let first_file = site.test.cluster.layout().offline_identity();

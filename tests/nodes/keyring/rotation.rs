@@ -75,7 +75,7 @@ async fn assert_sealed_under(test: &mut TestCluster, node: NodeId, version: u32,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_stays_readable_while_it_is_sealed_anew_and_what_a_removed_node_took_opens_nothing() {
+async fn keys_stay_readable_while_they_are_resealed() {
     let mut test = three_of(4, "").await;
     test.cluster.start(4).await.expect("starts");
     make(&test, &ALL, add(&test, 4, true)).await;
@@ -134,7 +134,7 @@ async fn everything_stays_readable_while_it_is_sealed_anew_and_what_a_removed_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_leader_killed_in_the_middle_leaves_the_next_one_seals() {
+async fn the_next_leader_finishes_an_interrupted_resealing() {
     let mut test = three_nodes().await;
     rotation_allowed(&test).await;
     let kept = escrow(&test, &ALL, 1, MANY).await;
@@ -162,7 +162,7 @@ async fn what_a_leader_killed_in_the_middle_leaves_the_next_one_seals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_operators_and_officers_rotate_and_what_comes_back_from_before_is_brought_up_to_date() {
+async fn a_node_that_missed_rotations_of_the_data_key_catches_up() {
     let mut test = three_nodes().await;
     rotation_allowed(&test).await;
     let kept = escrow(&test, &ALL, 1, 20).await;

@@ -46,7 +46,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused_and_says_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_to_five_voters_unless_another_number_is_said_to_be_meant() {
+async fn an_unusual_number_of_voters_needs_confirmation() {
     let mut test = three_of(6, "").await;
     removal_allowed(&test, &ALL).await;
     let fewer = ["fewer than 3", "--any-voter-count", "member replace"];
@@ -76,7 +76,7 @@ async fn three_to_five_voters_unless_another_number_is_said_to_be_meant() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_exist_is_not_found_and_who_may_not_is_denied_and_a_dry_run_changes_nothing() {
+async fn invalid_or_denied_changes_and_dry_runs_change_nothing() {
     let mut test = three_of(4, "").await;
     removal_allowed(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");

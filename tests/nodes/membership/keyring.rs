@@ -54,7 +54,7 @@ fn open(keyring: &Keyring, record: &KeyRecord) -> Result<Secret, SealError> {
 
 /// P6: with its disk before and after, and even with everything that the others have on theirs since.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_opens_what_was_escrowed_before_and_nothing_that_was_escrowed_since() {
+async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
     let mut test = three_of(4, "").await;
     removal_allowed(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");

@@ -156,7 +156,7 @@ async fn an_interrupted_add_has_to_be_repeated_only_once() {
 /// P1, P9, P10: the steps of the smaller changes. What came of each is the same, whether the dead leader, the next one or
 /// the operator's second attempt brought it about.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_whose_leader_dies_at_any_step_comes_through_when_it_is_repeated() {
+async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
     removal_allowed(&test, &ALL).await;

@@ -75,7 +75,7 @@ async fn a_node_removed_while_it_runs_notices_and_its_clients_go_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_removed_while_it_was_down_is_told_before_it_serves_and_remembers_it() {
+async fn a_node_removed_while_it_was_down_never_serves_again() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1, 5).await;
     test.cluster.start(4).await.expect("starts");

@@ -26,7 +26,7 @@ fn assert_custody(test: &TestCluster, members: &[NodeId], keys: &[Kept]) {
 
 /// The log that the newcomer would need is purged: it comes by snapshot. Then the member whose disk burnt is replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot_and_the_data_key_is_rotated() {
+async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot() {
     let mut test = three_of(4, "[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
     removal_allowed(&test, &ALL).await;
     let load = Load::start(&test, 16);

@@ -23,7 +23,7 @@ const MISSED_SECONDS: f64 = 2.0;
 /// The leader's clock jumps: it says so, hands the leadership over and stamps nothing, while the others go on, by the right
 /// time. Set right, it takes part as before. Quorum reads see all that was acknowledged, all the while.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_says_so_stamps_nothing_and_hands_over() {
+async fn a_leader_whose_clock_jumps_stamps_no_command() {
     let trial = Trial::without_disks("").await;
     let began = now();
     let load = Load::start(&trial.test, 4).with_readers(&trial.test, &ALL);

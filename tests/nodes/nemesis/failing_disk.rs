@@ -107,7 +107,7 @@ async fn nothing_acknowledged_rests_on_a_log_that_could_not_be_synced() {
 
 /// A base that cannot be synced: nothing goes on over it, and nobody vouches for it at the next start.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_cannot_be_synced_is_never_vouched_for() {
+async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
     let mut trial = Trial::without_disks("").await;
     let kept = escrow_some(&trial, 1..20).await;
     let node = others(trial.test.leader().await)[0];
@@ -195,7 +195,7 @@ async fn a_journal_that_cannot_be_synced_means_no_reveal() {
 /// What a node cannot read it does not call absent: whoever asks it is told of an error, and who may ask others is told by
 /// them.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_read_is_told_as_an_error_and_never_as_absent() {
+async fn unreadable_data_is_an_error_and_never_reported_as_absent() {
     let mut trial = Trial::without_disks("").await;
     escrow_many(&trial, (1..=MANY).map(deposit)).await;
     // From the middle: opening the base reads what lies where a table begins.
@@ -246,7 +246,7 @@ async fn what_cannot_be_read_is_told_as_an_error_and_never_as_absent() {
 /// A node that cannot read what it has does not begin without it, and leaves it as it is: it ends and names the file, with the
 /// code that has it started again. When the disk can be read again, all of it is there.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_read_what_it_has_refuses_to_start_and_leaves_it() {
+async fn a_node_that_cannot_read_its_data_refuses_to_start() {
     let mut trial = Trial::without_disks("").await;
     let kept = escrow_heavy(&trial, 1..=HEAVY).await;
     let node = others(trial.test.leader().await)[0];

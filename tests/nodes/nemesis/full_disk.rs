@@ -24,7 +24,7 @@ const LITTLE_BYTES: u64 = 40 * 1024 * 1024;
 const NOTICED: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
+async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
         return;
@@ -99,7 +99,7 @@ async fn one_ends_for_want_of_room(trial: &mut Trial) -> NodeId {
 /// Disks of one size fill at one time. Before they are full machines are told to wait, by name of the disks; people go on
 /// everywhere, and so do machines once a majority has room, by themselves.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_little_room_everywhere_machines_wait_and_people_go_on() {
+async fn low_disk_space_blocks_machines_but_not_people() {
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
         return;
@@ -159,7 +159,7 @@ async fn with_little_room_everywhere_machines_wait_and_people_go_on() {
 /// again; nobody is told of a success; and when there is room everywhere, the service manager alone has brought all of
 /// it back.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_nothing_is_lost() {
+async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     let unit = Unit::shipped();
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_single_copy_could_have_told_is_accepted() {
+    fn a_linearizable_history_is_accepted() {
         let accepted: &[&Handwritten] = &[
             &[],
             &[(0, 1, Found(Absent)), (2, 5, NEW), (6, 7, Found(Active)), (8, 9, AGAIN)],
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_single_copy_could_have_told_is_refused() {
+    fn a_history_that_is_not_linearizable_is_refused() {
         let refused: &[(&str, &Handwritten)] = &[
             ("acknowledged, and gone", &[(0, 1, NEW), (2, 3, Found(Absent))]),
             ("seen, and gone", &[(0, 9, NEW), (1, 2, Found(Active)), (3, 4, Found(Absent))]),

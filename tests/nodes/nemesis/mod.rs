@@ -98,7 +98,7 @@ const HAPPENS: [&str; 14] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whatever_strikes_at_once_what_clients_were_told_goes_together() {
+async fn answers_to_clients_stay_consistent_under_concurrent_faults() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
     let seeds: Vec<u64> = match (number("STRONGROOM_NEMESIS_SEED"), number("STRONGROOM_NEMESIS_SEEDS")) {
         (Some(seed), _) => vec![seed],

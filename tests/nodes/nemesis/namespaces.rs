@@ -244,8 +244,8 @@ async fn is_inside(test: &str) -> bool {
 /// The leader cut off; then nothing of what it says is heard; then it hears nothing; then it and one other do not hear each
 /// other: packets are lost while keys are escrowed, looked up and revealed at every node.
 #[tokio::test(flavor = "multi_thread")]
-async fn packets_are_lost_between_namespaces_and_what_clients_were_told_goes_together() {
-    if !is_inside("packets_are_lost_between_namespaces_and_what_clients_were_told_goes_together").await {
+async fn answers_to_clients_stay_consistent_under_packet_loss() {
+    if !is_inside("answers_to_clients_stay_consistent_under_packet_loss").await {
         return;
     }
     let mut trial = Trial::in_namespaces(3).await;

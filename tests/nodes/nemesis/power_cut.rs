@@ -19,7 +19,7 @@ const KEYS: usize = 150;
 
 /// A power cut that took nothing would prove nothing.
 #[test]
-fn a_power_cut_takes_what_was_not_synced_and_leaves_the_rest() {
+fn a_power_cut_loses_only_unsynced_data() {
     let dir = tempfile::tempdir().expect("a directory for the test");
     let Some(disk) = Disk::in_dir(dir.path()) else {
         eprintln!("SKIPPED: what a power cut takes (this process may not mount a file system)");

@@ -38,7 +38,7 @@ impl Trial {
 
 /// The clone runs until the members are settled after the heal, so each of them must take a key beside it.
 #[tokio::test(flavor = "multi_thread")]
-async fn beside_a_clone_what_clients_were_told_goes_together() {
+async fn answers_to_clients_stay_consistent_beside_a_clone() {
     for seed in cases(1..=12, 1) {
         let mut trial = Trial::without_disks("").await;
         trial.run(Plan::with_clone(seed, &trial.members)).await;
@@ -77,7 +77,7 @@ fn work_at(test: &TestCluster, node: NodeId, told: Arc<Told>) -> impl Future<Out
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whenever_old_nodes_return_the_restored_cluster_ends_up_with_all_that_either_acknowledged() {
+async fn a_restored_cluster_gets_every_key_whenever_the_old_nodes_return() {
     for seed in cases(1..=12, 1) {
         let mut seeded = Seeded::of(seed);
         let mut test = laid_out(&ClusterPlan { nodes: 4, ..plan("[recovery]\nquorum_timeout_ms = 500\n") });

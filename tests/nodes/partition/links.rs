@@ -33,7 +33,7 @@ async fn reaches(test: &TestCluster, node: NodeId, expected: &[NodeId]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_stops_what_it_is_of_and_nothing_else_and_a_heal_ends_it() {
+async fn a_cut_blocks_only_its_own_link_until_the_heal() {
     let (test, network) = three_nodes_on_a_network("").await;
     for how in [Cut::Silent, Cut::Reset] {
         network.isolate(1, how);
@@ -54,7 +54,7 @@ async fn a_cut_stops_what_it_is_of_and_nothing_else_and_a_heal_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delay_holds_up_what_a_quorum_needs() {
+async fn a_link_delay_slows_down_quorum_requests() {
     let (test, network) = three_nodes_on_a_network(PATIENT).await;
     let leader = test.leader().await;
     let importer = test.client("importer", &[leader]);
@@ -131,7 +131,7 @@ async fn a_leader_that_is_cut_off_never_answers_a_quorum_read_with_old_state() {
 /// A node that was told of a reveal and does not have its key yet, because it lags behind, cannot show it to the caller
 /// who asks again there: it says so, so that the caller asks on, and does not fail.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_told_of_a_reveal_but_lacks_its_key_sends_the_caller_on() {
+async fn a_node_that_knows_a_reveal_but_lacks_its_key_sends_the_caller_on() {
     let (test, network) = three_nodes_on_a_network("").await;
     let leader = test.leader().await;
     let [has_it, lags] = others(leader).try_into().expect("two followers");

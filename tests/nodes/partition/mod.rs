@@ -49,7 +49,7 @@ struct Trial {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_clients_on_each_side_of_a_partition_every_reveal_is_on_record_once() {
+async fn every_reveal_on_either_side_of_a_partition_is_audited_once() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
     let (from, to) = match number("STRONGROOM_PARTITION_SEED") {
         Some(seed) => (seed, seed),
