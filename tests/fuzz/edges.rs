@@ -113,8 +113,8 @@ async fn whatever_is_sent_to_its_ports_a_node_stays_ready_and_serves() {
             drop(timeout(FLOOD, pour).await);
         }
     }
-    ask_half(&test, node).await;
-    ask_half_as_peer(&peer, &plan.peer_address()).await;
+    send_damaged_requests(&test, node).await;
+    send_damaged_peer_requests(&peer, &plan.peer_address()).await;
 
     load.progress(40).await;
     let (kept, failed) = load.finish().await;
@@ -303,7 +303,7 @@ async fn send_each(address: &str, tls: Option<&Tls>, samples: Vec<Vec<u8>>) {
 }
 
 /// Makes every call with messages that are damaged, in every role that changes nothing by it.
-async fn ask_half(test: &TestCluster, node: NodeId) {
+async fn send_damaged_requests(test: &TestCluster, node: NodeId) {
     let key_id = key(1).to_string();
     let messages = [
         EscrowRequest {
@@ -336,7 +336,7 @@ async fn ask_half(test: &TestCluster, node: NodeId) {
 }
 
 /// As another node that has lost its mind: envelopes of no format that there is, and frames that are half right.
-async fn ask_half_as_peer(tls: &Tls, address: &str) {
+async fn send_damaged_peer_requests(tls: &Tls, address: &str) {
     let (tls, address) = (tls.clone(), address.to_owned());
     let connector = tower::service_fn(move |_: Uri| {
         let (tls, address) = (tls.clone(), address.clone());

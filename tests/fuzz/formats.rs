@@ -38,7 +38,7 @@ pub fn golden(prefixes: &[&str]) -> Vec<Vec<u8>> {
 }
 
 /// It is refused, or it is a value that comes back from its own bytes.
-fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
+fn assert_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
     if let Ok(value) = format::decode::<T>(bytes) {
         let again = format::encode(&value);
         assert_eq!(format::decode::<T>(&again).expect("what was decoded can be encoded"), value);
@@ -48,7 +48,7 @@ fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8])
 #[test]
 fn a_row_of_any_table_is_refused_or_round_trips() {
     macro_rules! each {
-        ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(comes_back::<$row>(bytes);)* } };
+        ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(assert_round_trips::<$row>(bytes);)* } };
     }
     let check = each!(
         ClusterRecord,
@@ -96,15 +96,15 @@ fn a_log_record_is_refused_or_round_trips() {
     });
     let commands = golden(&["command "]);
     fuzz("commands", 2_000, VALUE, commands, |bytes| {
-        comes_back::<Command>(bytes);
+        assert_round_trips::<Command>(bytes);
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
     });
     let others = golden(&["reply ", "journal entry", "applied"]);
     fuzz("replies, entries of a journal, where a state stands", 1_000, VALUE, others, |bytes| {
-        comes_back::<Reply>(bytes);
-        comes_back::<JournalEntry>(bytes);
-        comes_back::<Applied>(bytes);
+        assert_round_trips::<Reply>(bytes);
+        assert_round_trips::<JournalEntry>(bytes);
+        assert_round_trips::<Applied>(bytes);
     });
 }
 

@@ -415,7 +415,7 @@ async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
         load.progress(60).await;
         test.cluster.kill(node).await.expect("killed");
         let data = test.cluster.layout().node(node).expect("a node").data_path();
-        let stands_at = assert_base_is_a_replay(&data).await;
+        let stands_at = assert_database_is_a_replay(&data).await;
         assert!(stands_at > 0, "round {round}: the base was written to");
         test.cluster.start(node).await.expect("comes back");
     }
@@ -425,7 +425,7 @@ async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
 }
 
 /// Opens the storage of a stopped node up to where consensus would take over. Answers where its base stands.
-async fn assert_base_is_a_replay(data: &Path) -> u64 {
+async fn assert_database_is_a_replay(data: &Path) -> u64 {
     let data = DataDir::open_or_create(data).expect("nobody has it open");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("it opens");
     let applied = storage.machine.applied();

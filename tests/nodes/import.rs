@@ -215,7 +215,7 @@ impl Written {
 }
 
 /// A table and an export in which some records are wrong.
-fn spoilt_files(test: &TestCluster) -> [String; 2] {
+fn files_with_errors(test: &TestCluster) -> [String; 2] {
     let contradiction = line(1).replace(text(&deposit(1).secret), text(&deposit(9).secret));
     let misspelt = line(7).replace(text(&deposit(7).secret), &text(&deposit(7).secret)[..54]);
     let shifted = line(8).replace("C:", text(&deposit(8).secret));
@@ -234,7 +234,7 @@ fn spoilt_files(test: &TestCluster) -> [String; 2] {
 async fn a_dry_run_or_a_denied_import_changes_nothing() {
     let test = bulk_cluster().await;
     let mut written = Written::default();
-    let [csv, ldif] = spoilt_files(&test);
+    let [csv, ldif] = files_with_errors(&test);
     let before = test.client("operator", &ALL).status().await.expect("status");
     for (format, file, expected) in [("csv", &csv, [7, 0, 0, 2]), ("ldif", &ldif, [4, 0, 0, 1])] {
         // It needs neither endpoints nor a profile.
@@ -291,7 +291,7 @@ async fn assert_reported(test: &TestCluster, report: &str) {
 async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
     let mut test = bulk_cluster().await;
     let mut written = Written::default();
-    let [csv, ldif] = spoilt_files(&test);
+    let [csv, ldif] = files_with_errors(&test);
     let rejected_csv: PathBuf = test.dir.path().join("rejected.jsonl");
     let rejected = rejected_csv.to_str().expect("UTF-8");
     let arguments = ["import", "csv", &csv, "--rejected-out", rejected];

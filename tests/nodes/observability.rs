@@ -367,7 +367,7 @@ async fn traffic(test: &TestCluster) {
 }
 
 /// Somebody who speaks no TLS.
-async fn knock_without_tls(test: &TestCluster, node: NodeId) {
+async fn connect_without_tls(test: &TestCluster, node: NodeId) {
     let api = test.cluster.layout().node(node).expect("a node").api_address();
     let mut stream = TcpStream::connect(api).await.expect("connected");
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("sent");
@@ -380,7 +380,7 @@ async fn knock_without_tls(test: &TestCluster, node: NodeId) {
 async fn metrics_are_well_formed_accurate_and_complete() {
     let test = three_nodes().await;
     traffic(&test).await;
-    knock_without_tls(&test, 1).await;
+    connect_without_tls(&test, 1).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
     let mut scrapes = Vec::new();
     for node in ALL {

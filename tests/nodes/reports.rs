@@ -107,7 +107,7 @@ fn unavailable<T>(answer: Result<T, ClientError>, why: &str) {
 
 /// That the command ended with 75, and said why.
 #[track_caller]
-fn assert_not_now(output: &Output, why: &str) {
+fn assert_unavailable(output: &Output, why: &str) {
     let (code, error) = failure(output);
     assert_eq!(code, 75, "{error}");
     assert!(error["message"].as_str().expect("words").contains(why), "{error}");
@@ -194,7 +194,7 @@ async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
     // It is not taken for whole, although rows came.
     let printed = printing.wait_with_output().expect("it ends");
     assert!((printed.stdout.iter().filter(|byte| **byte == b'\n').count() as u64) < MACHINES);
-    assert_not_now(&printed, "the report: ");
+    assert_unavailable(&printed, "the report: ");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -220,7 +220,7 @@ async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
         std::fs::remove_dir(folder(node)).expect("empty");
     }
     let output = test.strongroom("officer", &ALL, &command);
-    assert_not_now(&output, "data/reports: ");
+    assert_unavailable(&output, "data/reports: ");
     let (_, error) = failure(&output);
     for node in ALL {
         let address = test.cluster.layout().node(node).expect("a node").api_address();
@@ -255,7 +255,7 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let hasty = test.cluster.client_within("officer", &[1], Duration::from_secs(1)).expect("a client");
     unavailable(hasty.report(&details()).await, "4 reports are served here already");
     let command = ["report", "enterprise", "--timeout", "2"];
-    assert_not_now(&test.strongroom("officer", &[1], &command), "4 reports are served here already");
+    assert_unavailable(&test.strongroom("officer", &[1], &command), "4 reports are served here already");
     assert_eq!(begun(&both).await.header().freshness.as_ref().expect("said").node, 2);
     // One that was left gives its place back, and the others are whole.
     drop(reports.pop());
@@ -333,7 +333,7 @@ async fn a_full_disk_stops_reports_but_not_escrows() {
     let mut file = std::fs::File::create(&filler).expect("room");
     file.write_all(&vec![0; 4 * MIB as usize]).expect("room");
     unavailable(officer.report(&details()).await, "of the disk are free");
-    assert_not_now(&test.strongroom("officer", &[1], &["report", "enterprise"]), "of the disk are free");
+    assert_unavailable(&test.strongroom("officer", &[1], &["report", "enterprise"]), "of the disk are free");
     let importer = test.client("importer", &[1]);
     for n in 1..=20 {
         importer.escrow(&deposit(n)).await.expect("escrows go on");

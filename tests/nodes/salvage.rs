@@ -28,7 +28,7 @@ fn salvage(test: &TestCluster, profile: &str, disk: &Path, identity: &Path, more
 }
 
 /// Leaves node 1 to go on alone, without what the others have.
-async fn go_on_with_the_first(test: &mut TestCluster) {
+async fn recover_from_node_1(test: &mut TestCluster) {
     let cluster = test.client("operator", &[2, 3]).status().await.expect("status").cluster;
     for node in [2, 3] {
         test.cluster.kill(node).await.expect("killed");
@@ -65,7 +65,7 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let seen = lost[0].1.key_id;
     test.client("helpdesk-advanced", &[2, 3]).recover(seen, "before the loss", None).await.expect("shown");
     test.cluster.wait_settled(&[2, 3]).await.expect("both have them");
-    go_on_with_the_first(&mut test).await;
+    recover_from_node_1(&mut test).await;
     // Meanwhile another secret came under the id of the last one.
     let taken = lost.last().expect("some").1.key_id;
     let other = Deposit { key_id: Some(taken), ..deposit(300) };

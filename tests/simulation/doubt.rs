@@ -39,7 +39,7 @@ impl Life {
         let found = self.host.disk().written().mark();
         let known = known.filter(|_| self.trust().votes());
         if let Some(promised) = known.filter(|known| found < *known) {
-            self.fall_into_doubt(Shortfall { promised, found, has_followed: false, is_forked: false });
+            self.start_recovering(Shortfall { promised, found, has_followed: false, is_forked: false });
             return false;
         }
         let entries = request.entries.iter().map(|entry| &entry.log_id);
@@ -76,7 +76,7 @@ impl Life {
     /// Sets its state aside, to follow the others and give back what they lack.
     pub fn set_aside(self: &Arc<Self>) {
         let found = self.host.disk().written().mark();
-        self.fall_into_doubt(Shortfall { promised: found, found, has_followed: true, is_forked: true });
+        self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true });
         // Its service starts it again.
         let (world, host) = (self.world.clone(), self.host.clone());
         SimRuntime::spawn(async move {
@@ -86,7 +86,7 @@ impl Life {
         });
     }
 
-    fn fall_into_doubt(self: &Arc<Self>, shortfall: Shortfall) {
+    fn start_recovering(self: &Arc<Self>, shortfall: Shortfall) {
         let Ok(storage) = self.storage() else { return };
         self.world.event(|| format!("{} is in doubt: {shortfall}", self.host.id));
         storage.doubt.set(shortfall).expect("it is noted");
@@ -102,7 +102,7 @@ impl Life {
         SimRuntime::spawn(async move {
             while self.is_on() && self.trust() != Trust::Full {
                 if self.trust() == Trust::None {
-                    if let Some(entry) = self.ask_for_a_way_back().await.filter(|_| self.is_on()) {
+                    if let Some(entry) = self.request_recovery_entry().await.filter(|_| self.is_on()) {
                         let Ok(storage) = self.storage() else { return };
                         let lack = storage.doubt.current().expect("it is in doubt");
                         storage.doubt.set(Shortfall { has_followed: true, ..lack }).expect("it is noted");
@@ -123,7 +123,7 @@ impl Life {
     }
 
     /// The entry that a leader has committed for it.
-    async fn ask_for_a_way_back(&self) -> Option<LogPosition> {
+    async fn request_recovery_entry(&self) -> Option<LogPosition> {
         let id = self.host.id;
         let others: Vec<NodeId> = self.world.in_use().iter().map(|host| host.id).collect();
         for other in others.into_iter().filter(|other| *other != id) {

@@ -40,7 +40,7 @@ pub async fn cause(world: &Arc<World>, clients: &Arc<Clients>, until: Duration) 
             46..=55 => snapshot(world).await,
             56..=60 => drain(world),
             61..=65 => set_clock(world),
-            66..=73 => change_mood(world),
+            66..=73 => change_network_quality(world),
             74..=79 => slow_disk(world),
             80..=82 => power_cut(world),
             83..=86 => lose_some(world),
@@ -95,7 +95,7 @@ pub fn cut(world: &World) {
 }
 
 /// Late, lost and repeated messages, or few of them.
-fn change_mood(world: &World) {
+fn change_network_quality(world: &World) {
     let mood = match world.draw(4) {
         0 => Links { lost: 20 + world.draw(200), ..calm() },
         1 => Links { late_us: 10_000 + world.draw(300_000), ..calm() },

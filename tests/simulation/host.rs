@@ -275,7 +275,7 @@ impl Host {
         }
         self.disk().crash(kept);
         if let Base::Lost = base {
-            lose_base(&self.dir.join("base"));
+            lose_database(&self.dir.join("base"));
         }
         if let Some(raft) = raft {
             SimRuntime::spawn(async move { drop(raft.shutdown().await) });
@@ -303,7 +303,7 @@ impl Host {
 }
 
 /// Removes what sled had not brought to the disk: all of the base, but for states that were set aside, which are synced before.
-fn lose_base(dir: &Path) {
+fn lose_database(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("replaced-")) {
         let path = entry.path();

@@ -96,20 +96,20 @@ fn isolate(world: &World, node: NodeId) {
 /// a majority. Here they come in every order there is, out of joint configurations too, whose halves each need a majority.
 #[test]
 fn five_voters_need_a_majority_of_each_half_of_a_joint_configuration() {
-    let fair = acknowledge_oddly(None);
+    let fair = acknowledge_in_odd_orders(None);
     assert_eq!(fair.broken, None);
     for what in ["escrows before it", "escrows in a joint configuration"] {
         assert!(fair.counts.get(what).is_some_and(|count| *count > ROUNDS / 3), "{what}: {:?}", fair.counts);
     }
     // It would have been noticed.
-    let early = acknowledge_oddly(Some(Mutation::AcknowledgeBeforeFsync)).broken;
+    let early = acknowledge_in_odd_orders(Some(Mutation::AcknowledgeBeforeFsync)).broken;
     assert!(
         early.as_ref().is_some_and(|why| why.contains("is acknowledged, and on the disks of")),
         "{early:?}"
     );
 }
 
-fn acknowledge_oddly(mutation: Option<Mutation>) -> Outcome {
+fn acknowledge_in_odd_orders(mutation: Option<Mutation>) -> Outcome {
     run_as(SEED_OF_FIVE, mutation, Watched::No, async |world, clients| {
         begins_with(&world, 5);
         let mut voters = vec![1, 2, 3, 4, 5];

@@ -13,7 +13,7 @@ use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 
 /// One after the other, whatever there is, in slices of a few rows.
-fn all_the_while() -> StorageOptions {
+fn always_compacting() -> StorageOptions {
     let compaction_limits = CompactionLimits {
         check_every: Duration::from_millis(1),
         floor_bytes: 0,
@@ -37,7 +37,7 @@ fn current(dir: &std::path::Path) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::begin(dir.path(), all_the_while()).await;
+    let mut node = Node::begin(dir.path(), always_compacting()).await;
     for round in 0..8 {
         let number = current(dir.path());
         node.escrow(20 * round, 20 * round + 10).await;
@@ -58,7 +58,7 @@ async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
         // As after a kill: nothing is closed in order.
         let (expected, next) = (node.expected.clone(), node.next);
         drop(node);
-        node = Node::open(dir.path(), all_the_while()).await.unwrap();
+        node = Node::open(dir.path(), always_compacting()).await.unwrap();
         (node.expected, node.next) = (expected, next);
         node.assert_state();
     }
@@ -73,7 +73,7 @@ async fn compaction_does_not_copy_a_damaged_database() {
     drop(node);
     let number = current(dir.path());
     StoppedBase::open(&dir.path().join(format!("base/{number}"))).damage();
-    let node = Node::open(dir.path(), all_the_while()).await.unwrap();
+    let node = Node::open(dir.path(), always_compacting()).await.unwrap();
     wait_until(|| node.storage.machine.suspicion().is_some()).await;
     let databases = || {
         let entries = std::fs::read_dir(dir.path().join("base")).unwrap();

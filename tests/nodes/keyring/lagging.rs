@@ -23,12 +23,7 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
 
 /// Removes `leaver` while `lagging` is held still with escrows waiting in it, and lets it go on: what they were
 /// acknowledged with.
-async fn removed_behind_its_back(
-    test: &TestCluster,
-    lagging: NodeId,
-    leaver: NodeId,
-    from: u64,
-) -> Vec<Kept> {
+async fn remove_while_paused(test: &TestCluster, lagging: NodeId, leaver: NodeId, from: u64) -> Vec<Kept> {
     let within = Duration::from_secs(60);
     let client = || test.cluster.client_within("importer", &[lagging], within).expect("a client");
     let clients: Vec<Client> = (0..AT_ONCE).map(|_| client()).collect();
@@ -76,7 +71,7 @@ async fn a_removed_node_cannot_open_keys_that_a_lagging_member_seals() {
     // Which of two comes first when it wakes up is up to chance, so there is more than one removal.
     let mut kept = Vec::new();
     for (leaver, from) in leavers.into_iter().zip([1_000, 2_000, 3_000]) {
-        kept = removed_behind_its_back(&test, lagging, leaver, from).await;
+        kept = remove_while_paused(&test, lagging, leaver, from).await;
         if sealed_again(&test, lagging).await > 0 {
             break;
         }

@@ -96,11 +96,11 @@ async fn a_learner_that_lags_is_not_promoted_until_it_has_caught_up() {
     assert_eq!((ids(&result["after"]["voters"]), ids(&result["after"]["learners"])), (ALL.to_vec(), vec![4]));
     test.cluster.kill(4).await.expect("killed");
     refused(&member(&test, &ALL, &["promote", "4"]).await, 5, &["node 4", "cannot be reached"]);
-    members_are_but_for(&test, 4).await;
+    assert_membership_unchanged(&test, 4).await;
 }
 
 /// The learner is down: everything else is as it was.
-async fn members_are_but_for(test: &TestCluster, learner: NodeId) {
+async fn assert_membership_unchanged(test: &TestCluster, learner: NodeId) {
     let status = test.client("operator", &ALL).status().await.expect("a status");
     assert_eq!((voters_of(&status), learners_of(&status)), (ALL.to_vec(), vec![learner]));
 }

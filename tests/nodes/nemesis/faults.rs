@@ -25,7 +25,7 @@ impl Trial {
     /// Has it happen, as far as it can: who is down is not killed.
     pub async fn cause(&mut self, event: Event, clients: &Clients) {
         *self.tally.entry(event.kind()).or_default() += 1;
-        self.bury();
+        self.reap_exited();
         match event {
             Event::Change(change) => self.change(change).await,
             Event::Clock(node, ahead) => self.shims[&node].set_clock(ahead),
@@ -93,12 +93,12 @@ impl Trial {
             self.ends_if_struck(node).await;
             self.start(node).await;
         }
-        self.bury();
+        self.reap_exited();
     }
 
     /// Starts members again whose disks were full or failed, and that have ended only now.
     pub async fn supervise(&mut self) {
-        self.bury();
+        self.reap_exited();
         for node in self.members.clone() {
             if self.excused.contains(&node) {
                 self.start(node).await;
@@ -107,7 +107,7 @@ impl Trial {
     }
 
     /// Takes note of nodes that have ended by themselves. Only a disk that is full or fails is a reason to.
-    fn bury(&mut self) {
+    fn reap_exited(&mut self) {
         while let Some((node, how)) = self.test.cluster.ended().now_or_never() {
             let log = self.test.log(node);
             let said = log.lines().rev().take(5).collect::<Vec<_>>().join("\n");
@@ -123,11 +123,11 @@ impl Trial {
         let deadline = Instant::now() + ENDS;
         let is_about_to = self.shims[&node].struck() > 0 && !self.paused.contains(&node);
         while is_about_to && self.test.cluster.pid(node).is_some() {
-            self.bury();
+            self.reap_exited();
             assert!(Instant::now() < deadline, "node {node} goes on with a log that could not be synced");
             tokio::time::sleep(POLL).await;
         }
-        self.bury();
+        self.reap_exited();
     }
 
     /// Starts a node that does not run, as its service manager would. On a full disk it may end again.
@@ -138,7 +138,7 @@ impl Trial {
         self.shims[&node].forget();
         match self.test.cluster.start(node).await {
             Ok(()) => {}
-            Err(LocalClusterError::NodeEnded { .. }) if self.excused.contains(&node) => self.bury(),
+            Err(LocalClusterError::NodeEnded { .. }) if self.excused.contains(&node) => self.reap_exited(),
             Err(error) => panic!("node {node} does not come back: {error}"),
         }
     }

@@ -35,19 +35,19 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     // The leader's: it says why it ends, and the others go on without anything being lost.
     let first = trial.test.leader().await;
     trial.disks[&first].fill();
-    ends_for_want_of_room(&mut trial, first).await;
+    wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
     // Started again by its service manager it says so again, until there is room.
     // Whether it ends before it answers or soon after that.
     drop(trial.test.cluster.start(first).await);
-    ends_for_want_of_room(&mut trial, first).await;
+    wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
 
     // Another one's as well: no quorum is left, and nothing is acknowledged.
     let rest = others(first);
     let second = rest[0];
     trial.disks[&second].fill();
-    ends_for_want_of_room(&mut trial, second).await;
+    wait_for_disk_full_exit(&mut trial, second).await;
     let (kept, _) = load.finish().await;
     let last = [rest[1]];
     let importer = trial.test.cluster.client_within("importer", &last, CALL_TIMEOUT).expect("a client");
@@ -82,12 +82,12 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
 }
 
 /// Waits until `node` has ended by itself, and looks whether it said why.
-async fn ends_for_want_of_room(trial: &mut Trial, node: NodeId) {
-    assert_eq!(one_ends_for_want_of_room(trial).await, node);
+async fn wait_for_disk_full_exit(trial: &mut Trial, node: NodeId) {
+    assert_eq!(wait_for_any_disk_full_exit(trial).await, node);
 }
 
 /// Waits until a node has ended by itself, and looks whether it said why.
-async fn one_ends_for_want_of_room(trial: &mut Trial) -> NodeId {
+async fn wait_for_any_disk_full_exit(trial: &mut Trial) -> NodeId {
     let (node, how) = timeout(NOTICED, trial.test.cluster.ended()).await.expect("it ends");
     assert_eq!(how, "exit status: 1", "node {node}");
     let log = trial.test.log(node);
@@ -171,7 +171,7 @@ async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     // Who does not get to write its vote stays up, and shows what it has.
     let mut down = Vec::new();
     while down.len() < 2 {
-        down.push(one_ends_for_want_of_room(&mut trial).await);
+        down.push(wait_for_any_disk_full_exit(&mut trial).await);
     }
     let (kept, _) = load.finish().await;
     let importer = trial.test.cluster.client_within("importer", &ALL, CALL_TIMEOUT).expect("a client");
@@ -183,7 +183,10 @@ async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
             // Whether it ends before it answers or soon after that.
             drop(trial.test.cluster.start(*node).await);
         }
-        down = vec![one_ends_for_want_of_room(&mut trial).await, one_ends_for_want_of_room(&mut trial).await];
+        down = vec![
+            wait_for_any_disk_full_exit(&mut trial).await,
+            wait_for_any_disk_full_exit(&mut trial).await,
+        ];
     }
 
     trial.disks.values().for_each(|disk| disk.make_room());

@@ -56,7 +56,7 @@ impl Clients {
                 |profile: &str| test.cluster.client_within(profile, &[node], CALL_TIMEOUT).expect("a client");
             let chance = |kind: u64| Seeded::of(seed * 100 + node * 10 + kind);
             tasks.spawn(shared.clone().reveal(Some(node), client(ADVANCED), chance(0)));
-            tasks.spawn(shared.clone().ask_in_vain(node, client(HELPDESK), chance(1)));
+            tasks.spawn(shared.clone().request_denied_key(node, client(HELPDESK), chance(1)));
             tasks.spawn(shared.clone().escrow(node, client("importer"), chance(2)));
             tasks.spawn(shared.clone().look_up(client("auditor"), chance(3)));
         }
@@ -115,7 +115,7 @@ impl Shared {
     }
 
     /// Names a user of another machine, or a key that is not kept.
-    async fn ask_in_vain(self: Arc<Self>, node: NodeId, client: Client, mut chance: Seeded) {
+    async fn request_denied_key(self: Arc<Self>, node: NodeId, client: Client, mut chance: Seeded) {
         let another = r"CORP\somebody-else".parse().expect("a user");
         for turn in 0.. {
             let key = match chance.draw(3) {

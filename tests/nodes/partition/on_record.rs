@@ -64,7 +64,7 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
     for (reason, attempt) in &asked.reveals {
         let none = Vec::new();
         let records = records.get(reason).unwrap_or(&none);
-        assert!(is_on_record(attempt, records), "{reason}: asked as {attempt:?}, on record are {records:?}");
+        assert!(is_audited(attempt, records), "{reason}: asked as {attempt:?}, on record are {records:?}");
         if let Outcome::ShownAlone { entry } = &attempt.outcome {
             assert!(named.contains_key(entry), "{reason}: shown by entry {entry}, which no record names");
         }
@@ -72,7 +72,7 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
 }
 
 /// Whether these are the records that a reveal should have left.
-fn is_on_record(attempt: &Attempt, records: &[Record]) -> bool {
+fn is_audited(attempt: &Attempt, records: &[Record]) -> bool {
     let (shown, denied): (Vec<_>, Vec<_>) = records.iter().partition(|record| record.was_shown);
     // A node that did not have the key yet may have denied, once, what another one then showed.
     if shown.len() > 1 || denied.len() > ALL.len() {
