@@ -61,7 +61,7 @@ async fn devices_that_come_back_together_are_all_served() {
     );
 }
 
-/// Returns how many rounds the device needed. Only a wait for a node is no error to its user.
+/// Returns how many rounds the device needed. The only error allowed is that no node was available.
 async fn device(number: u64, agent: Agent) -> u32 {
     let mut rounds = 1;
     while let Err(problem) = round(number, &agent).await {

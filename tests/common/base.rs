@@ -5,10 +5,10 @@ use std::path::Path;
 
 use strongroom::store::block::{Block, Packer};
 
-/// By their keys.
+/// Rows by their keys.
 pub type RowsOfBlock = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// An open base.
+/// The opened database of a stopped node.
 pub struct StoppedBase(sled::Db);
 
 impl StoppedBase {
@@ -17,18 +17,18 @@ impl StoppedBase {
         Self(sled::open(path).expect("the base of a stopped node"))
     }
 
-    /// Where the rows stand.
+    /// The applied position that the database has stored.
     pub fn applied(&self) -> sled::IVec {
         self.0.get([0]).expect("read").expect("it says where it stands")
     }
 
-    /// Lets it say that they stand elsewhere.
+    /// Overwrites the stored applied position.
     pub fn set_applied(&self, applied: Vec<u8>) {
         self.0.insert([0], applied).expect("written");
         self.0.flush().expect("flushed");
     }
 
-    /// Puts something else in the place of a block within one table: what opens the base reads nothing of it.
+    /// Overwrites a block inside one table. Opening the database does not read that block.
     pub fn damage(&self) {
         let bounds: Vec<_> = self.blocks().into_iter().map(|(bound, _)| bound).collect();
         let within =

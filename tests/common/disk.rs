@@ -7,7 +7,7 @@ use std::process::Command;
 pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Of `size` as `mount` takes it, over `dir`. `None` if this process may not mount.
+    /// Mounts a file system of `size`, in the syntax of `mount`, over `dir`. `None` if this process may not mount.
     pub fn over(dir: PathBuf, size: &str) -> Option<Self> {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={size},mode=700"), "tmpfs"]).arg(&dir);

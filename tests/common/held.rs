@@ -15,8 +15,8 @@ pub type Kept = (Deposit, Receipt);
 /// `tests/run` fails if a test printed this, even if the test passed at its second attempt.
 pub const BROKEN: &str = "A PROMISE WAS BROKEN";
 
-/// While it lives, a test that fails says that a promise was broken, and `tests/run` gives it no second chance: a key that is lost
-/// once is lost.
+/// If a test fails while this value lives, it reports a broken guarantee. `tests/run` then fails even if a second
+/// attempt passes, because a key that is lost once is lost.
 pub struct Judging;
 
 impl Drop for Judging {
@@ -40,8 +40,8 @@ pub async fn assert_all_readable(cluster: &TestCluster, node: NodeId, acknowledg
     }
 }
 
-/// Looks every key up at `node`, in its own replica, and compares fingerprints: it holds that very secret. Cheaper than
-/// [`assert_all_readable`], which puts every look on record.
+/// Looks every key up in the replica of `node`, and compares the fingerprints. This is cheaper than
+/// [`assert_all_readable`], whose reveals are audited.
 pub async fn assert_all_held(cluster: &TestCluster, node: NodeId, acknowledged: &[Kept]) {
     /// How many lookups are under way at once.
     const AT_ONCE: usize = 16;
@@ -65,7 +65,7 @@ pub async fn assert_all_held(cluster: &TestCluster, node: NodeId, acknowledged: 
     futures_util::stream::iter(lookups).buffer_unordered(AT_ONCE).collect::<()>().await;
 }
 
-/// Compares secrets that must be equal, without showing them. A difference is never a matter of luck.
+/// Compares secrets that must be equal, without printing them. A difference is never caused by timing.
 pub fn same(one: &Secret, other: &Secret) -> bool {
     let is_same = one.expose() == other.expose();
     if !is_same {

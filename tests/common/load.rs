@@ -36,8 +36,8 @@ impl Failed {
     pub const NONE: Self = Self { escrows: 0, lookups: 0, reveals: 0 };
 }
 
-/// Clients that escrow keys until told to stop and remember what was acknowledged, and, where asked for, clients that
-/// check it all the while.
+/// Clients that escrow keys until they are stopped, and remember the acknowledged ones. Optional readers check those
+/// keys meanwhile.
 pub struct Load {
     shared: Arc<Shared>,
     clients: JoinSet<()>,
@@ -204,8 +204,8 @@ impl Shared {
         }
     }
 
-    /// In turns by a quorum read, which must see whatever was acknowledged, and by a local one, which must once the
-    /// replica has applied the receipt's index.
+    /// Alternates between quorum reads and local reads. A quorum read must see every acknowledged key. A local read
+    /// must see it once the replica has applied the receipt's index.
     async fn look_up(self: Arc<Self>, client: Client) {
         let mut asked = 0;
         while self.goes_on().await {
@@ -261,8 +261,8 @@ impl Shared {
         }
     }
 
-    /// The key for a reader's request of this number: in turns the one acknowledged last, and one after the other from
-    /// the first on. `None` as long as there is none.
+    /// The key for a reader's request of this number. It alternates between the newest acknowledged key and each older
+    /// one in turn. `None` while there is none.
     fn acknowledged_for(&self, asked: usize) -> Option<Kept> {
         let acknowledged = self.acknowledged();
         if asked.is_multiple_of(2) {

@@ -45,7 +45,7 @@ pub enum Cut {
     Reset,
 }
 
-/// What one node's words to another go through.
+/// The state of the link from one node to another.
 #[derive(Debug, Clone, Copy, Default)]
 struct Link {
     cut: Option<Cut>,

@@ -60,7 +60,7 @@ pub async fn propose(client: &mut PeerClient, body: Vec<u8>) -> Result<Committed
     }
 }
 
-/// What `client` is answered to each call of the peer service that is for members only, each with as little in it as it takes.
+/// Makes every members-only call of the peer service with a minimal request, and returns the answers.
 pub async fn every_peer_call(client: &mut PeerClient) -> Vec<(&'static str, Result<(), Status>)> {
     vec![
         ("append", client.append(stream::pending()).await.map(drop)),

@@ -1,10 +1,10 @@
 //! A random number generator that a seed makes repeatable.
 
-/// A small generator (xorshift): what is drawn is told by the seed.
+/// A small xorshift generator. The seed determines its numbers.
 pub struct Seeded(u64);
 
 impl Seeded {
-    /// Seeds that follow each other draw nothing alike.
+    /// Consecutive seeds give unrelated sequences.
     pub fn of(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }

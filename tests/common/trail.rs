@@ -16,7 +16,7 @@ use strongroom::store::directory::DataDir;
 
 use super::{Judging, TestCluster};
 
-/// Longest a reveal that was told to another node may wait for it to lose its patience, and to be committed.
+/// The longest time until a reveal that was copied to another node is handed over by that node and committed.
 pub const ON_RECORD: Duration = Duration::from_secs(60);
 
 /// What a shown key says of the state it was shown from: `quorum` or `degraded`.
@@ -92,7 +92,7 @@ pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHe
     records
 }
 
-/// How often each entry of a journal that showed a key, or denied it, is named by a record.
+/// How many audit records name each journal entry that showed or denied a key.
 pub fn named(records: &[AuditRecord]) -> BTreeMap<JournalPlace, usize> {
     let mut named = BTreeMap::new();
     for record in records {
@@ -111,7 +111,7 @@ pub fn entry_of(recovered: &RecoveredKey) -> JournalPlace {
     JournalPlace { journal: journal.parse().expect("the id of a journal"), sequence }
 }
 
-/// By its reason, how often a reveal that was shown is on record.
+/// How often each shown reveal is audited, by its reason.
 pub fn shown(records: &[AuditRecord]) -> BTreeMap<String, usize> {
     let mut shown = BTreeMap::new();
     for record in records {

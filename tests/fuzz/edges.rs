@@ -219,8 +219,8 @@ fn grpc(message: &[u8]) -> Vec<u8> {
     [&[0][..], &u32::try_from(message.len()).expect("small").to_be_bytes(), message].concat()
 }
 
-/// What has brought servers down: heads without an end, streams that are reset at once, questions that only ask for an
-/// answer, and a table whose entry is asked for over and over.
+/// Floods that have brought other servers down: endless headers, streams that are reset at once, frames that only
+/// demand an answer, and repeated references to one header table entry.
 fn floods() -> Vec<Vec<u8>> {
     let begin = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let repeated = |begin: &[u8], part: &dyn Fn(u32) -> Vec<u8>| {
@@ -302,7 +302,7 @@ async fn send_each(address: &str, tls: Option<&Tls>, samples: Vec<Vec<u8>>) {
     assert!(heard.iter().any(|length| *length > 0), "{address} says nothing to anybody");
 }
 
-/// Makes every call with messages that are damaged, in every role that changes nothing by it.
+/// Makes every call with damaged messages, in each role that cannot change anything by it.
 async fn send_damaged_requests(test: &TestCluster, node: NodeId) {
     let key_id = key(1).to_string();
     let messages = [
@@ -335,7 +335,7 @@ async fn send_damaged_requests(test: &TestCluster, node: NodeId) {
     }
 }
 
-/// As another node that has lost its mind: envelopes of no format that there is, and frames that are half right.
+/// Acts as a faulty node: sends envelopes of unknown formats, and partly valid frames.
 async fn send_damaged_peer_requests(tls: &Tls, address: &str) {
     let (tls, address) = (tls.clone(), address.to_owned());
     let connector = tower::service_fn(move |_: Uri| {

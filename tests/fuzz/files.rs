@@ -52,8 +52,8 @@ fn held(log: &Log) -> Held {
     (entries.into_iter().map(|(at, record)| (at, record.to_vec())).collect(), log.vote().expect("a vote"))
 }
 
-/// A chunk of the log that is damaged is refused. Only of the last one the end may be missing, as a crash leaves it; never is
-/// there anything that was not written. (That a flipped bit makes it forget nothing is tested beside it.)
+/// A damaged log chunk is refused. Only the last chunk may lack its end, as after a crash. The log never returns data
+/// that was not written. A unit test checks that a flipped bit loses no entry.
 #[test]
 fn a_damaged_log_chunk_never_yields_data_that_was_not_written() {
     let dir = scratch();
@@ -95,7 +95,7 @@ fn chunks(dir: &Path) -> Vec<PathBuf> {
     chunks
 }
 
-/// A snapshot is set aside if anything in it is not as it was written, its own hash made to fit or not.
+/// A modified snapshot is set aside, even if its hash was adjusted to match.
 #[test]
 fn a_modified_snapshot_is_refused() {
     let dir = scratch();
@@ -134,8 +134,8 @@ fn the_name(dir: &Path) -> String {
     found[0].file_name().unwrap().to_str().unwrap().to_owned()
 }
 
-/// A journal that is damaged opens, says so and takes nothing; one whose hash was made to fit as well is told by its chain, or
-/// holds entries.
+/// A damaged journal opens, reports the damage and accepts no entries. If its hash was adjusted to match, either its
+/// chain exposes the damage or it holds entries.
 #[test]
 fn a_damaged_journal_accepts_no_entries() {
     let entries: Vec<JournalEntry> = crate::formats::golden(&["journal entry"])
@@ -172,7 +172,7 @@ fn a_damaged_journal_accepts_no_entries() {
     }
 }
 
-/// A note of a quarantine that cannot be read counts: it was written for a reason.
+/// An unreadable quarantine marker still counts, because it was written for a reason.
 #[test]
 fn a_damaged_quarantine_marker_is_never_ignored() {
     let dir = scratch();
@@ -230,7 +230,7 @@ impl Signers {
     }
 }
 
-/// What a node has signed says what it said then, or nothing.
+/// A signed document verifies with its original content, or not at all.
 #[test]
 fn a_receipt_or_checkpoint_that_was_changed_does_not_verify() {
     let signers = Signers::new();

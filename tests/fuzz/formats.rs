@@ -37,7 +37,7 @@ pub fn golden(prefixes: &[&str]) -> Vec<Vec<u8>> {
     wanted.map(|(_, hex)| data_encoding::HEXLOWER.decode(hex.as_bytes()).expect("hexadecimal")).collect()
 }
 
-/// It is refused, or it is a value that comes back from its own bytes.
+/// The input is refused, or its value survives encoding and decoding.
 fn assert_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
     if let Ok(value) = format::decode::<T>(bytes) {
         let again = format::encode(&value);

@@ -325,7 +325,7 @@ fn listed(desk: &Desk, head: u64) {
     assert_eq!([since, until].concat(), all, "each record is before that time or not");
 }
 
-/// Who may not, and what is not well formed.
+/// Checks callers without the right, and malformed requests.
 fn refused(desk: &Desk) {
     for profile in ["operator", "officer", "helpdesk", "helpdesk-advanced", "importer", "agent-PC-0001"] {
         for command in [&["audit", "list"][..], &["audit", "export"], &["audit", "verify"]] {

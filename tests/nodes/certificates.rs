@@ -65,7 +65,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// What is done to files, by the command line, and around it.
+/// Helpers that change certificate files, with the command line or directly.
 impl TestCluster {
     fn path(&self, name: &str) -> PathBuf {
         self.cluster.layout().dir.join(name)

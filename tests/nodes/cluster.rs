@@ -45,7 +45,7 @@ fn signal(cluster: &TestCluster, node: NodeId, signal: Signal) {
     kill_process(pid, signal).expect("the node can be signalled");
 }
 
-/// P1, P7: kill -9 of the leader, then of a follower, while keys come in.
+/// Kills the leader and then a follower with `kill -9`, while keys come in.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_keys_survive_kill_9_of_leader_and_follower_under_load() {
     let mut test = three_nodes().await;
@@ -76,7 +76,7 @@ async fn acknowledged_keys_survive_kill_9_of_leader_and_follower_under_load() {
     test.cluster.wait_settled(&ALL).await.expect("equal digests after the reveals");
 }
 
-/// P1: every process killed at once, all started again.
+/// All processes are killed at once, and then restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_killed_whole_and_restarted_has_every_acknowledged_key() {
     let mut test = three_nodes().await;
@@ -98,7 +98,7 @@ async fn a_cluster_killed_whole_and_restarted_has_every_acknowledged_key() {
     }
 }
 
-/// P2: two of three down.
+/// Two of three nodes are down.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
     let mut test = three_nodes().await;
@@ -110,7 +110,7 @@ async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
         test.cluster.kill(node).await.expect("killed");
     }
     // What a leader took in the instant before it noticed may still be committed after the heal, as in any Raft: the
-    // promise is about a cluster that is known to be without a quorum.
+    // guarantee is about a cluster that is known to be without a quorum.
     quorum_lost(&test, survivor).await;
 
     let began = Instant::now();
@@ -143,7 +143,7 @@ async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
     assert!(found.keys.is_empty(), "nothing was stored");
 }
 
-/// P1, P9: a node that was away while the log it needs was purged.
+/// The log that a node needs is purged while the node is down.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
@@ -173,7 +173,7 @@ async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
     assert_all_readable(&test, away, &sample).await;
 }
 
-/// P3: a follower takes an escrow and shows its own write, whichever node leads.
+/// A follower accepts an escrow and shows its own write, whichever node leads.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_read_at_any_node_sees_an_acknowledged_write() {
     let test = three_nodes().await;
@@ -191,7 +191,7 @@ async fn a_quorum_read_at_any_node_sees_an_acknowledged_write() {
     }
 }
 
-/// P2: the same request again is the same record; another secret under the same id is refused (P8).
+/// A repeated request gives the same record. Another secret under the same id is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_escrow_neither_duplicates_nor_overwrites_a_key() {
     let test = three_nodes().await;
@@ -225,7 +225,7 @@ async fn importer_view(test: &TestCluster) -> Vec<String> {
     found.expect("found").keys.into_iter().map(|key| key.state).collect()
 }
 
-/// A paused leader that was replaced must not call what it has a quorum's (etcd #20418, #16666).
+/// A leader that was paused and replaced must not answer a quorum read from its own state (etcd #20418, #16666).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_never_answers_a_quorum_read_with_old_state() {
     let test = three_nodes().await;
@@ -265,7 +265,7 @@ async fn a_leader_that_is_stopped_hands_over_and_no_request_fails() {
     test.cluster.wait_settled(&ALL).await.expect("equal digests");
 }
 
-/// A wiped voter that came back under its id could vote twice: the others refuse it, and go on without it (design §10).
+/// A wiped voter that returned under its id could vote twice. So the others refuse it, and continue without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_voter_that_comes_back_under_its_id_is_refused() {
     let mut test = three_nodes().await;
@@ -366,8 +366,8 @@ async fn a_cluster_restarted_one_by_one_keeps_serving_and_agrees() {
     }
 }
 
-/// Followers proxy, never redirect: whoever speaks to one node only, and never tries again, has its write done and its
-/// answer from that node. A client that follows a redirect may make a lookup of a write (seen with Crypt and curl).
+/// A client that knows only one node and never retries gets its answer from that node. Redirects are unsafe, because a
+/// client may turn a write into a lookup when it follows one (seen with Crypt and curl).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_forwards_requests_and_never_redirects() {
     let test = three_nodes().await;
@@ -404,8 +404,8 @@ fn escrow_request(n: u64) -> EscrowRequest {
     }
 }
 
-/// etcd 3.5.0 to 3.5.2 kept how far it had applied apart from what it had applied. Here a node is killed with kill -9 under
-/// load, and what is on its disk is, row by row, a replay of its log up to where its base says that it stands.
+/// etcd 3.5.0 to 3.5.2 stored the applied index separately from the applied data. Here a node is killed with `kill -9`
+/// under load. Its database must equal, row by row, a replay of its log up to the stored applied index.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
     let mut test = three_nodes().await;
@@ -424,7 +424,7 @@ async fn the_database_of_a_node_killed_under_load_is_a_replay_of_its_log() {
     assert_all_held(&test, node, &acknowledged).await;
 }
 
-/// Opens the storage of a stopped node up to where consensus would take over. Answers where its base stands.
+/// Opens the storage of a stopped node without starting consensus. Returns the applied position of its database.
 async fn assert_database_is_a_replay(data: &Path) -> u64 {
     let data = DataDir::open_or_create(data).expect("nobody has it open");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("it opens");

@@ -88,7 +88,7 @@ fn csv_of(
     let mut arguments = vec!["report"];
     arguments.extend(report);
     arguments.extend(["--format", "csv", "--min-index", &index]);
-    // What is on record is not judged.
+    // What is audited is not judged.
     if !report.contains(&"--as-of") && report[0] != "recovery-audit" {
         arguments.extend(["--at", at]);
     }
@@ -398,7 +398,7 @@ async fn a_changed_policy_evaluates_every_machine_again() {
     assert_eq!(failure(&test.strongroom("officer", &ALL, &conflict)).0, 5);
 }
 
-/// What is found of a machine can be so much that, once for each volume, it would be more than a message takes.
+/// A machine can have so many findings that repeating them for each volume would exceed the size of a message.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_details_of_one_machine_always_fit_in_one_message() {
     const VOLUMES: u64 = 64;
@@ -439,7 +439,7 @@ async fn the_details_of_one_machine_always_fit_in_one_message() {
     assert!(report.len() > MESSAGE_MAX_BYTES, "{} bytes", report.len());
 }
 
-/// While a member runs an older release, or is held back: that passes, and so is not what a caller is to give up over.
+/// A member runs an older release, or is held back. That is temporary, so the caller must not give up.
 #[tokio::test(flavor = "multi_thread")]
 async fn compliance_is_unavailable_below_its_feature_level() {
     let test = three_nodes_with("[upgrade]\nhold_feature_level = 3\n").await;

@@ -316,7 +316,7 @@ fn a_data_directory_that_does_not_match_the_node_is_refused() {
     assert!(problem.starts_with("data_dir: ") && problem.contains("written by a newer release"), "{problem}");
 }
 
-/// Releases before took it without a word, so it is no reason not to start.
+/// Earlier releases accepted this setting silently, so the node still starts.
 #[test]
 fn a_quorum_timeout_shorter_than_an_election_is_reported_at_startup() {
     let world = World::new();

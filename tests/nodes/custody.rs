@@ -35,7 +35,7 @@ async fn assert_all_proven(test: &TestCluster, nodes: &[NodeId], kept: &[Kept], 
     futures_util::stream::iter(asked).buffer_unordered(AT_ONCE).collect::<()>().await;
 }
 
-/// P1 as every voter can be asked about it, at once and after a leader was killed under load.
+/// Every voter proves every acknowledged key, both at once and after the leader was killed under load.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_acknowledged_escrow_is_proven_by_every_voter() {
     let mut test = three_nodes().await;
@@ -128,7 +128,8 @@ async fn custody_compares_a_secret_at_every_node_and_limits_wrong_guesses() {
     }
 }
 
-/// What a node that seals wrongly would leave: nobody can open it, and every replica has it alike, so no digest differs.
+/// Stores a key as a node that seals wrongly would. Nobody can decrypt it, but all replicas are equal, so no digest
+/// differs.
 pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
     let Deposit { machine, volume, kind, .. } = deposit(7);
     let sealed = Sealed { key_version: 1, nonce: [7; 12], ciphertext: vec![7; 71] };
@@ -178,7 +179,7 @@ async fn every_node_raises_an_alarm_for_a_key_that_it_cannot_decrypt() {
         test.logs(node, "a kept key cannot be opened").await;
         assert!(test.log(node).contains(&broken.to_string()), "it is named");
     }
-    // A leader is elected anew meanwhile; there is no quorum until then.
+    // A new leader is elected meanwhile; there is no quorum until then.
     let alarmed = test.cluster.wait_for("the alarm of all", SOON, &ALL, |status| {
         let is_told = |node: &NodeStatus| {
             node.keys_not_opened == 1 && node.not_opened == [broken.to_string()] && node.keys_opened == 5

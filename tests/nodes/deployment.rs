@@ -255,7 +255,7 @@ fn the_kubernetes_files_agree_with_each_other() {
     for path in [&config.data_dir, &config.tls.ca, &config.tls.cert, &config.tls.key] {
         assert!(mounts.iter().any(|mount| path.starts_with(mount)), "{} is not mounted", path.display());
     }
-    // What is trusted comes in whole, as one ConfigMap, and follows changes; the pages make it, and make it anew.
+    // What is trusted comes in whole, as one ConfigMap, and follows changes; the pages make it, and make it again.
     assert!(is_told_of_revocations(&config));
     let pages = read("../docs/kubernetes.md") + &read("../docs/certificates.md");
     let (of_trust, made) = ("create configmap strongroom-trust", |file: &Path| {
@@ -438,7 +438,7 @@ impl Drop for Stuck {
     }
 }
 
-/// sd_notify(3): without EXTEND_TIMEOUT_USEC it is killed after TimeoutStartSec, and has to begin anew.
+/// sd_notify(3): without EXTEND_TIMEOUT_USEC it is killed after TimeoutStartSec, and has to begin again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_starting_node_extends_its_timeout_while_it_makes_progress() {
     /// Longer than from one look of the node to the next.

@@ -219,7 +219,7 @@ async fn an_approval_needs_another_person_and_works_once_across_nodes() {
     let (shown, refused) = outcomes(asks).await;
     assert_eq!((shown, refused.len()), (1, 5));
 
-    // What was asked for after it was used waits anew, as one request, and can be refused.
+    // What was asked for after it was used waits again, as one request, and can be refused.
     let waiting = officer.approvals(Consistency::Quorum).await.expect("listed").approvals;
     let [approval] = waiting.as_slice() else { panic!("one waits: {waiting:?}") };
     officer.decide_approval(approval.id.parse().expect("a UUID"), false).await.expect("rejected");

@@ -13,7 +13,7 @@ use strongroom::proto::{FindRequest, StatusResponse};
 use crate::common::*;
 use crate::membership::steps::escrow;
 
-/// Some elections, if anybody could win one. On a slow machine the test sees less, and fails no sooner.
+/// Long enough for several elections. On a slow machine the test sees fewer of them, but does not fail for that.
 const SOME_ELECTIONS: Duration = Duration::from_secs(4);
 
 fn log_of(test: &TestCluster, node: NodeId) -> PathBuf {
@@ -24,7 +24,7 @@ fn is_recovering(status: &StatusResponse, node: NodeId) -> bool {
     status.nodes.iter().any(|one| one.id == node && !one.doubt.is_empty())
 }
 
-/// Every node has every key, and none is in doubt.
+/// Every node has every key, and no node is recovering.
 async fn assert_whole(test: &TestCluster, kept: &[Kept]) {
     let whole = |status: &StatusResponse| !ALL.iter().any(|node| is_recovering(status, *node));
     test.cluster.wait_for("an end of the doubt", SOON, &ALL, whole).await.expect("it has all again");
@@ -57,7 +57,7 @@ async fn a_voter_that_lost_its_log_elects_no_node_that_lacks_its_entries() {
     assert_eq!(status.health, "no-quorum");
     // What it had applied is still there to be shown.
     assert_all_held(&test, forgetful, &kept).await;
-    // Its doubt outlives it.
+    // It is still recovering after a restart.
     test.cluster.kill(forgetful).await.expect("killed");
     test.cluster.start(forgetful).await.expect("it starts");
 
@@ -126,7 +126,7 @@ async fn a_follower_that_lost_the_end_of_its_log_recovers() {
     assert_whole(&test, &kept).await;
 }
 
-/// Puts a copy of a node's data in the place of what it has, as whoever restores a backup does.
+/// Replaces a node's data with a copy, as a restore of its disk does.
 fn copy_dir(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
     assert!(copied.success());

@@ -66,8 +66,8 @@ fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
     })
 }
 
-/// Takes the record of a key out of a stopped node's base. With `unnoticed`, what the base says of itself fits again, as
-/// if applying had gone wrong: nothing on this node alone can tell.
+/// Removes the record of a key from a stopped node's database. With `unnoticed`, the database's own metadata is
+/// adjusted to match, as if applying had gone wrong. The node cannot detect that alone.
 fn lose_key(data: &Path, key: KeyId, unnoticed: bool) {
     let base = StoppedBase::open(&database(data));
     let is_record =
@@ -112,7 +112,7 @@ async fn assert_repaired(test: &TestCluster, node: NodeId) {
     assert_eq!(found.expect("it serves again").keys.len(), 1, "what was lost is there again");
 }
 
-/// A cluster that has settled with some keys in it, of which one is lost in the base of a stopped follower.
+/// A settled cluster with some keys. One of them is missing from the database of a stopped follower.
 async fn cluster_with_a_damaged_follower(unnoticed: bool) -> (TestCluster, NodeId) {
     let mut test = three_nodes().await;
     for n in 900_000..900_010 {
@@ -178,7 +178,7 @@ async fn rows_that_changed_on_the_disk_are_found_by_the_scrub_and_repaired() {
     assert_repaired(&test, damaged).await;
 }
 
-/// P4: what is left is served, damaged or not, until there is somebody to repair it from.
+/// The node serves what it has, even if damaged, until another node can repair it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_lone_survivor_serves_until_it_can_be_repaired() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(false).await;
@@ -232,7 +232,7 @@ async fn a_repair_that_is_killed_is_finished_after_the_restart() {
     test.cluster.wait_settled(&ALL).await.expect("equal digests");
 }
 
-/// P12: with one of three voters gone there is no majority of others to take the state from, while writes go on.
+/// With one of three voters down, no majority of other nodes can supply the state, but writes continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_disk() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\n").await;
@@ -274,7 +274,7 @@ async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_di
     let refused = test.cluster.start(aside).await.expect_err("it does not start");
     assert!(refused.to_string().contains("could not be repaired"), "{refused}");
 
-    // With the others back and more room it repairs itself.
+    // With the others back and more disk space it repairs itself.
     test.cluster.start(others[0]).await.expect("comes back");
     let config = test.cluster.layout().node(aside).expect("a node").config_path();
     let text = fs::read_to_string(&config).expect("its configuration");

@@ -264,7 +264,7 @@ async fn a_dry_run_or_a_denied_import_changes_nothing() {
     written.assert_no_secret(&[1, 2, 3, 5, 6, 7, 8, 9]);
 }
 
-/// That the report names these lines, and `test` holds the contradiction on record once.
+/// Asserts that the report names these lines, and that the conflict is audited once.
 async fn assert_reported(test: &TestCluster, report: &str) {
     let mut lines: Vec<Value> =
         report.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
@@ -421,8 +421,8 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
     lines.map(|value| value.parse::<f64>().expect("a number") as u64).next().expect("it is counted")
 }
 
-/// A node that is held still while the data key is rotated seals what waits in it with the old one; whole batches of it
-/// are sealed again, which the importer does not notice.
+/// A node is paused while the data key is rotated, so it seals its waiting keys with the old one. It reseals whole
+/// batches, and the importer does not notice.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_a_lagging_node_seals_with_an_old_data_key_are_resealed() {
     const PART: u64 = 500;

@@ -125,7 +125,7 @@ async fn bad_input_gets_a_clear_error_and_changes_nothing() {
     // The table's own good secret is good: the refusals above are not for another reason.
     let output = test.strongroom_with_input("importer", &ALL, &ESCROW, &format!("{GOOD}\n"));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    // What is not found is on record, so it does change the state: last.
+    // What is not found is audited, so it does change the state: last.
     let arguments = ["recover", UNKNOWN_KEY, "--reason", "locked out"];
     assert_eq!(failure(&test.strongroom("helpdesk-advanced", &ALL, &arguments)).0, 3);
 }

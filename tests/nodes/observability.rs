@@ -42,7 +42,7 @@ impl Scrape {
                 let before = scrape.families.insert(name.to_owned(), (kind.to_owned(), help));
                 assert!(before.is_none(), "TYPE of {name} twice");
             } else {
-                assert!(!line.starts_with('#'), "a comment that is no comment of the format: {line}");
+                assert!(!line.starts_with('#'), "a comment that is neither HELP nor TYPE: {line}");
                 let (series, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("no value: {line}"));
                 let value = value.parse().unwrap_or_else(|_| panic!("no number: {line}"));
                 let (name, labels) = series.split_once('{').unwrap_or((series, "}"));

@@ -38,7 +38,7 @@ async fn cluster() -> TestCluster {
     test
 }
 
-/// What machine `n` says: much.
+/// A large report document of machine `n`.
 fn document(n: u64, at: Timestamp) -> String {
     let users: Vec<String> = (0..16).map(|user| format!(r"{:D<64}\{user:U>64}", "")).collect();
     serde_json::json!({
@@ -105,7 +105,7 @@ fn unavailable<T>(answer: Result<T, ClientError>, why: &str) {
     }
 }
 
-/// That the command ended with 75, and said why.
+/// Asserts that the command exited with 75 and gave the reason.
 #[track_caller]
 fn assert_unavailable(output: &Output, why: &str) {
     let (code, error) = failure(output);
@@ -301,7 +301,7 @@ async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere()
     assert!(told.message().contains("stopping"), "{told}");
 }
 
-/// A disk with room enough, until it has none.
+/// The disk has enough free space at first, and then none.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_stops_reports_but_not_escrows() {
     const MIB: u64 = 1 << 20;

@@ -58,7 +58,7 @@ async fn kill_leader(test: &mut TestCluster) -> (NodeId, Vec<NodeId>) {
     (leader, ALL.into_iter().filter(|id| *id != leader).collect())
 }
 
-/// The whole of a rotation, with a kill -9 before each step of the device; P8.
+/// A whole rotation, with a `kill -9` before each step of the device.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_survives_kill_9_of_nodes_between_its_steps() {
     let mut test = desk_cluster().await;
@@ -187,7 +187,7 @@ async fn the_desk_finds_by_the_first_digits_and_gets_key_package_and_receipt() {
     let whole = known.key_id.expect("given").to_string();
     let secret = known.secret.expose_text().expect("digits").to_owned();
 
-    // By the beginning of an id, which both have in common: listed, and nothing shown or put on record.
+    // By the beginning of an id, which both have in common: listed, and nothing shown or audited.
     let recover = |key: &str, more: &[&str]| {
         let mut arguments = vec!["recover", key, "--reason", "locked out"];
         arguments.extend(more);
@@ -305,8 +305,8 @@ async fn a_rotation_by_command_line() {
     assert!(error["message"].as_str().expect("words").contains(&second), "{error}");
 }
 
-/// P5 and P8 for every state a key can be in, sealed anew meanwhile: what a lone survivor shows is what was escrowed, and its
-/// receipts name the entries of the journal that come on record later.
+/// Covers every state of a key, with a resealing in between. A lone survivor shows the escrowed secret, and its
+/// receipts name the journal entries that are audited later.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     let mut test = desk_cluster().await;
@@ -321,7 +321,7 @@ async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     };
     test.cluster.wait_for("all sealed anew", SOON, &ALL, resealed).await.expect("in the background");
     test.cluster.wait_settled(&ALL).await.expect("all have it");
-    // One that does not lead: what a leader has proposed may be committed later, and is on record by that.
+    // One that does not lead: what a leader has proposed may be committed later, and is audited by that.
     let leader = test.leader().await;
     let alone = ALL.into_iter().find(|id| *id != leader).expect("three nodes");
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != alone).collect();

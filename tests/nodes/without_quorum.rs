@@ -286,7 +286,7 @@ async fn an_unwritable_journal_means_no_reveal() {
     let status = test.client("operator", &[1]).status().await.expect("status");
     assert!(of(&status, 1).journal_fault.contains("hash"), "{:?}", of(&status, 1).journal_fault);
 
-    // Whole again, it goes on where it was, and comes on record with a quorum, whatever became of what others told it.
+    // Whole again, it goes on where it was, and is audited with a quorum, whatever became of what others told it.
     test.cluster.kill(1).await.expect("killed");
     std::fs::write(&journal, &whole).expect("restored");
     let told = data(&test, 1).join("journal/told");
@@ -331,7 +331,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal() {
     let request = FindRequest { key_id_prefix: id.clone(), ..FindRequest::default() };
     assert_eq!(test.client("helpdesk", &[1]).find(&request).await.expect("reads go on").keys.len(), 1);
 
-    // There is room again: it goes on by itself, and what it shows comes on record.
+    // There is disk space again: it goes on by itself, and what it shows is audited.
     std::fs::remove_file(&filler).expect("removed");
     let desk = test.client("helpdesk-advanced", &[1]);
     let shown = desk.recover(key(1), "room again", None).await.expect("shown");
@@ -345,7 +345,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal() {
     assert_eq!((on_record.get("room again"), on_record.get("no room")), (Some(&1), None));
 }
 
-/// The journal goes back to how it was, and numbers what it takes next as it numbered what it has forgotten.
+/// The journal is rolled back, so its next entries reuse the numbers of the lost ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_journal_loses_no_reveal() {
     let mut test = three_nodes().await;
@@ -419,7 +419,7 @@ fn degraded(number: u128) -> DegradedReveal {
     }
 }
 
-/// What of approvals without a quorum is on record, in the order of journals: how often each entry, and what it says.
+/// The audited approvals without a quorum, in journal order: how often each entry is audited, and what it says.
 fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)> {
     let mut found: BTreeMap<JournalPlace, (usize, String)> = BTreeMap::new();
     for record in records {
@@ -569,7 +569,7 @@ async fn five_nodes() -> TestCluster {
     test
 }
 
-/// The one that was told is removed as well before it can say so; then it is all that has the reveal.
+/// The node that got a copy of the reveal is removed too, before it can hand that over. It then has the only copy.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let mut test = five_nodes().await;
@@ -663,7 +663,7 @@ async fn reveals_of_a_lost_node_are_audited_once_even_if_it_returns() {
     assert_eq!(says, expected);
 }
 
-/// Cut off, asked, killed, and replaced meanwhile: it belongs to nothing any more when it comes back.
+/// A node is cut off, reveals a key, and is killed and replaced. It is no longer a member when it returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_node_hands_over_its_journal_even_in_quarantine() {
     let mut test = three_of(4, "").await;
@@ -695,7 +695,7 @@ async fn a_replaced_node_hands_over_its_journal_even_in_quarantine() {
     note.set(Quarantine { cause, index: 1, since_ms: 1, stage }).expect("quarantined");
     test.cluster.start(1).await.expect("the process runs");
     let deadline = Instant::now() + ON_RECORD;
-    // The reveal itself may be on record without it: that was proposed too.
+    // The reveal itself may be audited without it: that was proposed too.
     let entry = entry_of(&recovered);
     while !named(&audit_after(&test, 2, ChainHead::default()).await).contains_key(&entry) {
         assert!(Instant::now() < deadline, "the journal of a node that was removed is not handed over");

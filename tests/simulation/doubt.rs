@@ -23,9 +23,9 @@ use crate::host::{Base, ELECTION_MAX_MS, Life};
 use crate::types::Simulated;
 use crate::world::World;
 
-/// Between two requests for a way back.
+/// The pause between two requests for a recovery entry.
 const RETRY: Duration = Duration::from_millis(200);
-/// Longest one is waited for.
+/// The timeout of such a request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Life {
@@ -97,7 +97,7 @@ impl Life {
         }
     }
 
-    /// Sees to it that it comes back from a doubt.
+    /// Drives a recovering node until it may vote again.
     pub fn come_back(self: Arc<Self>) {
         SimRuntime::spawn(async move {
             while self.is_on() && self.trust() != Trust::Full {

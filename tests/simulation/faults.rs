@@ -131,7 +131,8 @@ pub fn crash(world: &Arc<World>, host: &Arc<Host>) {
     start_later(world, host);
 }
 
-/// Takes a part of what one node has, if every other copy of it is there: what is on no disk, nobody brings back.
+/// Makes one node lose a part of its data, but only if all other copies exist. Data that is on no disk cannot be
+/// recovered.
 fn lose_some(world: &Arc<World>) {
     if let Some(host) = victim(world).filter(|_| world.is_whole()) {
         let written = host.disk().unsynced();
@@ -156,7 +157,7 @@ pub async fn snapshot(world: &Arc<World>) {
     }
 }
 
-/// Brings the base of a node up to where it has applied.
+/// Flushes a node's applied state to its database.
 fn drain(world: &Arc<World>) {
     let storage = victim(world).and_then(|host| host.life(world)?.storage().ok());
     if let Some(storage) = storage {

@@ -125,7 +125,7 @@ impl Life {
     }
 }
 
-/// What becomes of the base of a node that crashes: sled promises nothing, so anything may.
+/// What happens to the database of a node that crashes. sled guarantees nothing, so anything may.
 #[derive(Debug, Clone, Copy)]
 pub enum Base {
     Kept,
@@ -302,7 +302,7 @@ impl Host {
     }
 }
 
-/// Removes what sled had not brought to the disk: all of the base, but for states that were set aside, which are synced before.
+/// Removes what sled had not synced: the whole database, except states that were set aside, which are synced first.
 fn lose_database(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("replaced-")) {

@@ -106,8 +106,8 @@ impl Ledger {
         }
     }
 
-    /// A voter has lost what it knew of its votes. One that it gives anew in the same term cannot make up a majority with the old one: see
-    /// `raft::doubt`; that is left to [`Ledger::leads`].
+    /// Notes that a voter has forgotten its votes. A second vote in the same term cannot form a majority with the old
+    /// one (see `raft::disk_loss`). [`Ledger::leads`] checks that.
     pub fn forgets(&mut self, voter: NodeId) {
         self.votes.retain(|(known, _), _| *known != voter);
     }

@@ -37,7 +37,7 @@ impl SimulatedLog {
         Ok(work(&mut self.life.host.disk()))
     }
 
-    /// As `raft::compaction` has it: within a moment a node knows on its disk what is committed.
+    /// As in `raft::maintenance::log_trimming`, a node soon syncs its commit index to the disk.
     async fn sync_commits(self) {
         loop {
             SimRuntime::sleep(COMMIT_SYNC).await;

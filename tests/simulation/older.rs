@@ -90,8 +90,8 @@ pub async fn go_on(world: &Arc<World>, clients: &Clients) {
     }
 }
 
-/// A node whose state differs from that of a majority is set aside. The product takes it from another node, see `raft::healing`; here it begins
-/// with nothing.
+/// Sets aside the state of a node that differs from the majority. The product fetches a new state from another node
+/// (see `raft::maintenance::repair`). Here the node starts empty.
 pub fn heal_who_differs(world: &Arc<World>) {
     let lives = world.lives();
     let Some(majority) = majority(&lives).filter(|_| world.ledger().may_part()) else { return };
@@ -141,8 +141,8 @@ fn take_image(world: &Arc<World>, images: &mut BTreeMap<NodeId, Image>) {
     images.insert(host.id, Image(host.disk().clone()));
 }
 
-/// After a power cut, some nodes start with what they had at an earlier time. All of them stop: who goes on would know what the others
-/// had acknowledged, and keep them from voting, and where that is a majority, it takes an operator.
+/// After a power cut, some nodes start with an older disk. All nodes stop, because a running node would know what the
+/// others had acknowledged, and keep them from voting. If those are a majority, an operator would have to step in.
 fn put_back(world: &Arc<World>, images: &BTreeMap<NodeId, Image>) {
     if images.is_empty() {
         return;

@@ -20,7 +20,7 @@ use strongroom::store::promises::{Mark, Promises};
 
 use crate::disk::Content;
 
-/// A base that is written only when the seed says so: how far it is when a node crashes is not left to threads.
+/// The database is written only when the seed says so. Its position at a crash must not depend on threads.
 fn options() -> StorageOptions {
     let never = Duration::from_secs(3_600);
     StorageOptions {

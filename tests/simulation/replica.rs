@@ -120,7 +120,7 @@ impl RaftSnapshotBuilder<Simulated> for Replica {
         SimRuntime::sleep(self.life.world.snapshot_takes()).await;
         let world = &self.life.world;
         let snapshot = {
-            // Not over the pause that follows: a crash must find the base free.
+            // Not over the pause that follows: a crash must find the database free.
             let mut real = self.real()?;
             world.outside(async {
                 let mut builder = RaftStateMachine::<TypeConfig>::get_snapshot_builder(&mut real).await;

@@ -164,9 +164,8 @@ async fn enter_joint(world: &Arc<World>, others: &[NodeId]) {
     raft.append_membership(joint, EntryPayload::Blank, []).await.expect("nothing is in its way");
 }
 
-/// openraft #1808: a deposed leader that had appended a change of the membership which nobody else has heard of gets a
-/// snapshot that goes further than that. The change is gone, in its mind as well: else it could vote and be elected by a
-/// quorum of its own.
+/// openraft #1808: a deposed leader has appended a membership change that no other node has seen, and then installs a
+/// later snapshot. The change must be gone from its memory too. Otherwise it could be elected by a quorum of its own.
 #[test]
 fn a_snapshot_over_an_uncommitted_membership_leaves_nothing_of_it() {
     let outcome = run_as(SEED, None, Watched::No, async |world, clients| {
@@ -204,8 +203,8 @@ fn a_snapshot_over_an_uncommitted_membership_leaves_nothing_of_it() {
     assert_eq!(outcome.broken, None);
 }
 
-/// openraft #1828: a leader that has purged all of its log, when nobody writes any more, has only its snapshot to give to
-/// who lags behind, and gives it.
+/// openraft #1828: a leader has purged its whole log, and no more writes come. It must still send its snapshot to a
+/// lagging follower.
 #[test]
 fn a_follower_behind_a_fully_purged_log_catches_up_without_a_write() {
     let outcome = run_as(SEED, None, Watched::No, async |world, clients| {

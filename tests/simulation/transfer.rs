@@ -57,7 +57,7 @@ pub async fn receive(
     let mut receiver = world
         .outside(storage.machine.snapshots().receive(sent.announced, sent.sha256))
         .map_err(|error| error.to_string())?;
-    // Not over the pauses: a crash must find the base free.
+    // Not over the pauses: a crash must find the database free.
     drop(storage);
     for chunk in sent.bytes.chunks(CHUNK_BYTES) {
         SimRuntime::sleep(world.chunk_takes()).await;

@@ -141,7 +141,7 @@ impl Wire {
     }
 }
 
-/// As `raft::terms` has it, by a clock that is as much faster as everything is here.
+/// As in `raft::disk_loss::terms`, but with a clock that is scaled to the speed of the simulation.
 async fn take_new_term(life: &Life, raft: &Raft) -> bool {
     let is_due = life.begins_new_term();
     if is_due {

@@ -25,9 +25,9 @@ use crate::oracle::Oracle;
 use crate::seeded::Seeded;
 use crate::types::Raft;
 
-/// Where the files of simulated nodes are kept if there is room: nothing is asked of a real disk.
+/// The files of simulated nodes go here if there is enough space. The simulation needs no real disk.
 const MEMORY_DISK: &str = "/dev/shm";
-/// Room for the runs side by side, of which each node takes less than a megabyte, and the store wants some to spare.
+/// Disk space for the parallel runs. Each node takes less than a megabyte, and the store needs a reserve.
 const MEMORY_DISK_MIN_BYTES: u64 = 512 * 1024 * 1024;
 
 /// The number of the first request that a node has of its own.
@@ -270,9 +270,9 @@ impl World {
         Duration::from_micros(self.draw(20_000))
     }
 
-    /// P1: what is acknowledged is on the disks of a majority. Of whom, says the configuration that stands before the entry
-    /// in the log, or one that stands behind it: a leader goes by the last it has appended, and to leave a joint
-    /// configuration it needs the newer half alone.
+    /// Checks that an acknowledged entry is on the disks of a majority. The voters are those of the configuration
+    /// before the entry in the log, or of one after it. A leader uses the last configuration that it has appended, and
+    /// needs only the newer half to leave a joint configuration.
     pub fn acknowledged(&self, position: LogPosition) {
         let id = log_id(position);
         let hosts = self.hosts.lock().unwrap();

@@ -12,7 +12,7 @@ use super::base::StoppedBase;
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 
-/// One after the other, whatever there is, in slices of a few rows.
+/// Options that run one compaction after another, in slices of a few rows.
 fn always_compacting() -> StorageOptions {
     let compaction_limits = CompactionLimits {
         check_every: Duration::from_millis(1),
@@ -41,7 +41,7 @@ async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
     for round in 0..8 {
         let number = current(dir.path());
         node.escrow(20 * round, 20 * round + 10).await;
-        // Goes on reading the base that is in use now.
+        // Goes on reading the database that is in use now.
         let view = node.storage.machine.view().unwrap();
         wait_until(|| current(dir.path()) > number).await;
         for escrowed in 0..20 * round + 10 {

@@ -46,7 +46,7 @@ async fn after_a_clean_close_the_database_has_the_whole_log() {
     drop(node);
     let witness = fs::read_to_string(dir.path().join("base/witness")).unwrap();
     assert!(witness.contains("\"clean\":true"), "{witness}");
-    // Opened without openraft's start, which would apply the log again: the base alone has it all.
+    // Opened without openraft's start, which would apply the log again: the database alone has it all.
     let data = DataDir::open_or_create(dir.path()).unwrap();
     let storage = Storage::open(&data, manual()).await.unwrap();
     assert_eq!(storage.machine.applied().position, storage.log.state().unwrap().last);
@@ -93,7 +93,7 @@ async fn a_damaged_database_is_rebuilt_from_snapshot_and_log() {
     ];
     for (damage, is_found, name) in damages {
         let copy = crash_copy(dir.path());
-        // As after a power loss: nobody vouches for the base.
+        // As after a power loss: the database does not count as cleanly closed.
         fs::remove_file(copy.path().join("base/witness")).unwrap();
         damage(&copy.path().join("base"));
         let reopened = Node::open(copy.path(), manual()).await.unwrap();
@@ -373,7 +373,7 @@ async fn applying_waits_while_the_memtable_is_full() {
     let machine =
         MachineOptions { overlay_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };
     let mut node = Node::begin(dir.path(), StorageOptions { machine, ..small() }).await;
-    // A reader that holds on to an old state keeps the base from being written, so the overlay fills.
+    // A reader that holds on to an old state keeps the database from being written, so the memtable fills.
     let reader = node.storage.machine.view().unwrap();
     let storage = node.storage.clone();
     let writer = tokio::spawn(async move {

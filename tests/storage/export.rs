@@ -136,7 +136,7 @@ async fn an_export_ends_when_nobody_waits_for_it() {
     export.abort();
     assert!(export.await.err().unwrap().is_cancelled());
     release.send(()).unwrap();
-    // The base writer is free again, and did not do it all first.
+    // The flusher is free again, and did not do it all first.
     machine.drain().await.unwrap();
     node.escrow(20, 25).await;
     node.assert_state();
@@ -270,7 +270,7 @@ async fn the_spool_has_everything_about_a_machine_except_secrets() {
     let machines: Vec<MachineRecord> = view.rows(&[], None, usize::MAX).unwrap();
     let kept: Vec<Bundle> = machines.into_iter().map(|known| Bundle::read(&view, known).unwrap()).collect();
     assert_eq!(kept[0].changes.len(), 3);
-    // The base is not written past a view.
+    // The database is not written past a view.
     drop(view);
     let mut spooled = Vec::new();
     // Before the first of three reports, when the second and when the last counted.

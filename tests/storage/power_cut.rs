@@ -96,7 +96,7 @@ fn reveal() -> DegradedReveal {
     }
 }
 
-/// The log is purged on the strength of the snapshot alone: the base was never synced.
+/// The purge relies on the snapshot alone, because the database was never synced.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
@@ -117,7 +117,7 @@ async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     node.storage.machine.scrub().await.unwrap();
 }
 
-/// A full disk stops the run halfway. The kernel may have written sled's file by then, or not.
+/// A full disk stops the flush halfway. The kernel may or may not have written sled's file by then.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_during_a_large_flush_loses_nothing() {
     const ROW_BYTES: u64 = 4_096;
@@ -133,7 +133,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
             node.apply_group(&group.iter().collect::<Vec<_>>()).await;
         }
         node.storage.log.sync().await.unwrap();
-        // Room for the file of the run, and for half of its blocks.
+        // Disk space for the file of the flush, and for half of its blocks.
         disk.fill_but(KEYS * ROW_BYTES * 7 / 4);
         node.storage.machine.drain().await.unwrap_err();
         let run = files(&root, |name| name == "run").pop().expect("the run has begun");
@@ -159,7 +159,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
     }
 }
 
-/// An escrow whose secret takes so many `bytes` in the base.
+/// An escrow whose secret takes this many `bytes` in the database.
 fn incompressible(number: u64, bytes: u64) -> Command {
     let mut command = sample::escrow(number, number);
     let Action::Escrow(escrow) = &mut command.action else { unreachable!() };
@@ -168,7 +168,7 @@ fn incompressible(number: u64, bytes: u64) -> Command {
     command
 }
 
-/// After a power loss the machine boots anew, so nobody vouches for the base.
+/// A machine reboots after a power loss, so the database no longer counts as cleanly closed.
 fn forget_boot(root: &Path) {
     if let Err(error) = fs::remove_file(root.join("base/witness")) {
         assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");

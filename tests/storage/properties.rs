@@ -103,7 +103,7 @@ async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
     assert_same(&Node::open(dir.path(), options).await.unwrap().storage, &expected);
 }
 
-/// Lookups by prefix, page by page, over overlay and base.
+/// Checks lookups by prefix, page by page, across memtable and database.
 fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
     let view = node.storage.machine.view().unwrap();
     for machine in 0..100 {

@@ -105,7 +105,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     node.assert_state();
 }
 
-/// A node that differs again and again would else never cut its log.
+/// Otherwise a node that diverges again and again would never purge its log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quarantined_node_uses_a_peers_snapshot_instead_of_building_one() {
     let (_dir, node, file) = node_and_file(100).await;

@@ -71,7 +71,7 @@ async fn installing_replaces_the_state_and_merges_nothing() {
     let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let leader = node_with(dirs.0.path(), 150).await;
     let file = leader.storage.machine.snapshot().await.unwrap();
-    // The other one holds rows that the leader's history never had, in base and overlay.
+    // The other one holds rows that the leader's history never had, in database and memtable.
     let mut other = Node::begin(dirs.1.path(), manual()).await;
     other.escrow(9_000, 9_020).await;
     other.storage.machine.drain().await.unwrap();
@@ -93,7 +93,7 @@ async fn installing_replaces_the_state_and_merges_nothing() {
 async fn a_row_deleted_at_the_leader_is_gone_where_its_snapshot_is_installed() {
     let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mut leader, lagging) = (node_with(dirs.0.path(), 1).await, node_with(dirs.1.path(), 1).await);
-    // In its base: only an installation that begins anew takes it out.
+    // In its database: only an installation that starts empty takes it out.
     lagging.storage.machine.drain().await.unwrap();
     let users = |node: &Node| {
         let view = node.storage.machine.view().unwrap();
@@ -313,7 +313,7 @@ async fn a_crash_at_any_step_of_an_installation_leaves_the_old_or_the_new_state(
     assert_same(&Node::open(loading.path(), manual()).await.unwrap().storage, &lagging.expected);
     assert!(!loading.path().join("base").join(&next).exists());
 
-    // Killed after the file got its name, before the new base came into use, or before the log was purged.
+    // Killed after the file got its name, before the new database came into use, or before the log was purged.
     let named = crash_copy(before.path());
     fs::copy(file.path(), named.path().join("snapshots").join(file.path().file_name().unwrap())).unwrap();
     assert_same(&Node::open(named.path(), manual()).await.unwrap().storage, &leader.expected);
@@ -403,9 +403,9 @@ async fn with_few_writes_and_many_restarts_the_log_is_still_truncated() {
     assert!(most < 160 * 1024, "{most} bytes of log");
 }
 
-/// Entries are applied as fast as it goes, each a generation of its own, while snapshots are made: each of them is of one
-/// index, whatever is sealed while it drains the overlay and reads the base. One that is not would stop the node, as over
-/// a damaged base.
+/// Snapshots are taken while entries are applied at full speed, each in its own generation. Each snapshot must be of
+/// one index, whatever is sealed while it flushes the memtable and reads the database. An inconsistent snapshot would
+/// stop the node, as a damaged database does.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_taken_under_writes_is_consistent() {
     let dir = tempfile::tempdir().unwrap();

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 
 use super::{rows, sample};
 
-/// Small enough that a test sees chunks rotate and the overlay drain.
+/// Small enough that chunks rotate and the memtable is flushed during a test.
 pub fn small() -> StorageOptions {
     StorageOptions {
         log: LogOptions { cache_max_bytes: 4_096, chunk_max_bytes: 8_192, ..LogOptions::default() },
@@ -34,7 +34,7 @@ pub fn small() -> StorageOptions {
     }
 }
 
-/// Drains only when told to.
+/// Flushes only on request.
 pub fn undrained() -> MachineOptions {
     MachineOptions {
         drain_every: Duration::from_secs(3_600),

@@ -59,7 +59,7 @@ async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
     let Some(small) = SmallDisk::over(device.path("state"), "4m") else {
         return println!("SKIPPED: full disks, since this process may not mount");
     };
-    // No room for the file to grow, then none for the state, then none for the draft of the header.
+    // No disk space for the file to grow, then none for the state, then none for the draft of the header.
     device.sh("cp plain state/disk");
     assert!(device.agent("encrypt state/disk", 1).contains("No space left"));
     device.sh("cmp plain state/disk; cat /dev/zero >state/disk || true");

@@ -91,7 +91,7 @@ fn missing(exported: &Exported, kept: &[Kept], case: &str) -> usize {
 /// Damages a file in one of four ways.
 fn damage(path: &Path, way: u64, seeded: &mut Seeded) -> String {
     let mut bytes = fs::read(path).expect("read");
-    // sled leaves room behind what it has written.
+    // sled leaves unused space behind what it has written.
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     if way == 0 || used == 0 {
         fs::remove_file(path).expect("removed");

@@ -21,8 +21,8 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
     lines.map(|value| value.parse::<f64>().expect("a number") as u64).next().expect("it is counted")
 }
 
-/// Removes `leaver` while `lagging` is held still with escrows waiting in it, and lets it go on: what they were
-/// acknowledged with.
+/// Removes `leaver` while `lagging` is paused with escrows waiting in it, and then resumes `lagging`. Returns the
+/// acknowledged escrows.
 async fn remove_while_paused(test: &TestCluster, lagging: NodeId, leaver: NodeId, from: u64) -> Vec<Kept> {
     let within = Duration::from_secs(60);
     let client = || test.cluster.client_within("importer", &[lagging], within).expect("a client");

@@ -11,9 +11,9 @@ use crate::common::*;
 use crate::keyring::stored::{Stored, open, stored};
 use crate::membership::steps::*;
 
-/// Sealing some thousand keys anew, on a busy machine.
+/// Time to reseal some thousand keys on a busy machine.
 const SEALED: Duration = Duration::from_secs(120);
-/// Enough that sealing them anew takes seconds.
+/// Enough keys that resealing them takes seconds.
 const MANY: u64 = 2_000;
 
 fn keyring(status: &StatusResponse) -> KeyringStatus {

@@ -16,7 +16,7 @@ pub fn data(test: &TestCluster, node: NodeId) -> PathBuf {
     test.cluster.layout().node(node).expect("a node").data_path()
 }
 
-/// Every row of a type in the base of a node that was stopped in order.
+/// Every row of a type in the database of a cleanly stopped node.
 fn rows<R: Row>(test: &TestCluster, node: NodeId) -> Vec<R> {
     let base = data(test, node).join("base");
     let current = fs::read_to_string(base.join("current")).expect("a base is in use");

@@ -52,7 +52,7 @@ fn open(keyring: &Keyring, record: &KeyRecord) -> Result<Secret, SealError> {
     keyring.open_sealed(&context, sealed)
 }
 
-/// P6: with its disk before and after, and even with everything that the others have on theirs since.
+/// This holds with its disk from before and after the removal, and even with the later disks of the other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
     let mut test = three_of(4, "").await;
@@ -99,7 +99,7 @@ async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
         assert!(matches!(refused, SealError::UnknownKeyVersion { .. }), "{refused:?}");
     }
 
-    // A member opens both as the cluster keeps them: the older one may have been sealed anew since.
+    // A member opens both as the cluster keeps them: the older one may have been resealed since.
     let key = ours.close().await;
     let keyring = Keyring::open(&current.age_file, &key).expect("sealed to every member");
     assert!(same(&open(&keyring, &kept).expect("readable"), &deposited.secret));

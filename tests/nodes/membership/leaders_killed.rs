@@ -42,7 +42,7 @@ async fn assert_nothing_lost(test: &TestCluster, load: Load, members: &[NodeId])
     test.cluster.wait_settled(members).await.expect("equal digests after the reveals");
 }
 
-/// P1, P9, P10: 3 -> 5 -> 3.
+/// From three voters to five, and back to three.
 #[tokio::test(flavor = "multi_thread")]
 async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothing() {
     let mut test = three_of(5, "").await;
@@ -88,7 +88,7 @@ async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothin
     assert_nothing_lost(&test, load, &last).await;
 }
 
-/// P1, P9, P10: a member exchanged for another, the leader killed before and after the point of no return.
+/// One member replaces another. The leader is killed before and after the point of no return.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
     let mut test = three_of(7, "").await;
@@ -133,7 +133,7 @@ async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
     assert_nothing_lost(&test, load, &voters).await;
 }
 
-/// The next leader has its hands full when the command comes again; once is enough all the same.
+/// The next leader is busy when the command is repeated, but one repetition is still enough.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_add_has_to_be_repeated_only_once() {
     let mut test = three_of(5, "").await;
@@ -153,8 +153,8 @@ async fn an_interrupted_add_has_to_be_repeated_only_once() {
     assert_nothing_lost(&test, load, &all).await;
 }
 
-/// P1, P9, P10: the steps of the smaller changes. What came of each is the same, whether the dead leader, the next one or
-/// the operator's second attempt brought it about.
+/// Covers the steps of the smaller changes. The result is the same whether the dead leader, the next leader or the
+/// operator's second attempt completed it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
     let mut test = three_of(5, "").await;
@@ -197,7 +197,7 @@ async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
     }
 }
 
-/// P9: changes that nothing goes wrong with, 3 -> 5 -> 3, hold nothing up and fail no request.
+/// From three voters to five and back, without any fault. No request stalls or fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_without_a_failure_fail_no_request() {
     let mut test = three_of(6, "").await;

@@ -9,7 +9,7 @@ use crate::membership::steps::*;
 
 const WITH_LEARNER: [NodeId; 4] = [1, 2, 3, 4];
 
-/// Who answers a `find` of a caller that stands in the learner's zone.
+/// The node that answers a `find` from a client in the learner's zone.
 fn answered_by(test: &TestCluster) -> Value {
     let arguments = ["find", "--machine", "PC-00001", "--zone", "zone-4"];
     let output = test.strongroom("helpdesk", &WITH_LEARNER, &arguments);
@@ -99,7 +99,7 @@ async fn a_learner_that_lags_is_not_promoted_until_it_has_caught_up() {
     assert_membership_unchanged(&test, 4).await;
 }
 
-/// The learner is down: everything else is as it was.
+/// Asserts that the voters and the learner are still the same members, although the learner is down.
 async fn assert_membership_unchanged(test: &TestCluster, learner: NodeId) {
     let status = test.client("operator", &ALL).status().await.expect("a status");
     assert_eq!((voters_of(&status), learners_of(&status)), (ALL.to_vec(), vec![learner]));

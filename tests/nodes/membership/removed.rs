@@ -114,7 +114,7 @@ async fn a_node_removed_while_it_was_down_never_serves_again() {
     test.cluster.start(4).await.expect("the process runs");
     assert_serves_nobody(&test, 4).await;
 
-    // A member in the same place is not silenced: it serves what it has (P4).
+    // A member in the same place is not silenced: it serves what it has.
     test.cluster.start(1).await.expect("comes back alone");
     let found =
         test.client("helpdesk", &[1]).find(&first_machine(Consistency::Local)).await.expect("it serves");

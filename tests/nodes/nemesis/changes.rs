@@ -93,7 +93,7 @@ async fn members(operator: &Client) -> Members {
     planned.before.expect("and who the members are before it")
 }
 
-/// Makes a change, or asks what it would come to, again as long as it may pass what is in its way. Answers as [`make`].
+/// Makes a change or its dry run, and repeats it as long as the error is temporary. Returns the same as [`make`].
 async fn repeat(
     operator: &Client,
     change: membership_change::Change,

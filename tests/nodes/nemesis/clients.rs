@@ -296,7 +296,8 @@ fn not_shown(reason: &str, error: &ClientError) -> (Told, Reveal) {
     }
 }
 
-/// Whether this is no answer, by a node that could not be asked, or that takes nobody's certificate by what its clock shows.
+/// Whether the error counts as no answer: the node was unreachable, or its wrong clock makes it refuse all
+/// certificates.
 pub fn is_silence(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Temporary(_) => true,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-/// Room for the log, the base and snapshots of a node of these tests. The file takes as much as is written to it.
+/// Disk space for the log, the database and the snapshots of a test node. The file grows only as it is written.
 const SIZE: &str = "256M";
 /// What the file system gives out at least.
 const BLOCK_BYTES: u64 = 4096;
@@ -48,7 +48,7 @@ impl Disk {
         run("mount", &["-t", "ext4", "-o", "loop"], &[&self.image, &self.mount])
     }
 
-    /// Takes all the room there is left.
+    /// Uses up all free disk space.
     pub fn fill(&self) {
         let filler = File::create(self.filler()).expect("a file takes no room yet");
         let (mut taken, mut more) = (0, 1 << 30);
@@ -61,7 +61,7 @@ impl Disk {
         }
     }
 
-    /// Takes the room there is left, but for some.
+    /// Uses up all but some of the free disk space.
     pub fn fill_but(&self, left: u64) {
         let filler = File::create(self.filler()).expect("a file takes no room yet");
         let taken = self.free_bytes().checked_sub(left).expect("more is left");
@@ -73,9 +73,9 @@ impl Disk {
         stat.f_bavail * stat.f_frsize
     }
 
-    /// Gives the room back.
+    /// Frees the disk space again.
     pub fn make_room(&self) {
-        // Whoever killed the node may have made room already.
+        // Whoever killed the node may have freed the disk space already.
         let _ = fs::remove_file(self.filler());
     }
 

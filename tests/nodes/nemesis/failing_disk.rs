@@ -67,8 +67,8 @@ async fn a_node_that_cannot_sync_its_log_ends_and_catches_up_when_it_is_started_
     all_have(&trial, &kept).await;
 }
 
-/// P1, with a disk of which one fsync failed, and of which the power is cut then: what its node has told others that it has
-/// is on it, so any two nodes have every key that was acknowledged.
+/// One fsync fails, and then the disk loses power. Everything that the node has acknowledged to others must be on that
+/// disk, so that any two nodes have every acknowledged key.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_rests_on_a_log_that_could_not_be_synced() {
     let mut trial = Trial::begin(3).await;
@@ -105,7 +105,7 @@ async fn nothing_acknowledged_rests_on_a_log_that_could_not_be_synced() {
     all_have(&trial, &kept).await;
 }
 
-/// A base that cannot be synced: nothing goes on over it, and nobody vouches for it at the next start.
+/// The node exits, and does not mark its database as cleanly closed. So the next start reads all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
     let mut trial = Trial::without_disks("").await;
@@ -133,7 +133,8 @@ async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
     all_have(&trial, &[kept, more].concat()).await;
 }
 
-/// A snapshot that cannot be synced is none: the log is not purged for it, and its node ends, until one can be.
+/// A snapshot that cannot be synced does not count. The log is not purged for it, and the node exits until a sync
+/// succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_is_not_purged_for_a_snapshot_that_cannot_be_synced() {
     let mut trial = Trial::without_disks("keep_entries = 16\n").await;
@@ -160,7 +161,7 @@ async fn the_log_is_not_purged_for_a_snapshot_that_cannot_be_synced() {
     all_have(&trial, &kept).await;
 }
 
-/// P5: a reveal that cannot be written down for good is not shown.
+/// A key is not shown unless its reveal is durably journaled.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_journal_that_cannot_be_synced_means_no_reveal() {
     let mut trial = Trial::without_disks("").await;
@@ -192,13 +193,12 @@ async fn a_journal_that_cannot_be_synced_means_no_reveal() {
     all_have(&trial, &kept).await;
 }
 
-/// What a node cannot read it does not call absent: whoever asks it is told of an error, and who may ask others is told by
-/// them.
+/// The caller gets an error, and a client that knows other nodes gets the answer from them.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_data_is_an_error_and_never_reported_as_absent() {
     let mut trial = Trial::without_disks("").await;
     escrow_many(&trial, (1..=MANY).map(deposit)).await;
-    // From the middle: opening the base reads what lies where a table begins.
+    // From the middle: opening the database reads what lies where a table begins.
     let kept = escrow_some(&trial, MANY / 2..MANY / 2 + 6).await;
     trial.test.cluster.wait_settled(&ALL).await.expect("settled");
     let node = others(trial.test.leader().await)[0];
@@ -243,8 +243,8 @@ async fn unreadable_data_is_an_error_and_never_reported_as_absent() {
     all_have(&trial, &kept).await;
 }
 
-/// A node that cannot read what it has does not begin without it, and leaves it as it is: it ends and names the file, with the
-/// code that has it started again. When the disk can be read again, all of it is there.
+/// The node leaves its data unchanged, names the file, and exits with the code that causes a restart. When the disk is
+/// readable again, all data is there.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_read_its_data_refuses_to_start() {
     let mut trial = Trial::without_disks("").await;
@@ -336,7 +336,7 @@ async fn escrow_many(trial: &Trial, deposits: impl Iterator<Item = Deposit> + Se
     client.escrow_many(deposits, look).await.expect("all answered");
 }
 
-/// The base that a node uses.
+/// The database that a node uses.
 fn database(trial: &Trial, node: NodeId) -> PathBuf {
     let base = trial.data(node).join("base");
     let number = fs::read_to_string(base.join("current")).expect("it says which");

@@ -22,7 +22,7 @@ const ENDS: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(10);
 
 impl Trial {
-    /// Has it happen, as far as it can: who is down is not killed.
+    /// Injects the fault as far as possible. For example, a node that is down is not killed.
     pub async fn cause(&mut self, event: Event, clients: &Clients) {
         *self.tally.entry(event.kind()).or_default() += 1;
         self.reap_exited();

@@ -18,7 +18,7 @@ use crate::nemesis::trial::Trial;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many keys may be acknowledged while a node is about to hear that they are.
 const LATEST: usize = 20;
-/// Room that is too little to go on with, and enough for what people do.
+/// Free disk space that is too little for the writes of machines, but enough for those of people.
 const LITTLE_BYTES: u64 = 40 * 1024 * 1024;
 /// Longest it takes until a node has noticed that its disk is full.
 const NOTICED: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     trial.disks[&first].fill();
     wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
-    // Started again by its service manager it says so again, until there is room.
+    // Started again by its service manager it says so again, until there is disk space.
     // Whether it ends before it answers or soon after that.
     drop(trial.test.cluster.start(first).await);
     wait_for_disk_full_exit(&mut trial, first).await;
@@ -57,9 +57,9 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     assert_all_held(&trial.test, last[0], &kept[..kept.len() - LATEST]).await;
     let shown =
         trial.test.client("helpdesk-advanced", &last).recover(kept[0].1.key_id, "locked out", None).await;
-    assert!(same(&shown.expect("P4: a survivor shows it").secret, &kept[0].0.secret));
+    assert!(same(&shown.expect("a survivor shows it").secret, &kept[0].0.secret));
 
-    // Room comes back; the service manager does the rest.
+    // Disk space comes back; the service manager does the rest.
     for node in [first, second] {
         trial.disks[&node].make_room();
         trial.test.cluster.start(node).await.expect("it starts, now that there is room");
@@ -96,8 +96,8 @@ async fn wait_for_any_disk_full_exit(trial: &mut Trial) -> NodeId {
     node
 }
 
-/// Disks of one size fill at one time. Before they are full machines are told to wait, by name of the disks; people go on
-/// everywhere, and so do machines once a majority has room, by themselves.
+/// Disks of the same size fill at the same time. Before they are full, machines get an error that names the disks,
+/// while people can still use every node. Machines resume by themselves once a majority has disk space.
 #[tokio::test(flavor = "multi_thread")]
 async fn low_disk_space_blocks_machines_but_not_people() {
     let mut trial = Trial::begin(3).await;
@@ -155,9 +155,9 @@ async fn low_disk_space_blocks_machines_but_not_people() {
     trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
-/// Disks of one size fill at one time, at last to the last block. Whoever has to write ends and says why, over and over, as its unit has it started
-/// again; nobody is told of a success; and when there is room everywhere, the service manager alone has brought all of
-/// it back.
+/// All disks fill to the last block. Each node that must write exits with the reason, and its unit restarts it again
+/// and again. No client is told of a success. Once there is disk space, the service manager alone brings the cluster
+/// back.
 #[tokio::test(flavor = "multi_thread")]
 async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     let unit = Unit::shipped();
@@ -210,7 +210,7 @@ async fn each_takes_a_key(clients: &[Client]) {
     }
 }
 
-/// How the shipped unit has the service manager go about a node that ends.
+/// How the shipped unit tells the service manager to handle a node that exits.
 struct Unit {
     restart_after: Duration,
 }

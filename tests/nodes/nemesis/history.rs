@@ -26,7 +26,7 @@ pub enum Told {
     Kept { before: bool },
     /// An escrow without an answer.
     MaybeKept,
-    /// A reveal without an answer, or without a quorum: that comes on record later.
+    /// A reveal without an answer, or without a quorum. It is audited later.
     MaybeShown,
     /// A reveal was denied by a quorum: there is no such key.
     NotThere,
@@ -76,7 +76,7 @@ impl Specification for OneCopy {
     }
 }
 
-/// Whether a single copy of the key could have told this.
+/// Whether a single copy of the key could have given these answers.
 pub fn is_linearizable(operations: &[Operation]) -> bool {
     // Of open ones the first of a kind stands for all: whenever another might happen it might, and once is enough. Without
     // that the search would try every subset of them.

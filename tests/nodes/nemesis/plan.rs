@@ -13,7 +13,7 @@ const BEGIN_MS: u64 = 2_000;
 /// The shortest time between a fault and its end, and by how much it may be longer.
 const LEAST_MS: u64 = 400;
 const MORE_MS: u64 = 2_200;
-/// The longest that words are late on a slow link: less than an election's time, more than a heartbeat's.
+/// The longest delay on a slow link: more than a heartbeat, less than an election timeout.
 const DELAY_MAX_MS: u64 = 150;
 /// How long a flapping link stays as it is, at least; up to three times as much.
 const FLAP_MS: u64 = 80;
@@ -44,7 +44,7 @@ pub enum Event {
     /// The power of these nodes fails at the same time.
     PowerCut(Vec<NodeId>),
     Resume(NodeId),
-    /// Its disk has room again, and syncs.
+    /// Its disk has free space again, and syncs succeed.
     Room(NodeId),
     Start(NodeId),
 }

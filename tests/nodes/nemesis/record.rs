@@ -29,13 +29,13 @@ pub struct LocalRead {
 /// How a reveal ended, as its caller was told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reveal {
-    /// With the key: it is on record.
+    /// The key was shown, and the reveal is audited.
     Shown,
-    /// With the key, from one node alone: it comes on record.
+    /// The key was shown by one node alone. The reveal is audited later.
     ShownAlone,
-    /// Without it: it may be on record, as far as the caller knows.
+    /// The key was not shown. The caller cannot know whether the reveal is audited.
     Unknown,
-    /// Without it, by a quorum.
+    /// A quorum denied the reveal.
     Denied,
 }
 
@@ -49,7 +49,7 @@ pub struct Record {
     kept: Vec<Kept>,
     /// Fingerprints that any node gave for a key.
     fingerprints: BTreeMap<KeyId, BTreeSet<String>>,
-    /// The first entry that is known to have put a reveal of a key on record.
+    /// The first entry that is known to have audited a reveal of each key.
     disclosed: BTreeMap<KeyId, u64>,
     locals: Vec<LocalRead>,
     reveals: BTreeMap<String, Reveal>,
@@ -90,7 +90,7 @@ impl Record {
         *self.reveals.get_mut(reason).expect("asked for") = how;
     }
 
-    /// A reveal of `key` was put on record by the entry at `index`.
+    /// Notes that the entry at `index` audited a reveal of `key`.
     pub fn disclose(&mut self, key: KeyId, index: u64) {
         self.known = self.known.max(index);
         let first = self.disclosed.entry(key).or_insert(index);

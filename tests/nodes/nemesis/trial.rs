@@ -200,7 +200,7 @@ impl Trial {
         }
     }
 
-    /// Has every key acknowledged, every reveal on record, and all members alike.
+    /// Waits until every key is acknowledged, every reveal is audited, and all members are equal.
     async fn settle(&self, clients: &Clients) {
         let at = At::of(&self.test, &self.members);
         let unanswered = clients.record().not_acknowledged();

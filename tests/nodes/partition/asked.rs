@@ -19,7 +19,7 @@ pub struct Attempt {
 /// What the caller of a reveal was told.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nothing: it may be on record, or not.
+    /// No answer. The reveal may or may not be audited.
     Unknown,
     /// No.
     Refused,

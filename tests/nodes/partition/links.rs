@@ -93,8 +93,8 @@ async fn find(
     client.find(&request).await
 }
 
-/// An old leader that runs on but is cut off must not call what it has a quorum's (etcd #20418, #16666): neither while
-/// it may still take itself for the leader, nor later, nor after the heal.
+/// A deposed leader that is cut off must not answer a quorum read from its own state (etcd #20418, #16666). This holds
+/// while it still thinks that it leads, later, and after the heal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_cut_off_never_answers_a_quorum_read_with_old_state() {
     let (test, network) = three_nodes_on_a_network("").await;
@@ -128,8 +128,8 @@ async fn a_leader_that_is_cut_off_never_answers_a_quorum_read_with_old_state() {
     }
 }
 
-/// A node that was told of a reveal and does not have its key yet, because it lags behind, cannot show it to the caller
-/// who asks again there: it says so, so that the caller asks on, and does not fail.
+/// A lagging node knows of a reveal, but does not have the key yet. It tells a caller who retries there to try another
+/// node, so the request does not fail.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_knows_a_reveal_but_lacks_its_key_sends_the_caller_on() {
     let (test, network) = three_nodes_on_a_network("").await;

@@ -22,8 +22,8 @@ struct Record {
     was_shown: bool,
 }
 
-/// Checks what was asked since `head` against the audit trail of every node, the keys and their debts; answers where the
-/// trail stands now.
+/// Checks the requests since `head` against the audit trail of every node, the keys, and the rotations that are due.
+/// Returns the new head of the trail.
 pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainHead {
     let trails = [
         settled_audit_after(test, 1, head).await,
@@ -111,7 +111,7 @@ fn of_reveals(records: &[AuditRecord]) -> BTreeMap<String, Vec<Record>> {
     reveals
 }
 
-/// Checks at `node` that the keys that were shown owe a rotation, and no others.
+/// Checks at `node` that a rotation is due for exactly the keys that were shown.
 async fn owed(test: &TestCluster, node: NodeId, asked: &Asked, shown: &BTreeSet<KeyId>) {
     let client = test.client("auditor", &[node]);
     for (_, receipt) in &asked.kept {

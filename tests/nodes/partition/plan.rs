@@ -8,7 +8,7 @@ use strongroom::domain::ids::NodeId;
 use crate::common::network::Cut;
 use crate::common::{ALL, Seeded, others};
 
-/// The longest that words are late in a run with a slow link: less than makes a leader doubt its followers.
+/// The longest delay on a slow link. It is too short for a leader to consider its followers lost.
 const DELAY_MAX_MS: u64 = 60;
 
 /// Something that is done to the nodes or the network.
@@ -46,7 +46,7 @@ impl Plan {
         }
         for _ in 0..seeded.draw(4) {
             let node = if seeded.draw(3) == 0 { leader } else { seeded.one_of(&ALL) };
-            // As likely before or in the cut as in the heal, when journals are brought on record.
+            // As likely before or in the cut as in the heal, when journals are audited.
             let killed = if seeded.draw(2) == 0 {
                 cut - 200 + seeded.draw(heal - cut)
             } else {
