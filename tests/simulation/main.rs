@@ -10,9 +10,9 @@
 //! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`openraft_rt_sim`]) |
 //!
 //! Code that is bound to sockets or to tokio's clock cannot be simulated: `raft::Node` with its peers, journal, repairs
-//! and reads. [`asking`], [`doubt`] and [`salvage`] stand in for its forwarding, its recovery of lost logs and its
-//! salvage. So no seed finds a bug in the product's own sequence of those steps. Like `raft`, these tests use openraft
-//! directly, because they replace the same interfaces.
+//! and reads. The simulation has stand-ins for its forwarding ([`asking`]), its recovery of lost logs and its
+//! [`salvage`]. So no seed finds a bug in the product's own sequence of those steps. Like `raft`, these tests use
+//! openraft directly, because they replace the same interfaces.
 //!
 //! # What must hold
 //!
