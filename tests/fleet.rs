@@ -1,5 +1,4 @@
-//! A fleet that comes back at one moment after an outage. It is a binary of its own, because it takes all
-//! processors.
+//! A whole fleet reconnects at once after an outage. This test has its own binary, because it uses all processors.
 //!
 //! Each device has its own certificate and connections, and uses the agent's calls and pauses. It has no disk.
 
@@ -61,7 +60,7 @@ async fn devices_that_come_back_together_are_all_served() {
     );
 }
 
-/// Returns how many rounds the device needed. Only a wait for a node is no error to its user.
+/// Returns how many rounds the device needed. The only error allowed is that no node was available.
 async fn device(number: u64, agent: Agent) -> u32 {
     let mut rounds = 1;
     while let Err(problem) = round(number, &agent).await {

@@ -1,5 +1,5 @@
-//! What the tests of running clusters share: a cluster of real processes in a directory of its own, keys to put
-//! into it, and the command line as a caller uses it.
+//! Shared code for tests of running clusters: a cluster of real processes in a temporary directory, sample keys, and
+//! helpers that run the command line.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests and benchmarks use it")]
 
 mod admin;

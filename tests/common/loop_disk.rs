@@ -1,8 +1,8 @@
-//! A disk of its own for a node: ext4 in a file, on a loop device. It can be filled, and its power can be cut.
+//! A separate disk for a node: ext4 in a file, on a loop device. A test can fill it or cut its power.
 //!
-//! What a file system has not written to its disk yet is in memory, and no copy of the disk has it. So a copy of the file
-//! under the file system is what a power cut would leave, if it is of one moment: the node is stopped (SIGSTOP) for it,
-//! and the copy is made again if the kernel wrote anything meanwhile.
+//! Data that the file system has not written yet is only in memory. So a copy of the backing file is what a power cut
+//! would leave, provided that the copy is atomic. The node is therefore paused (SIGSTOP) during the copy, and the copy
+//! is repeated if the kernel wrote anything meanwhile.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-/// Room for the log, the base and snapshots of a node of these tests. The file takes as much as is written to it.
+/// Disk space for the log, the database and the snapshots of a test node. The file grows only as it is written.
 const SIZE: &str = "256M";
 /// What the file system gives out at least.
 const BLOCK_BYTES: u64 = 4096;
@@ -48,7 +48,7 @@ impl Disk {
         run("mount", &["-t", "ext4", "-o", "loop"], &[&self.image, &self.mount])
     }
 
-    /// Takes all the room there is left.
+    /// Uses up all free disk space.
     pub fn fill(&self) {
         let filler = File::create(self.filler()).expect("a file takes no room yet");
         let (mut taken, mut more) = (0, 1 << 30);
@@ -61,7 +61,7 @@ impl Disk {
         }
     }
 
-    /// Takes the room there is left, but for some.
+    /// Uses up all but some of the free disk space.
     pub fn fill_but(&self, left: u64) {
         let filler = File::create(self.filler()).expect("a file takes no room yet");
         let taken = self.free_bytes().checked_sub(left).expect("more is left");
@@ -73,9 +73,9 @@ impl Disk {
         stat.f_bavail * stat.f_frsize
     }
 
-    /// Gives the room back.
+    /// Frees the disk space again.
     pub fn make_room(&self) {
-        // Whoever killed the node may have made room already.
+        // Whoever killed the node may have freed the disk space already.
         let _ = fs::remove_file(self.filler());
     }
 

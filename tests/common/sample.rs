@@ -1,4 +1,4 @@
-//! Commands to fill a state with.
+//! Sample commands that fill a state.
 
 use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
 use strongroom::domain::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};

@@ -1,5 +1,5 @@
-//! The ports of a running node: whatever is sent there, before a handshake, inside of one, or in a request that is half
-//! right, the node stays ready, serves its clients and keeps its memory.
+//! Fuzzes the ports of a running node: before the TLS handshake, during it, and with partly valid requests. The node
+//! must stay ready and serve its clients, and its memory use must stay bounded.
 
 use std::fs;
 use std::time::Duration;
@@ -113,8 +113,8 @@ async fn whatever_is_sent_to_its_ports_a_node_stays_ready_and_serves() {
             drop(timeout(FLOOD, pour).await);
         }
     }
-    ask_half(&test, node).await;
-    ask_half_as_peer(&peer, &plan.peer_address()).await;
+    send_damaged_requests(&test, node).await;
+    send_damaged_peer_requests(&peer, &plan.peer_address()).await;
 
     load.progress(40).await;
     let (kept, failed) = load.finish().await;
@@ -219,8 +219,8 @@ fn grpc(message: &[u8]) -> Vec<u8> {
     [&[0][..], &u32::try_from(message.len()).expect("small").to_be_bytes(), message].concat()
 }
 
-/// What has brought servers down: heads without an end, streams that are reset at once, questions that only ask for an
-/// answer, and a table whose entry is asked for over and over.
+/// Floods that have brought other servers down: endless headers, streams that are reset at once, frames that only
+/// demand an answer, and repeated references to one header table entry.
 fn floods() -> Vec<Vec<u8>> {
     let begin = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let repeated = |begin: &[u8], part: &dyn Fn(u32) -> Vec<u8>| {
@@ -302,8 +302,8 @@ async fn send_each(address: &str, tls: Option<&Tls>, samples: Vec<Vec<u8>>) {
     assert!(heard.iter().any(|length| *length > 0), "{address} says nothing to anybody");
 }
 
-/// Makes every call with messages that are damaged, in every role that changes nothing by it.
-async fn ask_half(test: &TestCluster, node: NodeId) {
+/// Makes every call with damaged messages, in each role that cannot change anything by it.
+async fn send_damaged_requests(test: &TestCluster, node: NodeId) {
     let key_id = key(1).to_string();
     let messages = [
         EscrowRequest {
@@ -335,8 +335,8 @@ async fn ask_half(test: &TestCluster, node: NodeId) {
     }
 }
 
-/// As another node that has lost its mind: envelopes of no format that there is, and frames that are half right.
-async fn ask_half_as_peer(tls: &Tls, address: &str) {
+/// Acts as a faulty node: sends envelopes of unknown formats, and partly valid frames.
+async fn send_damaged_peer_requests(tls: &Tls, address: &str) {
     let (tls, address) = (tls.clone(), address.to_owned());
     let connector = tower::service_fn(move |_: Uri| {
         let (tls, address) = (tls.clone(), address.clone());

@@ -1,4 +1,4 @@
-//! Bytes that rest in the base and in the log, or travel between nodes.
+//! Fuzzes the binary formats of the database, the log and the messages between nodes.
 
 use std::fmt::Debug;
 
@@ -37,8 +37,8 @@ pub fn golden(prefixes: &[&str]) -> Vec<Vec<u8>> {
     wanted.map(|(_, hex)| data_encoding::HEXLOWER.decode(hex.as_bytes()).expect("hexadecimal")).collect()
 }
 
-/// It is refused, or it is a value that comes back from its own bytes.
-fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
+/// The input is refused, or its value survives encoding and decoding.
+fn assert_round_trips<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8]) {
     if let Ok(value) = format::decode::<T>(bytes) {
         let again = format::encode(&value);
         assert_eq!(format::decode::<T>(&again).expect("what was decoded can be encoded"), value);
@@ -46,9 +46,9 @@ fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(bytes: &[u8])
 }
 
 #[test]
-fn a_row_of_any_table_is_refused_or_comes_back() {
+fn a_row_of_any_table_is_refused_or_round_trips() {
     macro_rules! each {
-        ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(comes_back::<$row>(bytes);)* } };
+        ($($row:ty),* $(,)?) => { |bytes: &[u8]| { $(assert_round_trips::<$row>(bytes);)* } };
     }
     let check = each!(
         ClusterRecord,
@@ -87,7 +87,7 @@ fn a_row_of_any_table_is_refused_or_comes_back() {
 }
 
 #[test]
-fn what_is_in_the_log_is_refused_or_comes_back() {
+fn a_log_record_is_refused_or_round_trips() {
     let log = golden(&["log "]);
     fuzz("log records", 1_000, VALUE, log, |bytes| {
         if let Ok(payload) = Payload::decode(bytes) {
@@ -96,20 +96,20 @@ fn what_is_in_the_log_is_refused_or_comes_back() {
     });
     let commands = golden(&["command "]);
     fuzz("commands", 2_000, VALUE, commands, |bytes| {
-        comes_back::<Command>(bytes);
+        assert_round_trips::<Command>(bytes);
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
     });
     let others = golden(&["reply ", "journal entry", "applied"]);
     fuzz("replies, entries of a journal, where a state stands", 1_000, VALUE, others, |bytes| {
-        comes_back::<Reply>(bytes);
-        comes_back::<JournalEntry>(bytes);
-        comes_back::<Applied>(bytes);
+        assert_round_trips::<Reply>(bytes);
+        assert_round_trips::<JournalEntry>(bytes);
+        assert_round_trips::<Applied>(bytes);
     });
 }
 
 #[test]
-fn a_block_of_rows_is_refused_or_comes_back() {
+fn a_block_of_rows_is_refused_or_round_trips() {
     let rows = golden(&["row "]);
     let keys: Vec<Vec<u8>> = (0..rows.len()).map(|at| format!("key {at:03}").into_bytes()).collect();
     let pack = |rows: &block::BlockRows<'_>| Packer::default().pack(rows, LAST_BOUND).remove(0).1;
@@ -130,7 +130,7 @@ fn a_block_of_rows_is_refused_or_comes_back() {
 
 /// A few bytes that say that gigabytes follow.
 #[test]
-fn a_length_that_is_made_up_takes_no_memory_to_speak_of() {
+fn a_false_length_causes_no_large_allocation() {
     let lengths: [&[u8]; 3] = [
         &[0xfc, 0xff, 0xff, 0xff, 0xff],
         &[0xfd, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],

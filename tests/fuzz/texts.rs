@@ -1,4 +1,5 @@
-//! What people and other systems write: ids, secrets, documents, tables, configuration; and what nodes sign.
+//! Fuzzes text from people and other systems (ids, secrets, documents, tables and configuration), and text that nodes
+//! sign.
 
 use std::fmt::{Debug, Display};
 use std::io::Cursor;
@@ -26,7 +27,7 @@ fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
-/// It is refused, or what it is shown as is the same again.
+/// The text is refused, or its value parses again from its displayed form.
 fn reads_back<T: FromStr + Display + PartialEq + Debug>(text: &str) {
     if let Ok(value) = text.parse::<T>() {
         let shown = value.to_string();
@@ -149,7 +150,7 @@ fn a_configuration_is_refused_or_reads_back() {
 }
 
 #[test]
-fn whatever_is_imported_ends_and_says_what_is_wrong() {
+fn an_import_of_any_bytes_terminates_and_reports_its_errors() {
     let secret = bitlocker::from_halves([1, 2, 3, 4, 5, 6, 7, 8]);
     let secret = std::str::from_utf8(secret.expose()).unwrap();
     let keys = format!(

@@ -1,5 +1,5 @@
-//! The audit trail as auditors take it away: the same from every node, gone on with where it ended, refused to others,
-//! and nothing done to it stays unseen.
+//! Exports of the audit trail. Every node exports the same trail, and an export can be resumed. Other roles than
+//! auditors are refused, and verification detects tampering.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -111,7 +111,7 @@ fn json(line: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_exports_the_same_trail_and_it_is_gone_on_with_where_it_ended() {
+async fn every_node_exports_the_same_resumable_trail() {
     let desk = Desk::new().await;
     let index = desk.settled().await;
     let exports = ALL.map(|node| desk.export(node, index, &[]));
@@ -186,7 +186,7 @@ async fn every_node_exports_the_same_trail_and_it_is_gone_on_with_where_it_ended
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_done_to_an_export_is_found_and_named() {
+async fn tampering_with_an_export_is_detected() {
     let desk = Desk::new().await;
     let index = desk.settled().await;
     let export = desk.export(1, index, &[]);
@@ -260,7 +260,7 @@ async fn what_is_done_to_an_export_is_found_and_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_trail_of_the_cluster_is_read_by_auditors_alone_with_and_without_a_quorum() {
+async fn only_auditors_read_the_trail_with_or_without_a_quorum() {
     let mut desk = Desk::new().await;
     let index = desk.settled().await;
     let head = desk.export(1, index, &[]).len() as u64 - 1;
@@ -325,7 +325,7 @@ fn listed(desk: &Desk, head: u64) {
     assert_eq!([since, until].concat(), all, "each record is before that time or not");
 }
 
-/// Who may not, and what is not well formed.
+/// Checks callers without the right, and malformed requests.
 fn refused(desk: &Desk) {
     for profile in ["operator", "officer", "helpdesk", "helpdesk-advanced", "importer", "agent-PC-0001"] {
         for command in [&["audit", "list"][..], &["audit", "export"], &["audit", "verify"]] {

@@ -1,4 +1,5 @@
-//! Whether every node holds what was acknowledged and can open it: asked with `custody`, and tried by every node by itself.
+//! Every node must hold each acknowledged key and be able to decrypt it. The command `custody` checks this on request,
+//! and each node also checks itself.
 
 use crate::common::peers::{caller_as, propose};
 use crate::common::*;
@@ -34,7 +35,7 @@ async fn assert_all_proven(test: &TestCluster, nodes: &[NodeId], kept: &[Kept], 
     futures_util::stream::iter(asked).buffer_unordered(AT_ONCE).collect::<()>().await;
 }
 
-/// P1 as every voter can be asked about it, at once and after a leader was killed under load.
+/// Every voter proves every acknowledged key, both at once and after the leader was killed under load.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_acknowledged_escrow_is_proven_by_every_voter() {
     let mut test = three_nodes().await;
@@ -59,7 +60,7 @@ async fn every_acknowledged_escrow_is_proven_by_every_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_a_key_and_one_that_never_heard_of_it_are_told_apart_without_a_quorum() {
+async fn without_a_quorum_custody_shows_which_nodes_have_a_key() {
     let mut test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -85,7 +86,7 @@ async fn a_node_that_has_a_key_and_one_that_never_heard_of_it_are_told_apart_wit
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secret_is_compared_with_the_kept_one_at_every_node_and_few_wrong_ones_are() {
+async fn custody_compares_a_secret_at_every_node_and_limits_wrong_guesses() {
     let test = three_nodes().await;
     test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
     let id = key(1).to_string();
@@ -127,7 +128,8 @@ async fn a_secret_is_compared_with_the_kept_one_at_every_node_and_few_wrong_ones
     }
 }
 
-/// What a node that seals wrongly would leave: nobody can open it, and every replica has it alike, so no digest differs.
+/// Stores a key as a node that seals wrongly would. Nobody can decrypt it, but all replicas are equal, so no digest
+/// differs.
 pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
     let Deposit { machine, volume, kind, .. } = deposit(7);
     let sealed = Sealed { key_version: 1, nonce: [7; 12], ciphertext: vec![7; 71] };
@@ -158,7 +160,7 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tries_to_open_all_it_keeps_and_raises_an_alarm_over_what_does_not() {
+async fn every_node_raises_an_alarm_for_a_key_that_it_cannot_decrypt() {
     let mut test = three_nodes().await;
     let importer = test.client("importer", &ALL);
     for n in 1..=5 {
@@ -177,7 +179,7 @@ async fn every_node_tries_to_open_all_it_keeps_and_raises_an_alarm_over_what_doe
         test.logs(node, "a kept key cannot be opened").await;
         assert!(test.log(node).contains(&broken.to_string()), "it is named");
     }
-    // A leader is elected anew meanwhile; there is no quorum until then.
+    // A new leader is elected meanwhile; there is no quorum until then.
     let alarmed = test.cluster.wait_for("the alarm of all", SOON, &ALL, |status| {
         let is_told = |node: &NodeStatus| {
             node.keys_not_opened == 1 && node.not_opened == [broken.to_string()] && node.keys_opened == 5

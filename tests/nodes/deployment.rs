@@ -1,5 +1,5 @@
-//! The files of `cluster/` that run a real cluster: every configuration in them is one that the node accepts, and what
-//! they say of each other fits.
+//! The deployment files in `cluster/`. The node must accept every configuration in them, and the files must agree with
+//! each other.
 #![allow(clippy::unwrap_used)] // a test that cannot go on should stop where it is
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -188,7 +188,7 @@ fn assert_mounts_its_own_pair(pod: &Yaml, container: &Yaml, index: usize) {
 }
 
 #[test]
-fn the_kubernetes_pods_are_nodes_of_one_cluster_and_the_first_is_the_one_that_was_initialised() {
+fn the_kubernetes_pods_are_nodes_of_one_cluster() {
     let (common, all) = (documents("kubernetes/config.yaml"), documents("kubernetes/strongroom.yaml"));
     let map = of_kind(&common, "ConfigMap");
     let set = of_kind(&all, "StatefulSet");
@@ -223,7 +223,7 @@ fn the_kubernetes_pods_are_nodes_of_one_cluster_and_the_first_is_the_one_that_wa
 }
 
 #[test]
-fn what_the_kubernetes_files_say_of_each_other_fits() {
+fn the_kubernetes_files_agree_with_each_other() {
     let (common, all) = (documents("kubernetes/config.yaml"), documents("kubernetes/strongroom.yaml"));
     let map = of_kind(&common, "ConfigMap");
     let spec = &of_kind(&all, "StatefulSet")["spec"];
@@ -255,7 +255,7 @@ fn what_the_kubernetes_files_say_of_each_other_fits() {
     for path in [&config.data_dir, &config.tls.ca, &config.tls.cert, &config.tls.key] {
         assert!(mounts.iter().any(|mount| path.starts_with(mount)), "{} is not mounted", path.display());
     }
-    // What is trusted comes in whole, as one ConfigMap, and follows changes; the pages make it, and make it anew.
+    // What is trusted comes in whole, as one ConfigMap, and follows changes; the pages make it, and make it again.
     assert!(is_told_of_revocations(&config));
     let pages = read("../docs/kubernetes.md") + &read("../docs/certificates.md");
     let (of_trust, made) = ("create configmap strongroom-trust", |file: &Path| {
@@ -438,9 +438,9 @@ impl Drop for Stuck {
     }
 }
 
-/// sd_notify(3): without EXTEND_TIMEOUT_USEC it is killed after TimeoutStartSec, and has to begin anew.
+/// sd_notify(3): without EXTEND_TIMEOUT_USEC it is killed after TimeoutStartSec, and has to begin again.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_manager_is_asked_for_time_as_long_as_a_node_that_starts_writes_something() {
+async fn a_starting_node_extends_its_timeout_while_it_makes_progress() {
     /// Longer than from one look of the node to the next.
     const SILENCE: Duration = Duration::from_secs(5);
     let dir = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! The recovery desk: what each role may do, over the real ports; the policy, limits and approvals, the same wherever one
-//! asks.
+//! The help desk over the real ports: the rights of each role, and the policy, limits and approvals, which are the same
+//! on every node.
 
 use std::path::PathBuf;
 use std::process::Output;
@@ -178,7 +178,7 @@ async fn limits_hold_when_one_person_asks_on_every_node_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_is_anothers_and_is_used_once_whatever_nodes_are_asked() {
+async fn an_approval_needs_another_person_and_works_once_across_nodes() {
     let desk = Desk::new().await;
     let key = desk.escrow(1).await.key_id;
     let machine = deposit(1).machine;
@@ -219,7 +219,7 @@ async fn an_approval_is_anothers_and_is_used_once_whatever_nodes_are_asked() {
     let (shown, refused) = outcomes(asks).await;
     assert_eq!((shown, refused.len()), (1, 5));
 
-    // What was asked for after it was used waits anew, as one request, and can be refused.
+    // What was asked for after it was used waits again, as one request, and can be refused.
     let waiting = officer.approvals(Consistency::Quorum).await.expect("listed").approvals;
     let [approval] = waiting.as_slice() else { panic!("one waits: {waiting:?}") };
     officer.decide_approval(approval.id.parse().expect("a UUID"), false).await.expect("rejected");

@@ -1,4 +1,4 @@
-//! Nodes whose logs come back with less than they had acknowledged.
+//! Recovering nodes: they restart with a log that lacks entries which they had acknowledged.
 
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -13,20 +13,20 @@ use strongroom::proto::{FindRequest, StatusResponse};
 use crate::common::*;
 use crate::membership::steps::escrow;
 
-/// Some elections, if anybody could win one. On a slow machine the test sees less, and fails no sooner.
+/// Long enough for several elections. On a slow machine the test sees fewer of them, but does not fail for that.
 const SOME_ELECTIONS: Duration = Duration::from_secs(4);
 
 fn log_of(test: &TestCluster, node: NodeId) -> PathBuf {
     test.cluster.layout().node(node).expect("a node").data_path().join("log")
 }
 
-fn is_in_doubt(status: &StatusResponse, node: NodeId) -> bool {
+fn is_recovering(status: &StatusResponse, node: NodeId) -> bool {
     status.nodes.iter().any(|one| one.id == node && !one.doubt.is_empty())
 }
 
-/// Every node has every key, and none is in doubt.
+/// Every node has every key, and no node is recovering.
 async fn assert_whole(test: &TestCluster, kept: &[Kept]) {
-    let whole = |status: &StatusResponse| !ALL.iter().any(|node| is_in_doubt(status, *node));
+    let whole = |status: &StatusResponse| !ALL.iter().any(|node| is_recovering(status, *node));
     test.cluster.wait_for("an end of the doubt", SOON, &ALL, whole).await.expect("it has all again");
     let status = test.cluster.wait_settled(&ALL).await.expect("all have the same");
     assert_eq!(status.failure_tolerance, 1);
@@ -37,7 +37,7 @@ async fn assert_whole(test: &TestCluster, kept: &[Kept]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged() {
+async fn a_voter_that_lost_its_log_elects_no_node_that_lacks_its_entries() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
@@ -53,11 +53,11 @@ async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged(
     test.cluster.start(lagging).await.expect("it starts");
     tokio::time::sleep(SOME_ELECTIONS).await;
     let status = test.client("operator", &[forgetful]).status().await.expect("it answers");
-    assert!(status.leader.is_none() && is_in_doubt(&status, forgetful), "{status:?}");
+    assert!(status.leader.is_none() && is_recovering(&status, forgetful), "{status:?}");
     assert_eq!(status.health, "no-quorum");
     // What it had applied is still there to be shown.
     assert_all_held(&test, forgetful, &kept).await;
-    // Its doubt outlives it.
+    // It is still recovering after a restart.
     test.cluster.kill(forgetful).await.expect("killed");
     test.cluster.start(forgetful).await.expect("it starts");
 
@@ -68,7 +68,7 @@ async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_that_were_not_mounted_are_whole_when_they_are() {
+async fn a_start_with_unmounted_logs_loses_nothing() {
     let mut test = three_nodes().await;
     let kept = escrow(&test, &ALL, 1, 5).await;
     let logs = ALL.map(|node| log_of(&test, node));
@@ -99,7 +99,7 @@ async fn logs_that_were_not_mounted_are_whole_when_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_lost_the_end_of_its_log_is_filled_again_and_counts() {
+async fn a_follower_that_lost_the_end_of_its_log_recovers() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 25).await;
     let leader = test.leader().await;
@@ -126,7 +126,7 @@ async fn a_follower_that_lost_the_end_of_its_log_is_filled_again_and_counts() {
     assert_whole(&test, &kept).await;
 }
 
-/// Puts a copy of a node's data in the place of what it has, as whoever restores a backup does.
+/// Replaces a node's data with a copy, as a restore of its disk does.
 fn copy_dir(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
     assert!(copied.success());
@@ -140,7 +140,7 @@ async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_an_older_copy_and_an_absent_node_voted_away_come_back_with_the_node_that_has_them() {
+async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
@@ -193,7 +193,7 @@ async fn keys_that_an_older_copy_and_an_absent_node_voted_away_come_back_with_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_is_put_back_to_an_older_copy_is_told_and_filled_again() {
+async fn a_rolled_back_follower_is_detected_and_recovers() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;

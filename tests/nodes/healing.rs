@@ -1,4 +1,4 @@
-//! P7 on real processes: a node whose state differs, is damaged or lost, heals itself from the others.
+//! A node whose state has diverged, is damaged or is lost repairs itself from the other nodes.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -66,8 +66,8 @@ fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
     })
 }
 
-/// Takes the record of a key out of a stopped node's base. With `unnoticed`, what the base says of itself fits again, as
-/// if applying had gone wrong: nothing on this node alone can tell.
+/// Removes the record of a key from a stopped node's database. With `unnoticed`, the database's own metadata is
+/// adjusted to match, as if applying had gone wrong. The node cannot detect that alone.
 fn lose_key(data: &Path, key: KeyId, unnoticed: bool) {
     let base = StoppedBase::open(&database(data));
     let is_record =
@@ -112,7 +112,7 @@ async fn assert_repaired(test: &TestCluster, node: NodeId) {
     assert_eq!(found.expect("it serves again").keys.len(), 1, "what was lost is there again");
 }
 
-/// A cluster that has settled with some keys in it, of which one is lost in the base of a stopped follower.
+/// A settled cluster with some keys. One of them is missing from the database of a stopped follower.
 async fn cluster_with_a_damaged_follower(unnoticed: bool) -> (TestCluster, NodeId) {
     let mut test = three_nodes().await;
     for n in 900_000..900_010 {
@@ -126,7 +126,7 @@ async fn cluster_with_a_damaged_follower(unnoticed: bool) -> (TestCluster, NodeI
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_differs_is_quarantined_repairs_itself_and_serves_again_under_load() {
+async fn a_diverged_node_repairs_itself_under_load() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let load = Load::start(&test, 4);
     load.progress(20).await;
@@ -178,9 +178,9 @@ async fn rows_that_changed_on_the_disk_are_found_by_the_scrub_and_repaired() {
     assert_repaired(&test, damaged).await;
 }
 
-/// P4: what is left is served, damaged or not, until there is somebody to repair it from.
+/// The node serves what it has, even if damaged, until another node can repair it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_whose_rows_are_damaged_goes_on_serving_and_is_repaired_when_the_others_return() {
+async fn a_damaged_lone_survivor_serves_until_it_can_be_repaired() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(false).await;
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != damaged).collect();
     for id in &others {
@@ -232,7 +232,7 @@ async fn a_repair_that_is_killed_is_finished_after_the_restart() {
     test.cluster.wait_settled(&ALL).await.expect("equal digests");
 }
 
-/// P12: with one of three voters gone there is no majority of others to take the state from, while writes go on.
+/// With one of three voters down, no majority of other nodes can supply the state, but writes continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_disk() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\n").await;
@@ -274,7 +274,7 @@ async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_di
     let refused = test.cluster.start(aside).await.expect_err("it does not start");
     assert!(refused.to_string().contains("could not be repaired"), "{refused}");
 
-    // With the others back and more room it repairs itself.
+    // With the others back and more disk space it repairs itself.
     test.cluster.start(others[0]).await.expect("comes back");
     let config = test.cluster.layout().node(aside).expect("a node").config_path();
     let text = fs::read_to_string(&config).expect("its configuration");
@@ -324,7 +324,7 @@ async fn a_leader_that_differs_hands_over_and_no_acknowledged_key_is_lost() {
 
 /// A divergence that stops the node at an entry, at this start and at every other.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_cannot_apply_an_entry_to_its_state_takes_another_when_it_is_started_again() {
+async fn a_node_that_cannot_apply_an_entry_replaces_its_state_after_a_restart() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != damaged).collect();
     // Escrowed once more under no name, it is found by its fingerprint, which on one node leads to no key.
@@ -394,7 +394,7 @@ async fn a_node_whose_database_cannot_be_opened_rebuilds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_lost_base_and_snapshots_with_a_purged_log_fetches_its_state() {
+async fn a_node_that_lost_database_and_snapshots_fetches_its_state() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
     let lost = a_follower(&test).await;
     let load = Load::start(&test, 16);

@@ -1,5 +1,5 @@
-//! The edges of a node: bad input to every command and every RPC gets a clear error that names the field, the exit
-//! code or status of the contract, and changes nothing (P11); and what a node says of itself.
+//! Bad input to every command and every RPC. The error names the field, has the documented exit code or status, and
+//! nothing changes. Also covers a node's health and reflection services.
 
 use std::process::Command;
 
@@ -125,7 +125,7 @@ async fn bad_input_gets_a_clear_error_and_changes_nothing() {
     // The table's own good secret is good: the refusals above are not for another reason.
     let output = test.strongroom_with_input("importer", &ALL, &ESCROW, &format!("{GOOD}\n"));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    // What is not found is on record, so it does change the state: last.
+    // What is not found is audited, so it does change the state: last.
     let arguments = ["recover", UNKNOWN_KEY, "--reason", "locked out"];
     assert_eq!(failure(&test.strongroom("helpdesk-advanced", &ALL, &arguments)).0, 3);
 }
@@ -212,7 +212,7 @@ fn assert_field(answer: Result<(), Status>, field: &str) {
 
 /// gRPC health and reflection, for balancers and people with grpcurl; and the admin port, which needs no certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_its_health_and_its_services() {
+async fn a_node_reports_its_health_and_its_services() {
     use tonic_health::pb::health_check_response::ServingStatus;
     use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
     use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;

@@ -1,5 +1,5 @@
-//! What operators and their tools see of a running cluster: metrics, readiness, status, and the id that finds a request
-//! in the logs of every node it passed. Real processes; what is read is what Prometheus and a person would read.
+//! What operators and their tools see of a running cluster: metrics, readiness, status, and the request id in the logs
+//! of every node that a request passed. The tests read the same output as Prometheus or a person would.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -42,7 +42,7 @@ impl Scrape {
                 let before = scrape.families.insert(name.to_owned(), (kind.to_owned(), help));
                 assert!(before.is_none(), "TYPE of {name} twice");
             } else {
-                assert!(!line.starts_with('#'), "a comment that is no comment of the format: {line}");
+                assert!(!line.starts_with('#'), "a comment that is neither HELP nor TYPE: {line}");
                 let (series, value) = line.rsplit_once(' ').unwrap_or_else(|| panic!("no value: {line}"));
                 let value = value.parse().unwrap_or_else(|_| panic!("no number: {line}"));
                 let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
@@ -367,7 +367,7 @@ async fn traffic(test: &TestCluster) {
 }
 
 /// Somebody who speaks no TLS.
-async fn knock_without_tls(test: &TestCluster, node: NodeId) {
+async fn connect_without_tls(test: &TestCluster, node: NodeId) {
     let api = test.cluster.layout().node(node).expect("a node").api_address();
     let mut stream = TcpStream::connect(api).await.expect("connected");
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("sent");
@@ -377,10 +377,10 @@ async fn knock_without_tls(test: &TestCluster, node: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_conform_count_what_happened_and_are_all_that_dashboards_and_alerts_name() {
+async fn metrics_are_well_formed_accurate_and_complete() {
     let test = three_nodes().await;
     traffic(&test).await;
-    knock_without_tls(&test, 1).await;
+    connect_without_tls(&test, 1).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
     let mut scrapes = Vec::new();
     for node in ALL {
@@ -456,7 +456,7 @@ async fn wait_logged(test: &TestCluster, node: NodeId, request_id: &str, message
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_is_found_in_the_logs_of_every_node_it_passed_by_the_id_its_caller_was_told() {
+async fn a_request_id_appears_in_the_log_of_every_node_that_it_passed() {
     let test = three_nodes().await;
     let leader = test.leader().await;
     let follower = ALL.into_iter().find(|id| *id != leader).expect("three nodes");
@@ -523,7 +523,7 @@ fn warnings(status: &Value) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_and_readiness_say_what_is_wrong_while_nodes_go_away_and_come_back() {
+async fn status_and_readiness_follow_nodes_that_fail_and_return() {
     let mut test = three_nodes().await;
     let leader = test.leader().await;
     let followers: Vec<_> = ALL.into_iter().filter(|id| *id != leader).collect();

@@ -1,5 +1,6 @@
-//! Reports and uploads while nodes die, stop, are full or have no place: whoever knows other nodes notices little, whoever
-//! knows no other is told why. Real processes, real kill -9.
+//! Reports and uploads while nodes are killed, shut down, or run out of disk space or free slots. A client that knows
+//! other nodes fails over to them. A client that knows no other node gets the reason. The tests use real processes and
+//! `kill -9`.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Output, Stdio};
@@ -37,7 +38,7 @@ async fn cluster() -> TestCluster {
     test
 }
 
-/// What machine `n` says: much.
+/// A large report document of machine `n`.
 fn document(n: u64, at: Timestamp) -> String {
     let users: Vec<String> = (0..16).map(|user| format!(r"{:D<64}\{user:U>64}", "")).collect();
     serde_json::json!({
@@ -104,9 +105,9 @@ fn unavailable<T>(answer: Result<T, ClientError>, why: &str) {
     }
 }
 
-/// That the command ended with 75, and said why.
+/// Asserts that the command exited with 75 and gave the reason.
 #[track_caller]
-fn assert_not_now(output: &Output, why: &str) {
+fn assert_unavailable(output: &Output, why: &str) {
     let (code, error) = failure(output);
     assert_eq!(code, 75, "{error}");
     assert!(error["message"].as_str().expect("words").contains(why), "{error}");
@@ -122,7 +123,7 @@ async fn is_known(client: &Client, n: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_whose_node_is_killed_go_on_at_another_with_nothing_lost_and_nothing_twice() {
+async fn uploads_whose_node_is_killed_fail_over_without_loss_or_duplicates() {
     let mut test = cluster().await;
     let leader = test.leader().await;
     let others: Vec<NodeId> = ALL.into_iter().filter(|id| *id != leader).collect();
@@ -166,7 +167,7 @@ async fn uploads_whose_node_is_killed_go_on_at_another_with_nothing_lost_and_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_finishes_its_reports_and_one_that_is_killed_says_by_their_end_that_it_did_not() {
+async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
     let mut test = loaded().await;
     let mut report = begun(&test.client("officer", &[1])).await;
     let pid = test.cluster.pid(1).expect("it runs");
@@ -193,11 +194,11 @@ async fn a_node_that_stops_finishes_its_reports_and_one_that_is_killed_says_by_t
     // It is not taken for whole, although rows came.
     let printed = printing.wait_with_output().expect("it ends");
     assert!((printed.stdout.iter().filter(|byte| **byte == b'\n').count() as u64) < MACHINES);
-    assert_not_now(&printed, "the report: ");
+    assert_unavailable(&printed, "the report: ");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_that_a_node_cannot_make_is_made_by_the_next_and_if_none_can_it_says_why() {
+async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
     let test = cluster().await;
     let outcomes = test.client("importer", &ALL).put_compliance_many(&documents(3)).await;
     assert_all_taken(&outcomes.expect("taken"), 3);
@@ -219,7 +220,7 @@ async fn a_report_that_a_node_cannot_make_is_made_by_the_next_and_if_none_can_it
         std::fs::remove_dir(folder(node)).expect("empty");
     }
     let output = test.strongroom("officer", &ALL, &command);
-    assert_not_now(&output, "data/reports: ");
+    assert_unavailable(&output, "data/reports: ");
     let (_, error) = failure(&output);
     for node in ALL {
         let address = test.cluster.layout().node(node).expect("a node").api_address();
@@ -244,7 +245,7 @@ async fn open_stream(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn places_are_few_and_who_finds_none_goes_to_another_node() {
+async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let test = loaded().await;
     let (one, both) = (test.client("officer", &[1]), test.client("officer", &[1, 2]));
     let mut reports = Vec::new();
@@ -254,7 +255,7 @@ async fn places_are_few_and_who_finds_none_goes_to_another_node() {
     let hasty = test.cluster.client_within("officer", &[1], Duration::from_secs(1)).expect("a client");
     unavailable(hasty.report(&details()).await, "4 reports are served here already");
     let command = ["report", "enterprise", "--timeout", "2"];
-    assert_not_now(&test.strongroom("officer", &[1], &command), "4 reports are served here already");
+    assert_unavailable(&test.strongroom("officer", &[1], &command), "4 reports are served here already");
     assert_eq!(begun(&both).await.header().freshness.as_ref().expect("said").node, 2);
     // One that was left gives its place back, and the others are whole.
     drop(reports.pop());
@@ -300,9 +301,9 @@ async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere()
     assert!(told.message().contains("stopping"), "{told}");
 }
 
-/// A disk with room enough, until it has none.
+/// The disk has enough free space at first, and then none.
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_full_disk_no_report_is_made_and_escrows_go_on_until_there_is_room_again() {
+async fn a_full_disk_stops_reports_but_not_escrows() {
     const MIB: u64 = 1 << 20;
     let mut test = cluster().await;
     test.cluster.kill(1).await.expect("killed");
@@ -332,7 +333,7 @@ async fn on_a_full_disk_no_report_is_made_and_escrows_go_on_until_there_is_room_
     let mut file = std::fs::File::create(&filler).expect("room");
     file.write_all(&vec![0; 4 * MIB as usize]).expect("room");
     unavailable(officer.report(&details()).await, "of the disk are free");
-    assert_not_now(&test.strongroom("officer", &[1], &["report", "enterprise"]), "of the disk are free");
+    assert_unavailable(&test.strongroom("officer", &[1], &["report", "enterprise"]), "of the disk are free");
     let importer = test.client("importer", &[1]);
     for n in 1..=20 {
         importer.escrow(&deposit(n)).await.expect("escrows go on");

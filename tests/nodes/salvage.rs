@@ -1,4 +1,4 @@
-//! `strongroom salvage`: keys that the cluster lacks come back from the disk of a node that is gone.
+//! `strongroom salvage` recovers keys that the cluster lacks from the disk of a lost node.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -28,7 +28,7 @@ fn salvage(test: &TestCluster, profile: &str, disk: &Path, identity: &Path, more
 }
 
 /// Leaves node 1 to go on alone, without what the others have.
-async fn go_on_with_the_first(test: &mut TestCluster) {
+async fn recover_from_node_1(test: &mut TestCluster) {
     let cluster = test.client("operator", &[2, 3]).status().await.expect("status").cluster;
     for node in [2, 3] {
         test.cluster.kill(node).await.expect("killed");
@@ -52,7 +52,7 @@ fn ids(lacking: &Value, outcome: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_a_recovered_cluster_lacks_come_back_from_the_disk_of_a_node_that_was_left_behind() {
+async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let mut test = three_nodes().await;
     let kept = escrow(&test, &ALL, 1, 5).await;
     test.cluster.wait_settled(&ALL).await.expect("all have them");
@@ -65,7 +65,7 @@ async fn keys_that_a_recovered_cluster_lacks_come_back_from_the_disk_of_a_node_t
     let seen = lost[0].1.key_id;
     test.client("helpdesk-advanced", &[2, 3]).recover(seen, "before the loss", None).await.expect("shown");
     test.cluster.wait_settled(&[2, 3]).await.expect("both have them");
-    go_on_with_the_first(&mut test).await;
+    recover_from_node_1(&mut test).await;
     // Meanwhile another secret came under the id of the last one.
     let taken = lost.last().expect("some").1.key_id;
     let other = Deposit { key_id: Some(taken), ..deposit(300) };
@@ -127,7 +127,7 @@ async fn one_node() -> TestCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_disk_of_this_cluster_is_refused_and_left_as_it_is() {
+async fn a_disk_that_is_not_from_this_cluster_is_refused_unchanged() {
     let (test, mut other) = (one_node().await, one_node().await);
     let (disk, identity) = (data(&test, 1), test.cluster.layout().offline_identity());
     refused(&salvage(&test, "officer", &disk, &identity, &[]), 5, &["in use by another process"]);

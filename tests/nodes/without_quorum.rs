@@ -1,5 +1,5 @@
-//! Reveals where no quorum answers: shown on any survivor, never without a record, and each on record exactly once after
-//! the heal. Real processes, real kill -9.
+//! Reveals without a quorum. Any surviving node shows keys, but never without a journal entry. After the heal, each
+//! reveal is audited exactly once. The tests use real processes and `kill -9`.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -41,7 +41,7 @@ async fn escrow(test: &TestCluster, nodes: &[NodeId], keys: std::ops::Range<u64>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_that_restarted_finds_and_reveals_and_each_is_on_record_once_in_the_new_cluster() {
+async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
     let mut test = three_of(5, "").await;
     escrow(&test, &ALL, 1..5).await;
     let status = test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -224,7 +224,7 @@ async fn partition(test: &mut TestCluster, seed: u64, asked: &mut Asked) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn over_partitions_and_crashes_no_reveal_is_without_a_record_and_none_has_two() {
+async fn every_reveal_is_audited_once_across_partitions_and_crashes() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..5).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -252,7 +252,7 @@ async fn over_partitions_and_crashes_no_reveal_is_without_a_record_and_none_has_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_takes_nothing_means_no_reveal() {
+async fn an_unwritable_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -286,7 +286,7 @@ async fn a_journal_that_takes_nothing_means_no_reveal() {
     let status = test.client("operator", &[1]).status().await.expect("status");
     assert!(of(&status, 1).journal_fault.contains("hash"), "{:?}", of(&status, 1).journal_fault);
 
-    // Whole again, it goes on where it was, and comes on record with a quorum, whatever became of what others told it.
+    // Whole again, it goes on where it was, and is audited with a quorum, whatever became of what others told it.
     test.cluster.kill(1).await.expect("killed");
     std::fs::write(&journal, &whole).expect("restored");
     let told = data(&test, 1).join("journal/told");
@@ -304,7 +304,7 @@ async fn a_journal_that_takes_nothing_means_no_reveal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_under_the_journal_means_no_reveal_until_there_is_room() {
+async fn a_full_disk_under_the_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -331,7 +331,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal_until_there_is_room() {
     let request = FindRequest { key_id_prefix: id.clone(), ..FindRequest::default() };
     assert_eq!(test.client("helpdesk", &[1]).find(&request).await.expect("reads go on").keys.len(), 1);
 
-    // There is room again: it goes on by itself, and what it shows comes on record.
+    // There is disk space again: it goes on by itself, and what it shows is audited.
     std::fs::remove_file(&filler).expect("removed");
     let desk = test.client("helpdesk-advanced", &[1]);
     let shown = desk.recover(key(1), "room again", None).await.expect("shown");
@@ -345,9 +345,9 @@ async fn a_full_disk_under_the_journal_means_no_reveal_until_there_is_room() {
     assert_eq!((on_record.get("room again"), on_record.get("no room")), (Some(&1), None));
 }
 
-/// The journal goes back to how it was, and numbers what it takes next as it numbered what it has forgotten.
+/// The journal is rolled back, so its next entries reuse the numbers of the lost ones.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_was_put_back_to_an_older_copy_loses_no_reveal_and_ends() {
+async fn a_rolled_back_journal_loses_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -419,7 +419,7 @@ fn degraded(number: u128) -> DegradedReveal {
     }
 }
 
-/// What of approvals without a quorum is on record, in the order of journals: how often each entry, and what it says.
+/// The audited approvals without a quorum, in journal order: how often each entry is audited, and what it says.
 fn approvals(records: &[AuditRecord]) -> BTreeMap<JournalPlace, (usize, String)> {
     let mut found: BTreeMap<JournalPlace, (usize, String)> = BTreeMap::new();
     for record in records {
@@ -465,7 +465,7 @@ async fn power_cut(test: &mut TestCluster, node: NodeId) {
 
 /// Asked for, granted by another and used once at the only node that is left, which dies after each step.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_survivor_has_a_reveal_approved_by_another_person_once_and_all_of_it_is_on_record_once() {
+async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..2).await;
     set_policy(&test, &ALL, r#"{"without_quorum": "approve"}"#).await;
@@ -569,9 +569,9 @@ async fn five_nodes() -> TestCluster {
     test
 }
 
-/// The one that was told is removed as well before it can say so; then it is all that has the reveal.
+/// The node that got a copy of the reveal is removed too, before it can hand that over. It then has the only copy.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_hands_over_what_a_lost_one_had_told_it() {
+async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
     let mut test = five_nodes().await;
     test.cluster.wait_settled(&FIVE).await.expect("all have it");
     let rest = [1, 2, 3];
@@ -614,7 +614,7 @@ async fn a_removed_node_hands_over_what_a_lost_one_had_told_it() {
 
 /// Five voters, of which two are left; one of those reveals, tells the other, and is lost for ever.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lost_node_had_told_comes_on_record_without_it_and_once_if_it_comes_back_after_all() {
+async fn reveals_of_a_lost_node_are_audited_once_even_if_it_returns() {
     let mut test = five_nodes().await;
     let marked = format!(r#"{{"approval": {{"machines": ["{}"]}}}}"#, deposit(2).machine);
     set_policy(&test, &FIVE, &marked).await;
@@ -663,9 +663,9 @@ async fn what_a_lost_node_had_told_comes_on_record_without_it_and_once_if_it_com
     assert_eq!(says, expected);
 }
 
-/// Cut off, asked, killed, and replaced meanwhile: it belongs to nothing any more when it comes back.
+/// A node is cut off, reveals a key, and is killed and replaced. It is no longer a member when it returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_replaced_while_it_was_cut_off_hands_its_journal_over_even_if_it_is_quarantined() {
+async fn a_replaced_node_hands_over_its_journal_even_in_quarantine() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1..3).await;
     test.cluster.wait_settled(&ALL).await.expect("all have it");
@@ -695,7 +695,7 @@ async fn a_node_that_was_replaced_while_it_was_cut_off_hands_its_journal_over_ev
     note.set(Quarantine { cause, index: 1, since_ms: 1, stage }).expect("quarantined");
     test.cluster.start(1).await.expect("the process runs");
     let deadline = Instant::now() + ON_RECORD;
-    // The reveal itself may be on record without it: that was proposed too.
+    // The reveal itself may be audited without it: that was proposed too.
     let entry = entry_of(&recovered);
     while !named(&audit_after(&test, 2, ChainHead::default()).await).contains_key(&entry) {
         assert!(Instant::now() < deadline, "the journal of a node that was removed is not handed over");

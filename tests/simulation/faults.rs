@@ -1,4 +1,4 @@
-//! What is done to a run: to its network, its disks, its clocks and its nodes.
+//! Injects faults into the network, the disks, the clocks and the nodes of a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub async fn cause(world: &Arc<World>, clients: &Arc<Clients>, until: Duration) 
             46..=55 => snapshot(world).await,
             56..=60 => drain(world),
             61..=65 => set_clock(world),
-            66..=73 => change_mood(world),
+            66..=73 => change_network_quality(world),
             74..=79 => slow_disk(world),
             80..=82 => power_cut(world),
             83..=86 => lose_some(world),
@@ -95,7 +95,7 @@ pub fn cut(world: &World) {
 }
 
 /// Late, lost and repeated messages, or few of them.
-fn change_mood(world: &World) {
+fn change_network_quality(world: &World) {
     let mood = match world.draw(4) {
         0 => Links { lost: 20 + world.draw(200), ..calm() },
         1 => Links { late_us: 10_000 + world.draw(300_000), ..calm() },
@@ -131,7 +131,8 @@ pub fn crash(world: &Arc<World>, host: &Arc<Host>) {
     start_later(world, host);
 }
 
-/// Takes a part of what one node has, if every other copy of it is there: what is on no disk, nobody brings back.
+/// Makes one node lose a part of its data, but only if all other copies exist. Data that is on no disk cannot be
+/// recovered.
 fn lose_some(world: &Arc<World>) {
     if let Some(host) = victim(world).filter(|_| world.is_whole()) {
         let written = host.disk().unsynced();
@@ -156,7 +157,7 @@ pub async fn snapshot(world: &Arc<World>) {
     }
 }
 
-/// Brings the base of a node up to where it has applied.
+/// Flushes a node's applied state to its database.
 fn drain(world: &Arc<World>) {
     let storage = victim(world).and_then(|host| host.life(world)?.storage().ok());
     if let Some(storage) = storage {

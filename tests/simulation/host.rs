@@ -1,4 +1,4 @@
-//! A simulated node: its disks, its clock, and its lives, each of which a crash ends.
+//! A simulated node with its disks and its clock. A "life" is the time from one start of the node to its next crash.
 
 use std::fs;
 use std::io;
@@ -125,7 +125,7 @@ impl Life {
     }
 }
 
-/// What becomes of the base of a node that crashes: sled promises nothing, so anything may.
+/// What happens to the database of a node that crashes. sled guarantees nothing, so anything may.
 #[derive(Debug, Clone, Copy)]
 pub enum Base {
     Kept,
@@ -275,7 +275,7 @@ impl Host {
         }
         self.disk().crash(kept);
         if let Base::Lost = base {
-            lose_base(&self.dir.join("base"));
+            lose_database(&self.dir.join("base"));
         }
         if let Some(raft) = raft {
             SimRuntime::spawn(async move { drop(raft.shutdown().await) });
@@ -302,8 +302,8 @@ impl Host {
     }
 }
 
-/// Removes what sled had not brought to the disk: all of the base, but for states that were set aside, which are synced before.
-fn lose_base(dir: &Path) {
+/// Removes what sled had not synced: the whole database, except states that were set aside, which are synced first.
+fn lose_database(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("replaced-")) {
         let path = entry.path();

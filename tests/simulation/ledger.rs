@@ -1,8 +1,8 @@
-//! What must hold of the nodes, looked at whenever one of them takes a step.
+//! The invariants of the nodes, checked whenever one of them takes a step.
 //!
-//! The ledger is the committed log as the first replica that applied each entry had it, and a second implementation of
-//! the state over it: the product's `apply` on rows in an ordered map. Whatever a node applies, answers and holds is
-//! compared with that.
+//! The ledger holds the committed log, with each entry as the first replica applied it. It also holds a reference
+//! state: the product's `apply`, run on rows in an ordered map. Everything that a node applies, answers and stores is
+//! compared with the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,8 +106,8 @@ impl Ledger {
         }
     }
 
-    /// A voter has lost what it knew of its votes. One that it gives anew in the same term cannot make up a majority with the old one: see
-    /// `raft::doubt`; that is left to [`Ledger::leads`].
+    /// Notes that a voter has forgotten its votes. A second vote in the same term cannot form a majority with the old
+    /// one (see `raft::disk_loss`). [`Ledger::leads`] checks that.
     pub fn forgets(&mut self, voter: NodeId) {
         self.votes.retain(|(known, _), _| *known != voter);
     }

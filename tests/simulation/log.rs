@@ -1,4 +1,4 @@
-//! openraft's log storage over a simulated [`Disk`]: what takes a sync takes its time.
+//! openraft's log storage on a simulated [`Disk`], where each sync takes simulated time.
 
 use std::fmt::Debug;
 use std::io;
@@ -37,7 +37,7 @@ impl SimulatedLog {
         Ok(work(&mut self.life.host.disk()))
     }
 
-    /// As `raft::compaction` has it: within a moment a node knows on its disk what is committed.
+    /// As in `raft::maintenance::log_trimming`, a node soon syncs its commit index to the disk.
     async fn sync_commits(self) {
         loop {
             SimRuntime::sleep(COMMIT_SYNC).await;

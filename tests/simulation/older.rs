@@ -1,6 +1,6 @@
-//! Disks that come back older than they were, as the image of a machine does. A node cannot notice that by itself, and where a majority
-//! has forgotten something, histories part: Raft promises nothing any more. What must hold is that no acknowledged key is missing in the
-//! end, unless it is on no disk.
+//! Disks that are rolled back to an older state, as when a machine image is restored. A node cannot notice this by
+//! itself. If a majority has forgotten an entry, histories diverge and Raft guarantees nothing. Even then, no
+//! acknowledged key may be missing in the end, unless it is on no disk at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -90,8 +90,8 @@ pub async fn go_on(world: &Arc<World>, clients: &Clients) {
     }
 }
 
-/// A node whose state differs from that of a majority is set aside. The product takes it from another node, see `raft::healing`; here it begins
-/// with nothing.
+/// Sets aside the state of a node that differs from the majority. The product fetches a new state from another node
+/// (see `raft::maintenance::repair`). Here the node starts empty.
 pub fn heal_who_differs(world: &Arc<World>) {
     let lives = world.lives();
     let Some(majority) = majority(&lives).filter(|_| world.ledger().may_part()) else { return };
@@ -141,8 +141,8 @@ fn take_image(world: &Arc<World>, images: &mut BTreeMap<NodeId, Image>) {
     images.insert(host.id, Image(host.disk().clone()));
 }
 
-/// After a power cut, some nodes start with what they had at an earlier time. All of them stop: who goes on would know what the others
-/// had acknowledged, and keep them from voting, and where that is a majority, it takes an operator.
+/// After a power cut, some nodes start with an older disk. All nodes stop, because a running node would know what the
+/// others had acknowledged, and keep them from voting. If those are a majority, an operator would have to step in.
 fn put_back(world: &Arc<World>, images: &BTreeMap<NodeId, Image>) {
     if images.is_empty() {
         return;

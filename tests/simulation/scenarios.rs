@@ -1,4 +1,5 @@
-//! Single stories that seeds have told, or other systems' bugs, with little chance or none.
+//! Scripted scenarios with little or no randomness. They reproduce failures that seeds have found, and bugs of other
+//! systems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ const LOOK: Duration = Duration::from_millis(20);
 /// A majority of followers commits what the leader has not on its own disk yet (Raft dissertation, §10.2.1). After a power
 /// loss the leader must not go on in its old term: it would put other entries where the committed ones are.
 #[test]
-fn a_leader_that_lost_what_its_followers_committed_does_not_lead_its_old_term() {
+fn a_leader_that_lost_committed_entries_does_not_resume_its_term() {
     assert_eq!(lose_what_followers_committed(None).broken, None);
     assert!(lose_what_followers_committed(Some(Mutation::ResumeOldTerm)).broken.is_some());
 }
@@ -94,21 +95,21 @@ fn isolate(world: &World, node: NodeId) {
 /// openraft #1802: of five voters, some ahead of the others, acknowledgements came in an order in which two were taken for
 /// a majority. Here they come in every order there is, out of joint configurations too, whose halves each need a majority.
 #[test]
-fn of_five_voters_nothing_is_acknowledged_by_fewer_than_a_majority_of_each_half() {
-    let fair = acknowledge_oddly(None);
+fn five_voters_need_a_majority_of_each_half_of_a_joint_configuration() {
+    let fair = acknowledge_in_odd_orders(None);
     assert_eq!(fair.broken, None);
     for what in ["escrows before it", "escrows in a joint configuration"] {
         assert!(fair.counts.get(what).is_some_and(|count| *count > ROUNDS / 3), "{what}: {:?}", fair.counts);
     }
     // It would have been noticed.
-    let early = acknowledge_oddly(Some(Mutation::AcknowledgeBeforeFsync)).broken;
+    let early = acknowledge_in_odd_orders(Some(Mutation::AcknowledgeBeforeFsync)).broken;
     assert!(
         early.as_ref().is_some_and(|why| why.contains("is acknowledged, and on the disks of")),
         "{early:?}"
     );
 }
 
-fn acknowledge_oddly(mutation: Option<Mutation>) -> Outcome {
+fn acknowledge_in_odd_orders(mutation: Option<Mutation>) -> Outcome {
     run_as(SEED_OF_FIVE, mutation, Watched::No, async |world, clients| {
         begins_with(&world, 5);
         let mut voters = vec![1, 2, 3, 4, 5];
@@ -163,9 +164,8 @@ async fn enter_joint(world: &Arc<World>, others: &[NodeId]) {
     raft.append_membership(joint, EntryPayload::Blank, []).await.expect("nothing is in its way");
 }
 
-/// openraft #1808: a deposed leader that had appended a change of the membership which nobody else has heard of gets a
-/// snapshot that goes further than that. The change is gone, in its mind as well: else it could vote and be elected by a
-/// quorum of its own.
+/// openraft #1808: a deposed leader has appended a membership change that no other node has seen, and then installs a
+/// later snapshot. The change must be gone from its memory too. Otherwise it could be elected by a quorum of its own.
 #[test]
 fn a_snapshot_over_an_uncommitted_membership_leaves_nothing_of_it() {
     let outcome = run_as(SEED, None, Watched::No, async |world, clients| {
@@ -203,10 +203,10 @@ fn a_snapshot_over_an_uncommitted_membership_leaves_nothing_of_it() {
     assert_eq!(outcome.broken, None);
 }
 
-/// openraft #1828: a leader that has purged all of its log, when nobody writes any more, has only its snapshot to give to
-/// who lags behind, and gives it.
+/// openraft #1828: a leader has purged its whole log, and no more writes come. It must still send its snapshot to a
+/// lagging follower.
 #[test]
-fn who_lags_behind_a_log_that_is_purged_whole_catches_up_without_another_write() {
+fn a_follower_behind_a_fully_purged_log_catches_up_without_a_write() {
     let outcome = run_as(SEED, None, Watched::No, async |world, clients| {
         begins_with(&world, 3);
         let (leader, raft) = world.leader().expect("it has formed");

@@ -1,5 +1,5 @@
-//! openraft's network over the simulated one: unary calls that may overtake each other and come twice, or, as the product
-//! has it, one stream of appends in order, with many under way.
+//! openraft's network interface on the simulated network. It has two modes: unary calls, which may be reordered and
+//! duplicated, and one ordered, pipelined stream of appends, as in the product.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -141,7 +141,7 @@ impl Wire {
     }
 }
 
-/// As `raft::terms` has it, by a clock that is as much faster as everything is here.
+/// As in `raft::disk_loss::terms`, but with a clock that is scaled to the speed of the simulation.
 async fn take_new_term(life: &Life, raft: &Raft) -> bool {
     let is_due = life.begins_new_term();
     if is_due {

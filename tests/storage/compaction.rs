@@ -1,4 +1,4 @@
-//! The base is written anew while the state is written and read.
+//! Compaction rewrites the database while the state is being read and written.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use super::base::StoppedBase;
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 
-/// One after the other, whatever there is, in slices of a few rows.
-fn all_the_while() -> StorageOptions {
+/// Options that run one compaction after another, in slices of a few rows.
+fn always_compacting() -> StorageOptions {
     let compaction_limits = CompactionLimits {
         check_every: Duration::from_millis(1),
         floor_bytes: 0,
@@ -35,13 +35,13 @@ fn current(dir: &std::path::Path) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing_is_lost() {
+async fn compaction_loses_nothing_under_writes_snapshots_and_readers() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::begin(dir.path(), all_the_while()).await;
+    let mut node = Node::begin(dir.path(), always_compacting()).await;
     for round in 0..8 {
         let number = current(dir.path());
         node.escrow(20 * round, 20 * round + 10).await;
-        // Goes on reading the base that is in use now.
+        // Goes on reading the database that is in use now.
         let view = node.storage.machine.view().unwrap();
         wait_until(|| current(dir.path()) > number).await;
         for escrowed in 0..20 * round + 10 {
@@ -58,14 +58,14 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
         // As after a kill: nothing is closed in order.
         let (expected, next) = (node.expected.clone(), node.next);
         drop(node);
-        node = Node::open(dir.path(), all_the_while()).await.unwrap();
+        node = Node::open(dir.path(), always_compacting()).await.unwrap();
         (node.expected, node.next) = (expected, next);
         node.assert_state();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_is_damaged_is_not_copied_and_the_node_goes_on_as_it_does_after_a_scrub() {
+async fn compaction_does_not_copy_a_damaged_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), StorageOptions { machine: undrained(), ..small() }).await;
     node.escrow(0, 40).await;
@@ -73,7 +73,7 @@ async fn a_base_that_is_damaged_is_not_copied_and_the_node_goes_on_as_it_does_af
     drop(node);
     let number = current(dir.path());
     StoppedBase::open(&dir.path().join(format!("base/{number}"))).damage();
-    let node = Node::open(dir.path(), all_the_while()).await.unwrap();
+    let node = Node::open(dir.path(), always_compacting()).await.unwrap();
     wait_until(|| node.storage.machine.suspicion().is_some()).await;
     let databases = || {
         let entries = std::fs::read_dir(dir.path().join("base")).unwrap();

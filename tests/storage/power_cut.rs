@@ -1,5 +1,5 @@
-//! The power is cut: what is left is what was synced. In the process of the test, so that nothing but the one write that is
-//! looked at goes to the disk; of whole clusters it is in `tests/nodes/nemesis`.
+//! After a power cut, only synced data is left. The store runs inside the test process, so that only the write under
+//! test reaches the disk. `tests/nodes/nemesis` cuts the power of whole clusters.
 
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -42,7 +42,7 @@ async fn append(log: &Log, index: u64) {
 
 /// etcd #14370, hiqlite.
 #[tokio::test]
-async fn an_entry_that_the_log_says_is_on_the_disk_is_there_after_a_power_cut() {
+async fn an_acknowledged_log_entry_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let log = Log::open(&root, &LogOptions::default()).unwrap();
     for index in 1..=40 {
@@ -58,7 +58,7 @@ async fn an_entry_that_the_log_says_is_on_the_disk_is_there_after_a_power_cut() 
 }
 
 #[tokio::test]
-async fn a_vote_that_was_given_is_there_after_a_power_cut() {
+async fn a_granted_vote_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let log = Log::open(&root, &LogOptions::default()).unwrap();
     let vote = StoredVote { term: 3, committed: false, node: 2 };
@@ -70,7 +70,7 @@ async fn a_vote_that_was_given_is_there_after_a_power_cut() {
 }
 
 #[test]
-fn what_is_in_the_journal_of_reveals_is_there_after_a_power_cut() {
+fn a_journaled_reveal_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let journal = Journal::open(&root).unwrap();
     let appended = journal.append::<(), JournalError>(|_| Ok(Ok(JournalEvent::Reveal(reveal()))));
@@ -96,9 +96,9 @@ fn reveal() -> DegradedReveal {
     }
 }
 
-/// The log is purged on the strength of the snapshot alone: the base was never synced.
+/// The purge relies on the snapshot alone, because the database was never synced.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
+async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
     let options = || StorageOptions { machine: undrained(), ..small() };
     let mut node = Node::begin(&root, options()).await;
@@ -117,9 +117,9 @@ async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
     node.storage.machine.scrub().await.unwrap();
 }
 
-/// A full disk stops the run halfway. The kernel may have written sled's file by then, or not.
+/// A full disk stops the flush halfway. The kernel may or may not have written sled's file by then.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
+async fn a_power_cut_during_a_large_flush_loses_nothing() {
     const ROW_BYTES: u64 = 4_096;
     const KEYS: u64 = 1_500;
     for is_written in [false, true] {
@@ -133,7 +133,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
             node.apply_group(&group.iter().collect::<Vec<_>>()).await;
         }
         node.storage.log.sync().await.unwrap();
-        // Room for the file of the run, and for half of its blocks.
+        // Disk space for the file of the flush, and for half of its blocks.
         disk.fill_but(KEYS * ROW_BYTES * 7 / 4);
         node.storage.machine.drain().await.unwrap_err();
         let run = files(&root, |name| name == "run").pop().expect("the run has begun");
@@ -159,7 +159,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
     }
 }
 
-/// An escrow whose secret takes so many `bytes` in the base.
+/// An escrow whose secret takes this many `bytes` in the database.
 fn incompressible(number: u64, bytes: u64) -> Command {
     let mut command = sample::escrow(number, number);
     let Action::Escrow(escrow) = &mut command.action else { unreachable!() };
@@ -168,7 +168,7 @@ fn incompressible(number: u64, bytes: u64) -> Command {
     command
 }
 
-/// After a power loss the machine boots anew, so nobody vouches for the base.
+/// A machine reboots after a power loss, so the database no longer counts as cleanly closed.
 fn forget_boot(root: &Path) {
     if let Err(error) = fs::remove_file(root.join("base/witness")) {
         assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");

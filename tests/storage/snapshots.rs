@@ -71,7 +71,7 @@ async fn installing_replaces_the_state_and_merges_nothing() {
     let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let leader = node_with(dirs.0.path(), 150).await;
     let file = leader.storage.machine.snapshot().await.unwrap();
-    // The other one holds rows that the leader's history never had, in base and overlay.
+    // The other one holds rows that the leader's history never had, in database and memtable.
     let mut other = Node::begin(dirs.1.path(), manual()).await;
     other.escrow(9_000, 9_020).await;
     other.storage.machine.drain().await.unwrap();
@@ -93,7 +93,7 @@ async fn installing_replaces_the_state_and_merges_nothing() {
 async fn a_row_deleted_at_the_leader_is_gone_where_its_snapshot_is_installed() {
     let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (mut leader, lagging) = (node_with(dirs.0.path(), 1).await, node_with(dirs.1.path(), 1).await);
-    // In its base: only an installation that begins anew takes it out.
+    // In its database: only an installation that starts empty takes it out.
     lagging.storage.machine.drain().await.unwrap();
     let users = |node: &Node| {
         let view = node.storage.machine.view().unwrap();
@@ -238,7 +238,7 @@ async fn a_reader_that_holds_a_snapshot_back_delays_it_and_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_no_snapshot_can_be_written_the_one_before_stays_and_entries_are_applied() {
+async fn a_failed_snapshot_keeps_the_previous_one_and_blocks_no_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = node_with(dir.path(), 20).await;
     let first = node.storage.machine.snapshot().await.unwrap();
@@ -256,7 +256,7 @@ async fn where_no_snapshot_can_be_written_the_one_before_stays_and_entries_are_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_refused_where_its_base_would_not_fit_beside_it() {
+async fn a_snapshot_is_refused_without_disk_space_for_its_database() {
     let dir = tempfile::tempdir().unwrap();
     let snapshots = Snapshots::open(dir.path()).unwrap();
     let half = snapshots.free_bytes().unwrap() / 2;
@@ -313,7 +313,7 @@ async fn a_crash_at_any_step_of_an_installation_leaves_the_old_or_the_new_state(
     assert_same(&Node::open(loading.path(), manual()).await.unwrap().storage, &lagging.expected);
     assert!(!loading.path().join("base").join(&next).exists());
 
-    // Killed after the file got its name, before the new base came into use, or before the log was purged.
+    // Killed after the file got its name, before the new database came into use, or before the log was purged.
     let named = crash_copy(before.path());
     fs::copy(file.path(), named.path().join("snapshots").join(file.path().file_name().unwrap())).unwrap();
     assert_same(&Node::open(named.path(), manual()).await.unwrap().storage, &leader.expected);
@@ -348,7 +348,7 @@ async fn an_uncommitted_tail_of_another_term_yields_to_an_installed_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn before_a_snapshot_the_log_is_kept_by_entries_and_by_bytes_and_is_cut_a_chunk_at_a_time() {
+async fn the_log_before_a_snapshot_is_bounded_by_entries_and_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let node = node_with(dir.path(), 300).await;
     let storage = &node.storage;
@@ -403,11 +403,11 @@ async fn with_few_writes_and_many_restarts_the_log_is_still_truncated() {
     assert!(most < 160 * 1024, "{most} bytes of log");
 }
 
-/// Entries are applied as fast as it goes, each a generation of its own, while snapshots are made: each of them is of one
-/// index, whatever is sealed while it drains the overlay and reads the base. One that is not would stop the node, as over
-/// a damaged base.
+/// Snapshots are taken while entries are applied at full speed, each in its own generation. Each snapshot must be of
+/// one index, whatever is sealed while it flushes the memtable and reads the database. An inconsistent snapshot would
+/// stop the node, as a damaged database does.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_written_all_the_while_is_in_no_snapshot_by_halves() {
+async fn a_snapshot_taken_under_writes_is_consistent() {
     let dir = tempfile::tempdir().unwrap();
     let scan_limits = ScanLimits { slice_max_rows: 7, rest_max: Duration::ZERO, ..ScanLimits::default() };
     let machine = MachineOptions { generation_max_bytes: 1, scan_limits, ..MachineOptions::default() };

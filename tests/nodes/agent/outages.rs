@@ -1,4 +1,4 @@
-//! Nodes that are down, full disks and wrong clocks.
+//! The agent copes with nodes that are down, full disks and wrong clocks.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ async fn until(holds: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_nothing_starts_and_nobody_is_asked_until_it_is_back() {
+async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
     let mut test = three_nodes().await;
     let [device, swapped, laptop] =
         ["LNX-1", "LNX-2", "LNX-3"].map(|name| Device::certified(&test, name, ""));
@@ -59,7 +59,7 @@ async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
     let Some(small) = SmallDisk::over(device.path("state"), "4m") else {
         return println!("SKIPPED: full disks, since this process may not mount");
     };
-    // No room for the file to grow, then none for the state, then none for the draft of the header.
+    // No disk space for the file to grow, then none for the state, then none for the draft of the header.
     device.sh("cp plain state/disk");
     assert!(device.agent("encrypt state/disk", 1).contains("No space left"));
     device.sh("cmp plain state/disk; cat /dev/zero >state/disk || true");

@@ -1,4 +1,4 @@
-//! `keyring open`, `salvage` and `recover-cluster` read whatever is left.
+//! `keyring open`, `salvage` and `recover-cluster` read whatever is left on a damaged disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -91,7 +91,7 @@ fn missing(exported: &Exported, kept: &[Kept], case: &str) -> usize {
 /// Damages a file in one of four ways.
 fn damage(path: &Path, way: u64, seeded: &mut Seeded) -> String {
     let mut bytes = fs::read(path).expect("read");
-    // sled leaves room behind what it has written.
+    // sled leaves unused space behind what it has written.
     let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     if way == 0 || used == 0 {
         fs::remove_file(path).expect("removed");
@@ -112,7 +112,7 @@ fn file_in(folder: &Path, is_meant: impl Fn(&str) -> bool) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whichever_file_is_damaged_or_removed_every_key_that_another_holds_is_given() {
+async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     let (test, kept) = stopped_node().await;
     let (whole, disk) = (data(&test, 1), test.dir.path().join("disk"));
     let (output, expected) = export(&test, &whole);

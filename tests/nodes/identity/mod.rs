@@ -1,4 +1,4 @@
-//! A node's identity: its file under either name, `identity.command`, and the advice about a plain file.
+//! A node's identity: both names of its file, `identity.command`, and the warning about an unencrypted file.
 
 mod recipes;
 
@@ -39,7 +39,7 @@ async fn assert_reveals(test: &mut TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_identity_comes_from_either_file_or_from_a_command_and_a_plain_file_is_advised_against() {
+async fn an_identity_comes_from_either_file_or_from_a_command() {
     let mut test = cluster_of(1, "").await;
     test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
     let data = trail::data(&test, 1);

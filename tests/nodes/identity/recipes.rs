@@ -1,4 +1,4 @@
-//! The recipes of docs/identity.md, taken from the page: with a software TPM, and with a stand-in for a key service.
+//! Runs the recipes in `docs/identity.md`, with a software TPM and a stand-in for a key service.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -42,7 +42,7 @@ fn install(path: &Path, script: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_identity_that_is_sealed_to_a_tpm_opens_with_no_other_and_sealing_fails_without_one() {
+async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
     if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
         return eprintln!("SKIPPED: swtpm or systemd-creds is not installed");
     }

@@ -1,4 +1,4 @@
-//! A member that has not heard of a removal yet seals with a key that the removed node has.
+//! A member that has not yet heard of a removal seals secrets with a data key that the removed node has.
 
 use std::time::Duration;
 
@@ -21,14 +21,9 @@ async fn sealed_again(test: &TestCluster, node: NodeId) -> u64 {
     lines.map(|value| value.parse::<f64>().expect("a number") as u64).next().expect("it is counted")
 }
 
-/// Removes `leaver` while `lagging` is held still with escrows waiting in it, and lets it go on: what they were
-/// acknowledged with.
-async fn removed_behind_its_back(
-    test: &TestCluster,
-    lagging: NodeId,
-    leaver: NodeId,
-    from: u64,
-) -> Vec<Kept> {
+/// Removes `leaver` while `lagging` is paused with escrows waiting in it, and then resumes `lagging`. Returns the
+/// acknowledged escrows.
+async fn remove_while_paused(test: &TestCluster, lagging: NodeId, leaver: NodeId, from: u64) -> Vec<Kept> {
     let within = Duration::from_secs(60);
     let client = || test.cluster.client_within("importer", &[lagging], within).expect("a client");
     let clients: Vec<Client> = (0..AT_ONCE).map(|_| client()).collect();
@@ -56,7 +51,7 @@ async fn removed_behind_its_back(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lagging_member_seals_after_a_removal_the_removed_node_cannot_open() {
+async fn a_removed_node_cannot_open_keys_that_a_lagging_member_seals() {
     let leavers: [NodeId; 3] = [4, 5, 6];
     let mut test = three_of(6, "").await;
     removal_allowed(&test, &ALL).await;
@@ -76,7 +71,7 @@ async fn what_a_lagging_member_seals_after_a_removal_the_removed_node_cannot_ope
     // Which of two comes first when it wakes up is up to chance, so there is more than one removal.
     let mut kept = Vec::new();
     for (leaver, from) in leavers.into_iter().zip([1_000, 2_000, 3_000]) {
-        kept = removed_behind_its_back(&test, lagging, leaver, from).await;
+        kept = remove_while_paused(&test, lagging, leaver, from).await;
         if sealed_again(&test, lagging).await > 0 {
             break;
         }

@@ -1,4 +1,4 @@
-//! What a node that was removed can still open: what it could open before, and nothing that was escrowed since.
+//! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
 use strongroom::config::Config;
 use strongroom::domain::ids::{KeyId, NodeId};
@@ -52,9 +52,9 @@ fn open(keyring: &Keyring, record: &KeyRecord) -> Result<Secret, SealError> {
     keyring.open_sealed(&context, sealed)
 }
 
-/// P6: with its disk before and after, and even with everything that the others have on theirs since.
+/// This holds with its disk from before and after the removal, and even with the later disks of the other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_opens_what_was_escrowed_before_and_nothing_that_was_escrowed_since() {
+async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
     let mut test = three_of(4, "").await;
     removal_allowed(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");
@@ -99,7 +99,7 @@ async fn a_removed_node_opens_what_was_escrowed_before_and_nothing_that_was_escr
         assert!(matches!(refused, SealError::UnknownKeyVersion { .. }), "{refused:?}");
     }
 
-    // A member opens both as the cluster keeps them: the older one may have been sealed anew since.
+    // A member opens both as the cluster keeps them: the older one may have been resealed since.
     let key = ours.close().await;
     let keyring = Keyring::open(&current.age_file, &key).expect("sealed to every member");
     assert!(same(&open(&keyring, &kept).expect("readable"), &deposited.secret));

@@ -1,4 +1,4 @@
-//! A node that was removed is told so, serves nobody, and says why.
+//! A removed node learns of its removal, refuses all requests, and gives the reason.
 
 use std::time::Instant;
 
@@ -75,7 +75,7 @@ async fn a_node_removed_while_it_runs_notices_and_its_clients_go_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_removed_while_it_was_down_is_told_before_it_serves_and_remembers_it() {
+async fn a_node_removed_while_it_was_down_never_serves_again() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1, 5).await;
     test.cluster.start(4).await.expect("starts");
@@ -114,7 +114,7 @@ async fn a_node_removed_while_it_was_down_is_told_before_it_serves_and_remembers
     test.cluster.start(4).await.expect("the process runs");
     assert_serves_nobody(&test, 4).await;
 
-    // A member in the same place is not silenced: it serves what it has (P4).
+    // A member in the same place is not silenced: it serves what it has.
     test.cluster.start(1).await.expect("comes back alone");
     let found =
         test.client("helpdesk", &[1]).find(&first_machine(Consistency::Local)).await.expect("it serves");

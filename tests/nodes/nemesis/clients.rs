@@ -1,5 +1,5 @@
-//! Clients at every node at the same time: they escrow, look keys up in the node's replica and by a quorum, and reveal
-//! them. All that they do and are told goes on record.
+//! Concurrent clients at every node. They escrow keys, look them up with local and quorum reads, and reveal them. Every
+//! request and answer is recorded.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -296,7 +296,8 @@ fn not_shown(reason: &str, error: &ClientError) -> (Told, Reveal) {
     }
 }
 
-/// Whether this is no answer, by a node that could not be asked, or that takes nobody's certificate by what its clock shows.
+/// Whether the error counts as no answer: the node was unreachable, or its wrong clock makes it refuse all
+/// certificates.
 pub fn is_silence(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Temporary(_) => true,

@@ -1,8 +1,8 @@
-//! Clocks that jump under nodes that run, by hours and days, forward and back.
+//! The clocks of running nodes jump forward and back, by hours and days.
 //!
-//! Limits and approvals are judged by the stamps of commands, which never go back: one stamp from a clock that runs ahead would
-//! hold all later ones, and keep a grant valid for longer than it says (`raft/clock.rs`). Leases and quorum reads go by the
-//! clock that nobody can set.
+//! Limits and approvals use the timestamps of commands, which never go back. One timestamp from a fast clock would
+//! freeze all later ones, and keep a grant valid for too long (see `raft::admission::clock_skew`). Leases and quorum
+//! reads use the monotonic clock.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -23,7 +23,7 @@ const MISSED_SECONDS: f64 = 2.0;
 /// The leader's clock jumps: it says so, hands the leadership over and stamps nothing, while the others go on, by the right
 /// time. Set right, it takes part as before. Quorum reads see all that was acknowledged, all the while.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_clock_jumps_says_so_stamps_nothing_and_hands_over() {
+async fn a_leader_whose_clock_jumps_stamps_no_command() {
     let trial = Trial::without_disks("").await;
     let began = now();
     let load = Load::start(&trial.test, 4).with_readers(&trial.test, &ALL);

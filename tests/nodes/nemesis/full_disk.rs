@@ -1,4 +1,5 @@
-//! Full disks (design §10; Vault #18943): a clear error, reads go on, and writes resume by themselves when there is room.
+//! Full disks (Vault #18943). The error is clear, reads continue, and writes resume by themselves when there is disk
+//! space again.
 
 use std::fs;
 use std::path::Path;
@@ -17,13 +18,13 @@ use crate::nemesis::trial::Trial;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many keys may be acknowledged while a node is about to hear that they are.
 const LATEST: usize = 20;
-/// Room that is too little to go on with, and enough for what people do.
+/// Free disk space that is too little for the writes of machines, but enough for those of people.
 const LITTLE_BYTES: u64 = 40 * 1024 * 1024;
 /// Longest it takes until a node has noticed that its disk is full.
 const NOTICED: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
+async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
         return;
@@ -34,19 +35,19 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
     // The leader's: it says why it ends, and the others go on without anything being lost.
     let first = trial.test.leader().await;
     trial.disks[&first].fill();
-    ends_for_want_of_room(&mut trial, first).await;
+    wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
-    // Started again by its service manager it says so again, until there is room.
+    // Started again by its service manager it says so again, until there is disk space.
     // Whether it ends before it answers or soon after that.
     drop(trial.test.cluster.start(first).await);
-    ends_for_want_of_room(&mut trial, first).await;
+    wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
 
     // Another one's as well: no quorum is left, and nothing is acknowledged.
     let rest = others(first);
     let second = rest[0];
     trial.disks[&second].fill();
-    ends_for_want_of_room(&mut trial, second).await;
+    wait_for_disk_full_exit(&mut trial, second).await;
     let (kept, _) = load.finish().await;
     let last = [rest[1]];
     let importer = trial.test.cluster.client_within("importer", &last, CALL_TIMEOUT).expect("a client");
@@ -56,9 +57,9 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
     assert_all_held(&trial.test, last[0], &kept[..kept.len() - LATEST]).await;
     let shown =
         trial.test.client("helpdesk-advanced", &last).recover(kept[0].1.key_id, "locked out", None).await;
-    assert!(same(&shown.expect("P4: a survivor shows it").secret, &kept[0].0.secret));
+    assert!(same(&shown.expect("a survivor shows it").secret, &kept[0].0.secret));
 
-    // Room comes back; the service manager does the rest.
+    // Disk space comes back; the service manager does the rest.
     for node in [first, second] {
         trial.disks[&node].make_room();
         trial.test.cluster.start(node).await.expect("it starts, now that there is room");
@@ -81,12 +82,12 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
 }
 
 /// Waits until `node` has ended by itself, and looks whether it said why.
-async fn ends_for_want_of_room(trial: &mut Trial, node: NodeId) {
-    assert_eq!(one_ends_for_want_of_room(trial).await, node);
+async fn wait_for_disk_full_exit(trial: &mut Trial, node: NodeId) {
+    assert_eq!(wait_for_any_disk_full_exit(trial).await, node);
 }
 
 /// Waits until a node has ended by itself, and looks whether it said why.
-async fn one_ends_for_want_of_room(trial: &mut Trial) -> NodeId {
+async fn wait_for_any_disk_full_exit(trial: &mut Trial) -> NodeId {
     let (node, how) = timeout(NOTICED, trial.test.cluster.ended()).await.expect("it ends");
     assert_eq!(how, "exit status: 1", "node {node}");
     let log = trial.test.log(node);
@@ -95,10 +96,10 @@ async fn one_ends_for_want_of_room(trial: &mut Trial) -> NodeId {
     node
 }
 
-/// Disks of one size fill at one time. Before they are full machines are told to wait, by name of the disks; people go on
-/// everywhere, and so do machines once a majority has room, by themselves.
+/// Disks of the same size fill at the same time. Before they are full, machines get an error that names the disks,
+/// while people can still use every node. Machines resume by themselves once a majority has disk space.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_little_room_everywhere_machines_wait_and_people_go_on() {
+async fn low_disk_space_blocks_machines_but_not_people() {
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
         return;
@@ -154,11 +155,11 @@ async fn with_little_room_everywhere_machines_wait_and_people_go_on() {
     trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
-/// Disks of one size fill at one time, at last to the last block. Whoever has to write ends and says why, over and over, as its unit has it started
-/// again; nobody is told of a success; and when there is room everywhere, the service manager alone has brought all of
-/// it back.
+/// All disks fill to the last block. Each node that must write exits with the reason, and its unit restarts it again
+/// and again. No client is told of a success. Once there is disk space, the service manager alone brings the cluster
+/// back.
 #[tokio::test(flavor = "multi_thread")]
-async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_nothing_is_lost() {
+async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     let unit = Unit::shipped();
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
@@ -170,7 +171,7 @@ async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_n
     // Who does not get to write its vote stays up, and shows what it has.
     let mut down = Vec::new();
     while down.len() < 2 {
-        down.push(one_ends_for_want_of_room(&mut trial).await);
+        down.push(wait_for_any_disk_full_exit(&mut trial).await);
     }
     let (kept, _) = load.finish().await;
     let importer = trial.test.cluster.client_within("importer", &ALL, CALL_TIMEOUT).expect("a client");
@@ -182,7 +183,10 @@ async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_n
             // Whether it ends before it answers or soon after that.
             drop(trial.test.cluster.start(*node).await);
         }
-        down = vec![one_ends_for_want_of_room(&mut trial).await, one_ends_for_want_of_room(&mut trial).await];
+        down = vec![
+            wait_for_any_disk_full_exit(&mut trial).await,
+            wait_for_any_disk_full_exit(&mut trial).await,
+        ];
     }
 
     trial.disks.values().for_each(|disk| disk.make_room());
@@ -206,7 +210,7 @@ async fn each_takes_a_key(clients: &[Client]) {
     }
 }
 
-/// How the shipped unit has the service manager go about a node that ends.
+/// How the shipped unit tells the service manager to handle a node that exits.
 struct Unit {
     restart_after: Duration,
 }

@@ -1,9 +1,9 @@
-//! What clients were told of one key, in the order of time, and whether a single copy of that key could have told it.
+//! The history of the operations on one key, and the check that it is linearizable.
 //!
-//! A history is linearizable if each operation can be taken to happen at one moment between its call and its answer.
-//! That is so of all keys together exactly if it is so of each by itself, so each is checked by itself: by the checker of
-//! Wing, Gong and Lowe in `todc-utils`. An operation whose caller was told nothing may happen at any time after its call,
-//! or never: it is answered at the end of all time, where it changes nothing that anybody sees.
+//! A history is linearizable if each operation appears to take effect at one moment between its call and its answer.
+//! This holds for all keys together if and only if it holds for each key. So each key is checked alone, with the
+//! algorithm of Wing, Gong and Lowe in `todc-utils`. An operation without an answer may take effect at any time after
+//! its call, or never. It is given an answer at the very end, where nobody can observe its effect.
 
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ pub enum Told {
     Kept { before: bool },
     /// An escrow without an answer.
     MaybeKept,
-    /// A reveal without an answer, or without a quorum: that comes on record later.
+    /// A reveal without an answer, or without a quorum. It is audited later.
     MaybeShown,
     /// A reveal was denied by a quorum: there is no such key.
     NotThere,
@@ -76,7 +76,7 @@ impl Specification for OneCopy {
     }
 }
 
-/// Whether a single copy of the key could have told this.
+/// Whether a single copy of the key could have given these answers.
 pub fn is_linearizable(operations: &[Operation]) -> bool {
     // Of open ones the first of a kind stands for all: whenever another might happen it might, and once is enough. Without
     // that the search would try every subset of them.
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_single_copy_could_have_told_is_accepted() {
+    fn a_linearizable_history_is_accepted() {
         let accepted: &[&Handwritten] = &[
             &[],
             &[(0, 1, Found(Absent)), (2, 5, NEW), (6, 7, Found(Active)), (8, 9, AGAIN)],
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_single_copy_could_have_told_is_refused() {
+    fn a_history_that_is_not_linearizable_is_refused() {
         let refused: &[(&str, &Handwritten)] = &[
             ("acknowledged, and gone", &[(0, 1, NEW), (2, 3, Found(Absent))]),
             ("seen, and gone", &[(0, 9, NEW), (1, 2, Found(Active)), (3, 4, Found(Absent))]),

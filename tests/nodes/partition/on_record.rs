@@ -1,4 +1,4 @@
-//! Whether the audit trail says what happened: all of it, once, and nothing else.
+//! Checks that the audit trail has every reveal exactly once, and no reveal that did not happen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ struct Record {
     was_shown: bool,
 }
 
-/// Checks what was asked since `head` against the audit trail of every node, the keys and their debts; answers where the
-/// trail stands now.
+/// Checks the requests since `head` against the audit trail of every node, the keys, and the rotations that are due.
+/// Returns the new head of the trail.
 pub async fn check(test: &TestCluster, head: ChainHead, asked: &Asked) -> ChainHead {
     let trails = [
         settled_audit_after(test, 1, head).await,
@@ -64,7 +64,7 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
     for (reason, attempt) in &asked.reveals {
         let none = Vec::new();
         let records = records.get(reason).unwrap_or(&none);
-        assert!(is_on_record(attempt, records), "{reason}: asked as {attempt:?}, on record are {records:?}");
+        assert!(is_audited(attempt, records), "{reason}: asked as {attempt:?}, on record are {records:?}");
         if let Outcome::ShownAlone { entry } = &attempt.outcome {
             assert!(named.contains_key(entry), "{reason}: shown by entry {entry}, which no record names");
         }
@@ -72,7 +72,7 @@ pub fn compare(records: &[AuditRecord], asked: &Asked) {
 }
 
 /// Whether these are the records that a reveal should have left.
-fn is_on_record(attempt: &Attempt, records: &[Record]) -> bool {
+fn is_audited(attempt: &Attempt, records: &[Record]) -> bool {
     let (shown, denied): (Vec<_>, Vec<_>) = records.iter().partition(|record| record.was_shown);
     // A node that did not have the key yet may have denied, once, what another one then showed.
     if shown.len() > 1 || denied.len() > ALL.len() {
@@ -111,7 +111,7 @@ fn of_reveals(records: &[AuditRecord]) -> BTreeMap<String, Vec<Record>> {
     reveals
 }
 
-/// Checks at `node` that the keys that were shown owe a rotation, and no others.
+/// Checks at `node` that a rotation is due for exactly the keys that were shown.
 async fn owed(test: &TestCluster, node: NodeId, asked: &Asked, shown: &BTreeSet<KeyId>) {
     let client = test.client("auditor", &[node]);
     for (_, receipt) in &asked.kept {
