@@ -18,6 +18,7 @@ pub mod admission;
 pub mod consensus;
 pub mod disk_loss;
 mod error;
+pub mod maintenance;
 pub mod membership;
 pub mod network;
 pub mod node;
@@ -26,7 +27,6 @@ pub mod recovery;
 mod stop_reason;
 pub mod storage;
 pub mod types;
-pub mod upkeep;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,13 +38,13 @@ use crate::domain::ids::Timestamp;
 pub use crate::store::quarantine::Quarantine;
 pub use consensus::{Committed, Consensus, NodeOptions, forwarding, leader};
 pub use error::NodeError;
+pub use maintenance::digest_vote::Agreement;
+pub use maintenance::disk_usage::Usage;
+pub use maintenance::rescue::open_storage;
+pub use maintenance::reseal::RotationOrder;
 pub use node::Node;
 pub use observe::{Freshness, PeerView, Vitals};
 pub use stop_reason::StopReason;
-pub use upkeep::digest_vote::Agreement;
-pub use upkeep::disk_usage::Usage;
-pub use upkeep::rescue::open_storage;
-pub use upkeep::reseal::RotationOrder;
 
 /// The current time of this machine, for timestamps in commands.
 pub fn now() -> Timestamp {

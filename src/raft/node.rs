@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::consensus::{Consensus, NodeOptions, check_start};
 use super::error::NodeError;
+use super::maintenance::{Upkeep, UpkeepFiles};
 use super::membership::Membership;
 use super::storage::Storage;
-use super::upkeep::{Upkeep, UpkeepFiles};
 use crate::seal::NodeKey;
 use crate::store::directory::DataDir;
 use crate::tls::Tls;

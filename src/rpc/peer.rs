@@ -20,7 +20,7 @@ use crate::proto::peer::{
     ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
     SnapshotChunk,
 };
-use crate::raft::disk_loss::doubt::Trust;
+use crate::raft::disk_loss::recovering::Trust;
 use crate::raft::leader::Forwarded;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};

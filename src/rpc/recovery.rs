@@ -21,7 +21,7 @@ use crate::proto::recovery_service_server::RecoveryService;
 use crate::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
-use crate::raft::upkeep::degraded_reveals::DegradedOutcome;
+use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
 use crate::seal::receipt::disclosure::OnRecord;
 use crate::seal::{Keyring, Part, context_of};

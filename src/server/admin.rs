@@ -8,7 +8,7 @@ use crate::domain::ids::Timestamp;
 use crate::domain::lookup;
 use crate::http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
-use crate::raft::upkeep::key_check::{CompletePass, Opening};
+use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::rpc::health::DISK_FULL_BYTES;
 use crate::rpc::{Context, now, wire};

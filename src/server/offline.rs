@@ -5,12 +5,12 @@
 //! identity locked away takes their place.
 
 mod keyrings;
-mod strays;
+mod loose_keys;
 
 use std::path::Path;
 
 use self::keyrings::Keyrings;
-use self::strays::Strays;
+use self::loose_keys::Strays;
 use super::ServerError;
 use crate::domain::apply::salvaged;
 use crate::domain::command::SalvagedKey;

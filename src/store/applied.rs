@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::digest::{Digest, DigestValue, MILESTONE_EVERY, MILESTONES_MAX};
-use super::overlay::Changes;
+use super::memtable::Changes;
 use crate::domain::records::LogPosition;
 
 /// The position and digest of the state. Written in the same batch as the rows it describes: kept apart, a

@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, Bytes};
 use lz4_flex::block::{self, CompressTable};
 
 use super::StoreError;
-use super::overlay::RowChange;
+use super::memtable::RowChange;
 
 /// Most bytes of rows in a block before compression, approximately: a block ends with the row that exceeds
 /// its share.

@@ -20,9 +20,9 @@ use bytes::Bytes;
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base::{Base, Slice};
-use super::base_dir::BaseDir;
-use super::overlay::Changes;
+use super::database::{Base, Slice};
+use super::database_dir::BaseDir;
+use super::memtable::Changes;
 
 /// The files must have grown by this share, a quarter, since the last compaction.
 const GROWTH: u64 = 4;

@@ -15,7 +15,7 @@ use super::directory::DataDir;
 use super::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
 use super::format::{self, Payload};
 use super::log::Log;
-use super::machine::Machine;
+use super::state_store::Machine;
 use crate::domain::apply::sealed_bytes;
 use crate::domain::command::Command;
 use crate::domain::lookup;

@@ -7,7 +7,7 @@
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base_writer::BaseWriter;
+use super::flusher::BaseWriter;
 use super::scan::{self, Scan};
 use super::shared::SharedState;
 use crate::domain::state::Table;

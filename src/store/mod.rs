@@ -92,25 +92,23 @@
 //! | [`staging`] | filling an empty data directory from a backup |
 
 pub mod applied;
-mod base;
-mod base_dir;
-mod base_writer;
 pub mod block;
 pub mod compaction;
 pub mod cut_off;
+mod database;
+mod database_dir;
 pub mod digest;
 pub mod directory;
 pub mod export;
 mod files;
 mod filter;
+mod flusher;
 pub mod format;
 pub mod journal;
 pub mod log;
-pub mod machine;
+mod memtable;
 pub mod note;
-mod overlay;
 pub mod policy;
-pub mod promises;
 pub mod quarantine;
 mod rebuild;
 pub mod recovery;
@@ -123,8 +121,10 @@ mod shared;
 pub mod snapshot;
 pub mod spool;
 pub mod staging;
+pub mod state_store;
 mod versions;
 pub mod view;
+pub mod watermark;
 
 use std::io;
 use std::path::{Path, PathBuf};

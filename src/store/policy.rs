@@ -3,7 +3,7 @@
 use super::StoreError;
 use super::applied::Applied;
 use super::log::Log;
-use super::machine::Machine;
+use super::state_store::Machine;
 
 /// A snapshot is due when the log since the last one exceeds a share of the state that it holds. So all snapshots together
 /// cost a constant factor of what is written, and the log never grows far beyond the state.

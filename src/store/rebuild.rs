@@ -2,10 +2,10 @@
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base::Base;
-use super::base_dir::{BaseDir, DAMAGED, REPLACED};
+use super::database::Base;
+use super::database_dir::{BaseDir, DAMAGED, REPLACED};
 use super::log::Log;
-use super::overlay::Changes;
+use super::memtable::Changes;
 use super::replaced;
 use super::shared::OpenBase;
 use super::snapshot::{SnapshotFile, Snapshots};

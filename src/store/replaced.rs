@@ -10,8 +10,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::StoreError;
-use super::base::Base;
-use super::base_dir::{BaseDir, REPLACED};
+use super::database::Base;
+use super::database_dir::{BaseDir, REPLACED};
 use super::directory::DataDir;
 use super::files::{entries, sync_dir, unless_gone};
 use super::format;

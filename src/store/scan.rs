@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::StoreError;
-use super::base::{Base, Slice};
-use super::base_writer::BaseWriter;
-use super::overlay::{Changes, RowChange, row_bytes};
+use super::database::{Base, Slice};
+use super::flusher::BaseWriter;
+use super::memtable::{Changes, RowChange, row_bytes};
 use crate::domain::state::Table;
 
 /// Bounds of a scan; smaller in tests.

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base::{Base, Slice};
-use super::overlay::Changes;
+use super::database::{Base, Slice};
+use super::memtable::Changes;
 
 /// The pause between two steps of a round.
 pub const STEP_EVERY: Duration = Duration::from_secs(1);
@@ -99,7 +99,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::store::base_dir::BaseDir;
+    use crate::store::database_dir::BaseDir;
 
     /// A base with more rows than one step reads.
     struct Filled {

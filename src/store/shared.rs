@@ -7,9 +7,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::base::Base;
+use super::database::Base;
 use super::digest::{Digest, RECENT_MAX};
-use super::overlay::{Changes, Generation, Overlay};
+use super::memtable::{Changes, Generation, Overlay};
 use super::view::View;
 use crate::mutex::lock;
 

@@ -10,7 +10,7 @@ use std::ops::{Bound, Range};
 use bytes::Bytes;
 use sled::IVec;
 
-use super::overlay::{Changes, RowChange};
+use super::memtable::{Changes, RowChange};
 
 /// Memory of a version beyond its key and value: its record, and its place in a half-full node of the map.
 const VERSION_OVERHEAD_BYTES: usize = 112;

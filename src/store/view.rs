@@ -9,9 +9,9 @@ use bytes::Bytes;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::base::Base;
+use super::database::Base;
 use super::format;
-use super::overlay::{Changes, Epoch, OverlayRows, RowChange};
+use super::memtable::{Changes, Epoch, OverlayRows, RowChange};
 use crate::domain::records::LogPosition;
 use crate::domain::state::{Row, Rows, State, StateError};
 

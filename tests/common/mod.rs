@@ -3,8 +3,8 @@
 #![allow(dead_code, unused_imports, reason = "each test binary uses its own part")]
 
 mod admin;
-mod base;
 mod browser;
+mod database;
 mod disk;
 mod held;
 mod load;
@@ -33,8 +33,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
 
 pub use self::admin::*;
-pub use self::base::*;
 pub use self::browser::*;
+pub use self::database::*;
 pub use self::disk::*;
 pub use self::held::*;
 pub use self::load::*;

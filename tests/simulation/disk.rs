@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use openraft::EntryPayload;
 use strongroom::raft::types::{LogId, Vote};
-use strongroom::store::promises::Mark;
+use strongroom::store::watermark::Mark;
 
 use crate::ledger::Halves;
 use crate::types::Entry;

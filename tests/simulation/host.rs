@@ -13,7 +13,7 @@ use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role, Timestamp};
 use strongroom::metrics::Metrics;
 use strongroom::raft::NodeOptions;
-use strongroom::raft::disk_loss::doubt::Trust;
+use strongroom::raft::disk_loss::recovering::Trust;
 use strongroom::raft::storage::Storage;
 use strongroom::raft::types::Member;
 use strongroom::store::directory::DataDir;

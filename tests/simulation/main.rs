@@ -53,7 +53,6 @@
 mod asking;
 mod clients;
 mod disk;
-mod doubt;
 mod faults;
 mod host;
 mod ledger;
@@ -64,6 +63,7 @@ mod mutation;
 mod older;
 mod opening;
 mod oracle;
+mod recovering;
 mod replica;
 #[path = "../common/rows.rs"]
 mod rows;

@@ -18,7 +18,7 @@ use strongroom::domain::ids::{NodeId, Role};
 use strongroom::domain::lookup;
 use strongroom::domain::records::Fingerprint;
 use strongroom::domain::state::Rows;
-use strongroom::raft::disk_loss::doubt::Trust;
+use strongroom::raft::disk_loss::recovering::Trust;
 use strongroom::store::digest::Digest;
 use strongroom::store::replaced::Replaced;
 

@@ -15,8 +15,8 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::raft::types::TypeConfig;
 use strongroom::store::directory::DataDir;
 use strongroom::store::log::{Log, LogOptions};
-use strongroom::store::machine::MachineOptions;
-use strongroom::store::promises::{Mark, Promises};
+use strongroom::store::state_store::MachineOptions;
+use strongroom::store::watermark::{Mark, Promises};
 
 use crate::disk::Content;
 

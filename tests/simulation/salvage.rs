@@ -11,7 +11,7 @@ use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing, package_bytes};
 use strongroom::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom::domain::lookup;
 use strongroom::domain::records::KeyRecord;
-use strongroom::raft::disk_loss::doubt::Trust;
+use strongroom::raft::disk_loss::recovering::Trust;
 use strongroom::store::replaced::Replaced;
 
 use crate::host::Life;

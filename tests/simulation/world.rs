@@ -14,7 +14,7 @@ use strongroom::domain::ids::NodeId;
 use strongroom::domain::records::LogPosition;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::LogId;
-use strongroom::store::promises::Mark;
+use strongroom::store::watermark::Mark;
 use tempfile::TempDir;
 
 use crate::host::{Host, Life};

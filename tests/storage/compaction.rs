@@ -6,9 +6,9 @@ use strongroom::domain::records::KeyRecord;
 use strongroom::domain::state::Rows;
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::compaction::CompactionLimits;
-use strongroom::store::machine::MachineOptions;
+use strongroom::store::state_store::MachineOptions;
 
-use super::base::StoppedBase;
+use super::database::StoppedBase;
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 

@@ -12,9 +12,9 @@ use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;
 use strongroom::store::format::Payload;
 use strongroom::store::log::StoredVote;
-use strongroom::store::machine::{Machine, MachineOptions};
+use strongroom::store::state_store::{Machine, MachineOptions};
 
-use super::base::StoppedBase;
+use super::database::StoppedBase;
 use super::sample;
 use super::support::{
     Node, assert_same, copy_tree, crash_copy, files, payload, small, undrained, wait_until,

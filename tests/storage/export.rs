@@ -14,10 +14,10 @@ use strongroom::raft::storage::StorageOptions;
 use strongroom::store::StoreError;
 use strongroom::store::export::RowSink;
 use strongroom::store::format::{self, Payload};
-use strongroom::store::machine::{Machine, MachineOptions};
 use strongroom::store::scan::ScanLimits;
 use strongroom::store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom::store::spool::{SpoolLimits, Spools};
+use strongroom::store::state_store::{Machine, MachineOptions};
 
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};

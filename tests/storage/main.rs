@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used)]
 
-#[path = "../common/base.rs"]
-#[allow(dead_code, reason = "each test binary uses its own part")]
-mod base;
 mod compaction;
 mod crash;
 mod cut_off;
+#[path = "../common/database.rs"]
+#[allow(dead_code, reason = "each test binary uses its own part")]
+mod database;
 #[path = "../nodes/nemesis/disks.rs"]
 #[allow(dead_code, reason = "each test binary uses its own part")]
 mod disks;

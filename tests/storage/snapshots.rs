@@ -13,9 +13,9 @@ use strongroom::raft::storage::StorageOptions;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::store::StoreError;
 use strongroom::store::format::{self, Payload};
-use strongroom::store::machine::MachineOptions;
 use strongroom::store::scan::ScanLimits;
 use strongroom::store::snapshot::{SnapshotFile, Snapshots};
+use strongroom::store::state_store::MachineOptions;
 
 use super::sample;
 use super::support::{Node, assert_same, crash_copy, files, small, undrained, wait_until};

@@ -15,8 +15,8 @@ use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::LogOptions;
-use strongroom::store::machine::MachineOptions;
 use strongroom::store::policy::SnapshotPolicy;
+use strongroom::store::state_store::MachineOptions;
 use tempfile::TempDir;
 
 use super::{rows, sample};

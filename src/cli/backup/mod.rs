@@ -2,8 +2,8 @@
 
 mod create;
 mod drill;
+mod expected_ca;
 mod hook;
-mod origin;
 mod restore;
 mod show;
 mod verify;
@@ -88,7 +88,7 @@ impl BackupReport {
             index: manifest.index,
             digest: manifest.digest.clone(),
             state_bytes: manifest.bytes,
-            ca_fingerprint: origin::carried_ca(manifest),
+            ca_fingerprint: expected_ca::carried_ca(manifest),
             counts: None,
         }
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
-use super::origin::Origin;
+use super::expected_ca::Origin;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::backup::BackupContents;
 use crate::cli::node_config::NodeConfig;

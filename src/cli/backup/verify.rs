@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::origin::Origin;
+use super::expected_ca::Origin;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::backup::BackupContents;
 use crate::cli::output::facts;

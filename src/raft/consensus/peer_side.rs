@@ -15,7 +15,7 @@ use crate::domain::ids::NodeId;
 use crate::mutation::Mutation;
 use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use crate::store::format;
-use crate::store::promises::Mark;
+use crate::store::watermark::Mark;
 
 use super::{Consensus, fatal};
 use crate::raft::admission::succession;

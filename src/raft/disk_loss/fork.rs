@@ -25,8 +25,8 @@ use crate::mutation::Mutation;
 use crate::store::StoreError;
 use crate::store::directory::DataDir;
 use crate::store::log::LogState;
-use crate::store::promises::{DoubtNote, Mark, Shortfall};
 use crate::store::replaced;
+use crate::store::watermark::{DoubtNote, Mark, Shortfall};
 
 use crate::raft::StopReason;
 use crate::raft::consensus::Consensus;

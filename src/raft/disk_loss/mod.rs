@@ -9,17 +9,17 @@
 //! | [`salvage`] | a node returns the keys in a state that was set aside to the cluster |
 //! | `member_list` | a node that has lost its log or its state still finds the other members |
 
-pub mod doubt;
 pub mod fork;
 pub(super) mod member_list;
+pub mod recovering;
 pub mod salvage;
 pub mod terms;
 
 use tokio::sync::watch;
 
-use self::doubt::Trust;
+use self::recovering::Trust;
 use self::terms::NewTerm;
-use crate::store::promises::Shortfall;
+use crate::store::watermark::Shortfall;
 
 /// Restricts what this node may do after its disk may have lost data.
 pub(super) struct DiskLoss {

@@ -30,9 +30,9 @@ use tonic::Code;
 use crate::domain::ids::NodeId;
 use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use crate::store::format;
-use crate::store::promises::Mark;
 use crate::store::quarantine::QuarantineNote;
 use crate::store::snapshot::SnapshotFile;
+use crate::store::watermark::Mark;
 
 use self::link::Link;
 use self::peers::{PeerClient, PeerProgress, Peers};

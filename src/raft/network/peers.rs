@@ -22,7 +22,7 @@ use crate::mutex::lock;
 use crate::proto::peer::peer_service_client::PeerServiceClient;
 use crate::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
 use crate::store::format::VALUE_MAX_BYTES;
-use crate::store::promises::Mark;
+use crate::store::watermark::Mark;
 use crate::tls::{ExpectedPeer, Tls};
 
 use super::link::{FailureLog, Link};

@@ -19,11 +19,11 @@ use crate::store::cut_off::CutOff;
 use crate::store::directory::DataDir;
 use crate::store::format::{FormatError, Payload, VERSION};
 use crate::store::log::{Log, LogOptions};
-use crate::store::machine::{Machine, MachineOptions};
 use crate::store::policy::SnapshotPolicy;
-use crate::store::promises::{DoubtNote, Promises, Shortfall};
 use crate::store::quarantine::{Quarantine, QuarantineNote};
 use crate::store::snapshot::Snapshots;
+use crate::store::state_store::{Machine, MachineOptions};
+use crate::store::watermark::{DoubtNote, Promises, Shortfall};
 use crate::task::spawn_blocking;
 
 /// Sizes and time limits of the storage. Tests use smaller ones.

@@ -18,9 +18,9 @@ use crate::raft::types::{LogId, Replies, TypeConfig};
 use crate::store::StoreError;
 use crate::store::applied;
 use crate::store::format::Payload;
-use crate::store::machine::Machine;
 use crate::store::quarantine::QuarantineNote;
 use crate::store::snapshot::SnapshotFile;
+use crate::store::state_store::Machine;
 
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;

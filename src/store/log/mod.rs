@@ -36,7 +36,7 @@ use self::shared::{SharedLog, holds, next_index, state_of};
 use self::wal::{EntryBytes, Wal};
 use super::StoreError;
 use super::files::create_dir;
-use super::promises::{Mark, Promises};
+use super::watermark::{Mark, Promises};
 use crate::domain::ids::NodeId;
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;

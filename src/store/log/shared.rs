@@ -12,7 +12,7 @@ use super::wal::{EntryBytes, FirstError, OnFlush, Wal};
 use super::{LogState, QUEUE_MAX_BYTES, QUEUE_MAX_FLUSHES};
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
-use crate::store::promises::Promises;
+use crate::store::watermark::Promises;
 use crate::task::spawn_blocking;
 
 /// The log that all clones share.

@@ -25,8 +25,8 @@ use crate::store::files::{remove_durably, sync_dir};
 use crate::store::log::scan::ScannedLog;
 use crate::store::log::{Log, LogOptions, StoredVote};
 use crate::store::note::NoteValue as _;
-use crate::store::promises::{DoubtNote, Shortfall};
 use crate::store::snapshot::Snapshots;
+use crate::store::watermark::{DoubtNote, Shortfall};
 
 /// Prefix of the folder that a damaged log is kept in.
 const DAMAGED_LOG: &str = "log.damaged-";

@@ -15,12 +15,12 @@ use tokio::sync::oneshot;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::base;
-use super::base_dir::BaseDir;
-use super::base_writer::{BaseTask, BaseWriter, Done};
 use super::compaction::{Compaction, CompactionLimits};
+use super::database;
+use super::database_dir::BaseDir;
 use super::digest::Digest;
 use super::export::RowSink;
+use super::flusher::{BaseTask, BaseWriter, Done};
 use super::format::{self, Payload};
 use super::log::Log;
 use super::rebuild::open_base;
@@ -217,7 +217,7 @@ impl Machine {
     /// Whether a read waits for nothing but the disk: as far as is known, nothing is being written to the
     /// base.
     pub fn reads_at_once(&self) -> bool {
-        !base::is_being_written()
+        !database::is_being_written()
     }
 
     /// Whether an entry can be applied without waiting for more than the disk: as [`Machine::reads_at_once`],

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base::{Base, SEGMENT_BYTES};
+use super::database::{Base, SEGMENT_BYTES};
 use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone, write_durably};
 use super::removal;
@@ -344,7 +344,7 @@ fn boot_id() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::overlay::Changes;
+    use crate::store::memtable::Changes;
 
     #[test]
     fn a_switch_whose_note_cannot_be_written_counts_and_vouches_for_nothing() {

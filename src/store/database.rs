@@ -19,7 +19,7 @@ use super::block::{Block, LAST_BOUND};
 use super::files::create_dir;
 use super::filter::RowFilter;
 use super::format::{self, FormatError};
-use super::overlay::Changes;
+use super::memtable::Changes;
 
 /// The key of [`Applied`]: table number 0, which no table of rows has.
 const APPLIED_KEY: &[u8] = &[0];

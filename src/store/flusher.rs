@@ -12,10 +12,10 @@ use tokio::sync::oneshot;
 
 use super::StoreError;
 use super::applied::Applied;
-use super::base::Base;
-use super::base_dir::{self, BaseDir};
 use super::compaction::Compaction;
-use super::overlay::Changes;
+use super::database::Base;
+use super::database_dir::{self, BaseDir};
+use super::memtable::Changes;
 use super::rebuild::{keep_if_it_has_more, load};
 use super::scan::{self, Scan, ScanLimits};
 use super::scrub::{self, Scrub, ScrubStep};
@@ -69,7 +69,7 @@ struct WriterPanicGuard {
 impl Drop for WriterPanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            base_dir::distrust(&self.witness);
+            database_dir::distrust(&self.witness);
             self.shared.fail("the base writer panicked".to_owned());
         }
     }

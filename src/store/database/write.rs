@@ -26,7 +26,7 @@ use crate::mutation::Mutation;
 use crate::store::applied::Applied;
 use crate::store::block::{BLOCK_MAX_BYTES, Block, LAST_BOUND, Packer};
 use crate::store::files::{sync_dir, unless_gone};
-use crate::store::overlay::Changes;
+use crate::store::memtable::Changes;
 use crate::store::{StoreError, format};
 
 /// Blocks at which a batch is full. sled writes them in a few milliseconds.
@@ -225,7 +225,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::store::base_dir::BaseDir;
+    use crate::store::database_dir::BaseDir;
 
     /// Leaves a base after so many batches of a run of four that changes, empties and removes rows. Returns the
     /// state at its end.

@@ -14,7 +14,7 @@ use crate::raft::every;
 use crate::raft::storage::Storage;
 use crate::store::StoreError;
 use crate::store::directory::Space;
-use crate::store::machine::MachineStats;
+use crate::store::state_store::MachineStats;
 use crate::task::spawn_blocking;
 
 /// Between two measurements.

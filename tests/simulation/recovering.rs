@@ -12,11 +12,11 @@ use strongroom::domain::command::Action;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::NodeId;
 use strongroom::domain::records::LogPosition;
-use strongroom::raft::disk_loss::doubt::Trust;
 use strongroom::raft::disk_loss::fork::{contradicts, follows_another, leads};
+use strongroom::raft::disk_loss::recovering::Trust;
 use strongroom::raft::storage::log_store::{log_id, position};
 use strongroom::raft::types::{EncodedCommands, LogId, Vote};
-use strongroom::store::promises::{Mark, Shortfall};
+use strongroom::store::watermark::{Mark, Shortfall};
 
 use crate::host::{Base, ELECTION_MAX_MS, Life};
 use crate::types::Simulated;

@@ -60,7 +60,7 @@ use crate::mutation::Mutation;
 use crate::proto::peer::ReadmitRequest;
 use crate::store::StoreError;
 use crate::store::format;
-use crate::store::promises::Shortfall;
+use crate::store::watermark::Shortfall;
 
 use super::member_list::listed_members;
 use crate::raft::consensus::leader::{Forwarded, PROPOSE_TIMEOUT};
