@@ -11,10 +11,10 @@
 //! The output has:
 //!
 //! - the rate of each load, and the time of each report;
-//! - how long the nodes compacted their bases, after the loads and at the end;
+//! - how long the nodes compacted their databases, after the loads and at the end;
 //! - after each of these, for each node: its payload (the keys and values of its rows), the files of its log,
-//!   base and snapshots, its whole data directory as a multiple of the payload, its memory now, and its peak
-//!   since the last such table;
+//!   database and snapshots, its whole data directory as a multiple of the payload, its memory now, and its
+//!   peak since the last such table;
 //! - for a follower that was killed or stopped right after uploads, and restarted after more of them: the
 //!   size of its log, and the time until its admin port answers, until it is ready, and until it has applied
 //!   what was committed at its start;

@@ -1,6 +1,6 @@
 //! One replica with many machines, without Raft: `cargo bench --bench million [-- MACHINES]`.
 //!
-//! A state machine applies reports of 200,000 machines (or as many as given) with two volumes each. Then the
+//! A state store applies reports of 200,000 machines (or as many as given) with two volumes each. Then the
 //! machines repeat their reports, first alone and then while a snapshot is written. The output has rates, the
 //! slowest entry, memory and disk. Compare only figures of one run.
 
@@ -25,7 +25,7 @@ use strongroom::domain::records::{LogPosition, Source};
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};
 use strongroom::store::snapshot::Snapshots;
-use strongroom::store::state_store::{Machine, MachineOptions};
+use strongroom::store::state_store::{StateStore, StateStoreOptions};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
@@ -47,18 +47,18 @@ fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().expect("a runtime");
     let mut bed = Bed::new(machines);
     bed.round("said for the first time", |bed, numbers| bed.reports(numbers));
-    runtime.block_on(bed.machine.drain()).expect("it drains");
+    runtime.block_on(bed.state_store.drain()).expect("it drains");
     bed.show();
     bed.snapshot(&runtime);
     bed.round("said again", |bed, numbers| bed.contacts(numbers));
-    runtime.block_on(bed.machine.drain()).expect("it drains");
+    runtime.block_on(bed.state_store.drain()).expect("it drains");
     bed.show();
     bed.snapshot_under_load(&runtime);
     bed.show();
 }
 
 struct Bed {
-    machine: Machine,
+    state_store: StateStore,
     machines: u64,
     next: u64,
     /// The time of the reports.
@@ -73,9 +73,10 @@ impl Bed {
         let dir = tempfile::tempdir_in(".").expect("the working directory can be written");
         let log = Log::open(&dir.path().join("log"), &LogOptions::default()).expect("a log");
         let snapshots = Snapshots::open(&dir.path().join("snapshots")).expect("snapshots");
-        let machine = Machine::open(&dir.path().join("base"), &MachineOptions::default(), snapshots, &log)
-            .expect("a machine");
-        let mut bed = Self { machine, machines, next: 0, now: BEGINNING_MS, dir, _log: log };
+        let state_store =
+            StateStore::open(&dir.path().join("base"), &StateStoreOptions::default(), snapshots, &log)
+                .expect("a state store");
+        let mut bed = Self { state_store, machines, next: 0, now: BEGINNING_MS, dir, _log: log };
         bed.apply(Role::Node, initialize());
         bed.apply(Role::Node, Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
         bed
@@ -94,7 +95,7 @@ impl Bed {
         let position = LogPosition { term: 1, index: self.next };
         self.next += 1;
         let began = Instant::now();
-        let reply = self.machine.apply(position, Payload::Commands(vec![&command])).expect("it applies");
+        let reply = self.state_store.apply(position, Payload::Commands(vec![&command])).expect("it applies");
         let took = began.elapsed();
         match reply.first().expect("a command is answered") {
             Reply::Initialized | Reply::FeatureLevel(_) => {}
@@ -144,15 +145,15 @@ impl Bed {
 
     fn snapshot(&self, runtime: &Runtime) {
         let began = Instant::now();
-        let file = runtime.block_on(self.machine.snapshot()).expect("a snapshot");
+        let file = runtime.block_on(self.state_store.snapshot()).expect("a snapshot");
         let (rows, mib) = (file.applied().rows, file.bytes() >> 20);
         println!("  snapshot of {rows} rows, {mib} MiB: {:.1?}", began.elapsed());
     }
 
     fn snapshot_under_load(&mut self, runtime: &Runtime) {
-        let machine = self.machine.clone();
+        let state_store = self.state_store.clone();
         let began = Instant::now();
-        let snapshot = runtime.spawn(async move { machine.snapshot().await.map(|_| began.elapsed()) });
+        let snapshot = runtime.spawn(async move { state_store.snapshot().await.map(|_| began.elapsed()) });
         self.round("said again under a snapshot", |bed, numbers| bed.contacts(numbers));
         let took = runtime.block_on(snapshot).expect("it ends").expect("a snapshot");
         println!("  snapshot under load: {took:.1?}");
@@ -160,12 +161,12 @@ impl Bed {
 
     fn show(&self) {
         let (memory, most) = memory_mib("self");
-        let stats = self.machine.stats().expect("stats");
+        let stats = self.state_store.stats().expect("stats");
         println!(
             "  memory {memory} MiB (at most {most} so far); {} rows of {} MiB, base {} MiB, all files {} MiB",
             stats.rows,
             stats.row_bytes >> 20,
-            stats.base_bytes >> 20,
+            stats.database_bytes >> 20,
             bytes_under(self.dir.path()) >> 20,
         );
     }

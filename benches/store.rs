@@ -17,14 +17,14 @@ use strongroom::domain::secrets::SecretKind;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};
 use strongroom::store::snapshot::Snapshots;
-use strongroom::store::state_store::{Machine, MachineOptions};
+use strongroom::store::state_store::{StateStore, StateStoreOptions};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
 /// Bytes of an escrow in the log.
 const ENTRY_BYTES: usize = 400;
-/// Keys in the base when lookups are measured.
+/// Keys in the database when lookups are measured.
 const KEYS: u64 = 50_000;
 /// Keys of one drain.
 const DRAINED: u64 = 1_000;
@@ -125,7 +125,7 @@ fn escrow(number: u64) -> Vec<u8> {
 }
 
 struct Bed {
-    machine: Machine,
+    state_store: StateStore,
     next: u64,
     _dir: TempDir,
     _log: Log,
@@ -136,15 +136,17 @@ impl Bed {
         let dir = directory();
         let log = Log::open(&dir.path().join("log"), &LogOptions::default()).expect("a log");
         let snapshots = Snapshots::open(&dir.path().join("snapshots")).expect("snapshots");
-        let machine = Machine::open(&dir.path().join("base"), &MachineOptions::default(), snapshots, &log);
-        let mut bed = Self { machine: machine.expect("a machine"), next: 0, _dir: dir, _log: log };
+        let state_store =
+            StateStore::open(&dir.path().join("base"), &StateStoreOptions::default(), snapshots, &log);
+        let mut bed =
+            Self { state_store: state_store.expect("a state store"), next: 0, _dir: dir, _log: log };
         bed.apply(&format::encode(&command(0, Role::Node, initialize())));
         bed
     }
 
     fn apply(&mut self, command: &[u8]) {
         let position = LogPosition { term: 1, index: self.next };
-        self.machine.apply(position, Payload::Commands(vec![command])).expect("it applies");
+        self.state_store.apply(position, Payload::Commands(vec![command])).expect("it applies");
         self.next += 1;
     }
 
@@ -170,14 +172,14 @@ fn bench_state(c: &mut Criterion) {
     });
     let missing = KEYS.saturating_sub(bed.next);
     bed.escrow(missing);
-    runtime.block_on(bed.machine.drain()).expect("it drains");
+    runtime.block_on(bed.state_store.drain()).expect("it drains");
 
     let keys = bed.next - 1;
     let mut number = 0;
     group.bench_function("look a key up", |b| {
         b.iter(|| {
             number = (number + 7_919) % keys;
-            let view = bed.machine.view().expect("a view");
+            let view = bed.state_store.view().expect("a view");
             black_box(lookup::key(&view, key_id(number + 1)).expect("it reads")).expect("it is there")
         });
     });
@@ -188,17 +190,17 @@ fn bench_state(c: &mut Criterion) {
             (0..count).fold(Duration::ZERO, |total, _| {
                 bed.escrow(DRAINED);
                 let started = Instant::now();
-                runtime.block_on(bed.machine.drain()).expect("it drains");
+                runtime.block_on(bed.state_store.drain()).expect("it drains");
                 total + started.elapsed()
             })
         });
     });
     group.finish();
     let started = Instant::now();
-    let file = runtime.block_on(bed.machine.snapshot()).expect("a snapshot");
-    let (rows, bytes, base) =
-        (file.applied().rows, file.bytes(), bed.machine.stats().expect("stats").base_bytes);
-    println!("snapshot of {rows} rows, {bytes} bytes: {:?}; base {base} bytes", started.elapsed());
+    let file = runtime.block_on(bed.state_store.snapshot()).expect("a snapshot");
+    let (rows, bytes, database) =
+        (file.applied().rows, file.bytes(), bed.state_store.stats().expect("stats").database_bytes);
+    println!("snapshot of {rows} rows, {bytes} bytes: {:?}; base {database} bytes", started.elapsed());
 }
 
 criterion_group!(benches, bench_append, bench_state);

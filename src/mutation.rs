@@ -109,7 +109,7 @@ mutations! {
     ReplaceUnsynced = "replace-unsynced",
     /// A self-named device retires keys that it has not sent.
     RetireUnprovedKeys = "retire-unproved-keys",
-    /// The batches of a large write to the base leave no mark.
+    /// The batches of a large write to the database leave no mark.
     RunUnmarked = "run-unmarked",
     /// A quorum read is answered from the local replica without asking the leader (etcd #20418).
     SkipReadIndex = "skip-read-index",

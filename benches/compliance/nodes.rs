@@ -12,8 +12,8 @@ use crate::metrics::metric;
 /// A node measures its usage every two seconds.
 const LOOK: Duration = Duration::from_secs(3);
 
-/// A node checks every half a minute whether to compact its base, and notices by the second check that little
-/// is written.
+/// A node checks every half a minute whether to compact its database, and notices by the second check that
+/// little is written.
 const LOOKS_FOR_COMPACTION: Duration = Duration::from_secs(65);
 /// Pause between two checks for a compaction.
 const POLL: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const COMPACTION_MAX: Duration = Duration::from_secs(1_800);
 /// Bytes of a MiB.
 const MIB: f64 = 1_048_576.0;
 
-/// Prints the usage of each node in MiB: the keys and values of its rows, the files of its log, base and
+/// Prints the usage of each node in MiB: the keys and values of its rows, the files of its log, database and
 /// snapshots, its data directory, its memory now, and its peak since the last call.
 pub async fn show(test: &TestCluster, when: &str) {
     tokio::time::sleep(LOOK).await;

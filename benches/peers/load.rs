@@ -15,7 +15,7 @@ use crate::meter::{Meter, Used};
 pub const CLIENTS_MAX: usize = 2_560;
 /// Clients that connect at once, so that no handshake times out.
 const CONNECTING_MAX: usize = 128;
-/// Our nodes write their bases at most two seconds after the last entry. That work belongs to the run.
+/// Our nodes write their databases at most two seconds after the last entry. That work belongs to the run.
 const AFTERMATH: Duration = Duration::from_millis(2_000);
 /// Times are recorded with three digits, up to a minute: clients give up sooner.
 const DIGITS: u8 = 3;

@@ -19,7 +19,7 @@ const MIB: u64 = 1024 * 1024;
 pub(super) const SECTOR_BYTES: usize = 512;
 /// The size of a LUKS2 header with its key slots.
 pub(super) const HEADER_BYTES: u64 = 16 * MIB;
-/// The room that encryption needs at the end: for the shift of all data, and for the first data meanwhile.
+/// The space that encryption needs at the end: for the shift of all data, and for the first data meanwhile.
 pub(super) const RESERVED_BYTES: u64 = 2 * HEADER_BYTES;
 /// The exit code of `blkid` if it recognises nothing.
 const NOTHING_FOUND: i32 = 2;
@@ -56,7 +56,7 @@ impl PlainContent {
         Ok(Self { bytes, kind: value(["TYPE=", "PTTYPE="]), mark })
     }
 
-    /// Whether `device` still has this content. A file may have grown by [`PlainContent::make_room`].
+    /// Whether `device` still has this content. A file may have grown by [`PlainContent::make_space`].
     pub async fn is_on(&self, device: &Path) -> Result<bool, AgentError> {
         let now = Self::of(device).await?;
         let has_grown = device.is_file() && now.bytes == self.grown_bytes() && is_end_free(device)?;
@@ -64,7 +64,7 @@ impl PlainContent {
     }
 
     /// Refuses a device whose encryption would destroy data.
-    pub fn check_has_room(&self, device: &Path) -> Result<(), AgentError> {
+    pub fn check_has_space(&self, device: &Path) -> Result<(), AgentError> {
         let (name, fits) = (device.display(), self.bytes.saturating_sub(RESERVED_BYTES));
         let problem = match self.kind.as_deref() {
             // `blkid` also finds the second copy of a header whose first is destroyed.
@@ -95,9 +95,9 @@ impl PlainContent {
         Err(Invalid.because(format!("{name} {problem}")))
     }
 
-    /// Lets a file grow by the room that encryption needs. All its blocks are allocated, so that a full disk
+    /// Lets a file grow by the space that encryption needs. All its blocks are allocated, so that a full disk
     /// shows now and not half-way.
-    pub fn make_room(&self, device: &Path) -> io::Result<()> {
+    pub fn make_space(&self, device: &Path) -> io::Result<()> {
         if !device.is_file() {
             return Ok(());
         }

@@ -134,7 +134,7 @@ impl<'a> AgentRound<'a> {
         }
         let content = PlainContent::of(&device).await?;
         check_is_unused(&device)?;
-        content.check_has_room(&device)?;
+        content.check_has_space(&device)?;
         let encrypt = Some(EncryptOrder { content, head: None });
         add(state, ManagedVolume { volume: Uuid::new_v4(), device, encrypt, ..ManagedVolume::default() })
     }

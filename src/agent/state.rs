@@ -105,7 +105,7 @@ pub enum KeyStep {
     Made,
     /// The cluster has it, as a pending key.
     Escrowed,
-    /// Encryption only: the device has room for a header, and may be changed from now on.
+    /// Encryption only: the device has space for a header, and may be changed from now on.
     Prepared,
     /// Encryption only: the header is written, with this key in its first slot.
     Started,

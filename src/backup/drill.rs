@@ -6,7 +6,7 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use super::folder::check_room;
+use super::folder::check_space;
 use super::{Backup, BackupContents, BackupError, FirstMember, apart, restore};
 use crate::domain::audit::ChainHead;
 use crate::domain::ids::KeyId;
@@ -30,7 +30,7 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
     let scratch = scratch.to_owned();
     let (sample, contents, directory) = apart(move || {
         // More than a restore needs: the node may write a snapshot and a backup meanwhile.
-        check_room(&scratch, 6 * backup.snapshot.bytes())?;
+        check_space(&scratch, 6 * backup.snapshot.bytes())?;
         let mut contents = BackupContents::verify(backup)?;
         // A plugin that hangs would block a thread of the running node, for a keyring that is thrown away.
         contents.recipients.retain(|recipient| plugin_of(recipient).is_none());
@@ -47,7 +47,7 @@ pub(super) async fn rehearse(node: &Node, backup: Backup, scratch: &Path) -> Res
     let restored = Storage::open(&directory, StorageOptions::default()).await?;
     let node = node.clone();
     apart(move || {
-        compare(&restored.machine.view()?, &node, &sample, contents.audit)?;
+        compare(&restored.state_store.view()?, &node, &sample, contents.audit)?;
         Ok(sample.len() as u64)
     })
     .await

@@ -53,7 +53,7 @@ impl BackupFolder {
     pub fn write(&self, backup: &Backup) -> Result<TempPath, BackupError> {
         let io = BackupError::io(&self.settings.folder);
         self.keep_if_ahead_of(backup.manifest.index)?;
-        let mut file = self.make_room(backup.bytes())?;
+        let mut file = self.make_space(backup.bytes())?;
         for chunk in backup.chunks() {
             let chunk = chunk.map_err(BackupError::io(backup.snapshot.path()))?;
             // One large sync at the end would delay those of the log.
@@ -98,7 +98,7 @@ impl BackupFolder {
     }
 
     /// Removes the oldest files until `bytes` more are within the bound, and creates the hidden one.
-    fn make_room(&self, bytes: u64) -> Result<NamedTempFile, BackupError> {
+    fn make_space(&self, bytes: u64) -> Result<NamedTempFile, BackupError> {
         let (folder, max) = (&self.settings.folder, self.settings.max_bytes.unwrap_or(u64::MAX));
         let io = BackupError::io(folder);
         DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io)?;
@@ -117,7 +117,7 @@ impl BackupFolder {
             }
         }
         // As much again, for the next snapshot of the node.
-        check_room(folder, 2 * bytes)?;
+        check_space(folder, 2 * bytes)?;
         tempfile::Builder::new().prefix(&hidden).rand_bytes(0).tempfile_in(folder).map_err(io)
     }
 
@@ -157,10 +157,10 @@ impl KeptBackup {
 }
 
 /// Checks that `bytes` fit on the file system that holds `path`, or will hold it.
-pub(super) fn check_room(path: &Path, bytes: u64) -> Result<(), StoreError> {
+pub(super) fn check_space(path: &Path, bytes: u64) -> Result<(), StoreError> {
     let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let (needed, free) = (bytes + SPARE_BYTES, Space::of(existing)?.free);
-    if needed > free { Err(StoreError::NoRoom { needed, free }) } else { Ok(()) }
+    if needed > free { Err(StoreError::DiskFull { needed, free }) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -175,7 +175,7 @@ mod tests {
 
     /// Adds a file, and returns the numbers of all.
     fn add(folder: &BackupFolder, bytes: u64, day: u64) -> Result<Vec<u64>, BackupError> {
-        let file = folder.make_room(bytes)?;
+        let file = folder.make_space(bytes)?;
         file.as_file().set_len(bytes).unwrap();
         folder.publish(file.into_temp_path(), Timestamp(day * 86_400_000))?;
         Ok(folder.list()?.iter().map(|kept| kept.number).collect())
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_make_room_but_never_the_newest() {
+    fn the_oldest_make_space_but_never_the_newest() {
         let dir = tempfile::tempdir().unwrap();
         let folder = folder(dir.path(), 7, Some(100));
         assert!(add(&folder, 51, 1).is_err(), "it could never be replaced");

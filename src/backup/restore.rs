@@ -32,7 +32,7 @@ pub struct FirstMember {
 /// cluster, which is a copy and replaces no other. After an error the directory must not be used.
 ///
 /// # Errors
-/// [`BackupError::Node`] if the disk has no room or fails, or the id of the member was removed.
+/// [`BackupError::Node`] if the disk has no space or fails, or the id of the member was removed.
 pub async fn restore(
     contents: &BackupContents,
     keyring: &Keyring,
@@ -51,7 +51,7 @@ pub(crate) async fn restore_as(
     first: FirstMember,
     successor: Option<FeatureLevel>,
 ) -> Result<ClusterId, BackupError> {
-    contents.check_room(directory.path())?;
+    contents.check_space(directory.path())?;
     let cluster = ClusterId(Uuid::new_v4());
     let commands = first_commands(contents, keyring, &first, cluster, successor)?;
     directory.claim(&Owner { cluster: contents.cluster.name.clone(), node: first.id })?;
@@ -63,25 +63,31 @@ pub(crate) async fn restore_as(
 }
 
 impl BackupContents {
-    /// Checks that the file system of `path` has room for a restore: two snapshots, a base of twice that size,
-    /// and some log.
+    /// Checks that the file system of `path` has space for a restore: two snapshots, a database of twice that
+    /// size, and some log.
     ///
     /// # Errors
-    /// [`StoreError::NoRoom`], [`StoreError::Io`].
+    /// [`StoreError::DiskFull`], [`StoreError::Io`].
+    pub fn check_space(&self, path: &std::path::Path) -> Result<(), StoreError> {
+        super::folder::check_space(path, 4 * self.backup.snapshot.bytes())
+    }
+
+    #[deprecated(note = "use `check_space`")]
+    #[doc(hidden)]
     pub fn check_room(&self, path: &std::path::Path) -> Result<(), StoreError> {
-        super::folder::check_room(path, 4 * self.backup.snapshot.bytes())
+        self.check_space(path)
     }
 }
 
 /// Copies the snapshot as if a peer had sent it. That checks its hash again, in case the file has changed.
 async fn install(snapshot: &SnapshotFile, storage: &Storage) -> Result<(), BackupError> {
-    let mut copy = storage.machine.snapshots().receive(snapshot.bytes(), snapshot.sha256()).await?;
+    let mut copy = storage.state_store.snapshots().receive(snapshot.bytes(), snapshot.sha256()).await?;
     while copy.received() < snapshot.bytes() {
         let chunk = snapshot.chunk(copy.received(), CHUNK_BYTES).await;
         copy.write(&chunk.map_err(BackupError::io(snapshot.path()))?).await?;
         copy.sync().await?;
     }
-    storage.machine.install(copy.finish().await?).await?;
+    storage.state_store.install(copy.finish().await?).await?;
     Ok(())
 }
 

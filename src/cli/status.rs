@@ -144,7 +144,7 @@ impl<'a> StatusReport<'a> {
             self.answered_by,
             self.tolerance(),
             nodes_text(&self.nodes),
-            upkeep_text(&self.nodes),
+            maintenance_text(&self.nodes),
         )
     }
 
@@ -257,7 +257,7 @@ fn nodes_text(nodes: &[NodeReport<'_>]) -> String {
 }
 
 /// The state of each node's disk, certificate and agreement, as a table.
-fn upkeep_text(nodes: &[NodeReport<'_>]) -> String {
+fn maintenance_text(nodes: &[NodeReport<'_>]) -> String {
     let header = ["NODE", "VERSION", "STATE", "HEARD", "FREE", "USED", "OVERLAY", "CERTIFICATE"];
     let percent = |(part, all): (u64, u64)| format!("{} %", part.saturating_mul(100) / all.max(1));
     let rows = nodes.iter().map(|node| {

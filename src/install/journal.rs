@@ -88,7 +88,7 @@ fn undo(root: &Path, steps: &[InstallStep]) -> io::Result<()> {
         }
         outcome
     };
-    // On a full disk, `userdel` needs the room that the rest of the first pass frees.
+    // On a full disk, `userdel` needs the space that the rest of the first pass frees.
     pass().or_else(|_| pass())?;
     step::remove(&pending)?;
     step::sync_parent(&pending)

@@ -38,7 +38,7 @@ pub struct Metrics {
     /// The log.
     pub log: LogMetrics,
     /// The state.
-    pub machine: MachineMetrics,
+    pub state_store: StateStoreMetrics,
     /// Consensus.
     pub raft: RaftMetrics,
     /// Requests, by method.
@@ -64,8 +64,8 @@ pub struct LogMetrics {
 
 /// Metrics of the state. Clones share them.
 #[derive(Debug, Clone)]
-pub struct MachineMetrics {
-    /// Applying one entry, including the wait for room in the overlay.
+pub struct StateStoreMetrics {
+    /// Applying one entry, including the wait for space in the memtable.
     pub apply: Histogram,
     /// Writing a snapshot.
     pub snapshot_build: Histogram,
@@ -79,7 +79,7 @@ pub struct MachineMetrics {
     pub snapshot_failures: Counters<SnapshotAction>,
 }
 
-impl Default for MachineMetrics {
+impl Default for StateStoreMetrics {
     fn default() -> Self {
         Self {
             apply: Histogram::of_short_times(),
@@ -150,7 +150,7 @@ impl Metrics {
     }
 
     fn store(&self) -> Vec<Metric> {
-        let (log, machine) = (&self.log, &self.machine);
+        let (log, state_store) = (&self.log, &self.state_store);
         metric_list! {
             /// Entries handed to the Raft log.
             strongroom_log_appended_entries = &log.appended_entries;
@@ -161,20 +161,20 @@ impl Metrics {
             strongroom_log_flush_duration_seconds = &log.flush;
             /// Failed flushes of the Raft log; the node stops after one.
             strongroom_log_flush_failures = &log.flush_failures;
-            /// Applying one entry to the state, including the wait for room in the overlay.
-            strongroom_apply_duration_seconds = &machine.apply;
+            /// Applying one entry to the state, including the wait for space in the memtable.
+            strongroom_apply_duration_seconds = &state_store.apply;
             /// Entries applied to the state since the process started.
-            strongroom_applied_entries = MetricValues::counter(machine.apply.observed().count());
+            strongroom_applied_entries = MetricValues::counter(state_store.apply.observed().count());
             /// Writing a snapshot of the state.
-            strongroom_snapshot_build_duration_seconds = &machine.snapshot_build;
+            strongroom_snapshot_build_duration_seconds = &state_store.snapshot_build;
             /// Bytes of snapshots written.
-            strongroom_snapshot_built_bytes = &machine.snapshot_built_bytes;
+            strongroom_snapshot_built_bytes = &state_store.snapshot_built_bytes;
             /// Replacing the state with a snapshot from another node.
-            strongroom_snapshot_install_duration_seconds = &machine.snapshot_install;
+            strongroom_snapshot_install_duration_seconds = &state_store.snapshot_install;
             /// Bytes of snapshots installed.
-            strongroom_snapshot_installed_bytes = &machine.snapshot_installed_bytes;
+            strongroom_snapshot_installed_bytes = &state_store.snapshot_installed_bytes;
             /// Snapshots that could not be written or installed.
-            strongroom_snapshot_failures = &machine.snapshot_failures;
+            strongroom_snapshot_failures = &state_store.snapshot_failures;
         }
     }
 

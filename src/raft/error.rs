@@ -61,7 +61,7 @@ pub enum NodeError {
     /// No majority of the voters has free disk space, and this command can wait. Contains the
     /// full nodes. Nothing was written.
     #[error("no majority of the voters has room on its disk (full: {})", full_text(.0))]
-    NoRoom(Vec<NodeId>),
+    DiskFull(Vec<NodeId>),
     /// No majority answered within the time allowed. Nothing was written.
     #[error("no quorum answered within {} ms", .0.as_millis())]
     NoQuorum(Duration),

@@ -11,7 +11,7 @@
 //! | [`membership`] | changes the members and the leader |
 //! | [`recovery`] | starts a new cluster from one surviving node |
 //! | [`disk_loss`] | handles disks that come back with less data than they had |
-//! | [`upkeep`] | runs the background tasks; none of the modules above imports it |
+//! | [`maintenance`] | runs the background tasks; none of the modules above imports it |
 //! | [`node`] | starts and stops all of these |
 
 pub mod admission;

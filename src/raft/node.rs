@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::consensus::{Consensus, NodeOptions, check_start};
 use super::error::NodeError;
-use super::maintenance::{Upkeep, UpkeepFiles};
+use super::maintenance::{Maintenance, MaintenanceFiles};
 use super::membership::Membership;
 use super::storage::Storage;
 use crate::seal::NodeKey;
@@ -19,7 +19,7 @@ pub struct Node {
     /// Changes the members and the leader.
     pub membership: Membership,
     /// The background tasks.
-    pub upkeep: Arc<Upkeep>,
+    pub maintenance: Arc<Maintenance>,
 }
 
 impl Deref for Node {
@@ -46,18 +46,18 @@ impl Node {
         // Checked before anything is written: the next log entry may be one that this release cannot apply.
         check_start(&storage, &options)?;
         // Opened before the core starts: a failed start must not leave a task that holds the storage.
-        let files = UpkeepFiles::open(&directory)?;
+        let files = MaintenanceFiles::open(&directory)?;
         let consensus = Consensus::start(options, directory, storage, tls, key).await?;
         let membership = Membership::start(&consensus);
-        let upkeep = Arc::new(Upkeep::start(&consensus, &membership, files));
-        Ok(Self { consensus, membership, upkeep })
+        let maintenance = Arc::new(Maintenance::start(&consensus, &membership, files));
+        Ok(Self { consensus, membership, maintenance })
     }
 
     /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a
     /// quarantined node has outgrown its limit, or the cluster went on without entries that this node has.
     pub async fn stopped(&self) -> NodeError {
         tokio::select! {
-            error = self.upkeep.divergence.log_overflow() => error,
+            error = self.maintenance.divergence.log_overflow() => error,
             error = self.forked() => error,
             error = self.ended() => error,
         }

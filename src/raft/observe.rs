@@ -89,7 +89,7 @@ impl Node {
             last_log: metrics.last_log_index.unwrap_or(0),
             last_log_term: self.storage().last_log_term(),
             committed: metrics.local_committed.map_or(0, |id| id.index),
-            digest: self.storage().machine.digest(),
+            digest: self.storage().state_store.digest(),
             purged: metrics.purged.map_or(0, |id| id.index),
             snapshot: metrics.snapshot.map_or(0, |id| id.index),
         }
@@ -114,7 +114,7 @@ impl Node {
                     metrics.heartbeat.as_ref().and_then(|heard| heard.get(&id).copied().flatten());
                 let acknowledged = acknowledged.map(|heard| heard.elapsed());
                 // A member that no longer catches up may have less than the leader believes.
-                let missing = self.upkeep.divergence.missing(id);
+                let missing = self.maintenance.divergence.missing(id);
                 PeerView {
                     id,
                     lag: matched.map(|matched| last_log.saturating_sub(matched).max(missing)),

@@ -20,7 +20,7 @@ use crate::proto::peer::{
     ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
     SnapshotChunk,
 };
-use crate::raft::disk_loss::recovering::Trust;
+use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
@@ -70,8 +70,8 @@ impl PeerService for Context {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let caller = self.admit_peer(&request)?;
         // An error at once: if the stream merely ended, the leader would open another, and another.
-        if self.node.trust() == Trust::None {
-            return Err(NodeError::from(PeerError::InDoubt).into());
+        if self.node.voting_state() == VotingState::None {
+            return Err(NodeError::from(PeerError::Recovering).into());
         }
         let id = caller.id;
         // Only the credentials are cloned: a stream that ends late must not keep the node alive.
@@ -165,7 +165,7 @@ impl PeerService for Context {
 
     async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
         self.admit_member(&request)?;
-        Ok(Response::new(self.node.upkeep.divergence.digests(&request.into_inner())))
+        Ok(Response::new(self.node.maintenance.divergence.digests(&request.into_inner())))
     }
 
     async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
@@ -181,7 +181,7 @@ impl PeerService for Context {
         request: Request<FetchSnapshotRequest>,
     ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
         let caller = self.admit_member(&request)?.id;
-        let chunks = self.node.upkeep.snapshots.offer(caller, request.into_inner().min_index).await?;
+        let chunks = self.node.maintenance.snapshots.offer(caller, request.into_inner().min_index).await?;
         Ok(Response::new(chunks.map(Ok).boxed()))
     }
 
@@ -190,7 +190,7 @@ impl PeerService for Context {
         request: Request<KeepJournalRequest>,
     ) -> Result<Response<KeepJournalResponse>, Status> {
         let caller = self.admit_reporter(&request)?;
-        self.node.upkeep.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
+        self.node.maintenance.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
         Ok(Response::new(KeepJournalResponse {}))
     }
 

@@ -30,7 +30,7 @@ impl From<NodeError> for Status {
                 Obstacle::NotFound => Code::NotFound,
                 Obstacle::Unavailable => Code::Unavailable,
             },
-            NodeError::NoRoom(_) | NodeError::Overloaded { .. } => Code::ResourceExhausted,
+            NodeError::DiskFull(_) | NodeError::Overloaded { .. } => Code::ResourceExhausted,
             NodeError::Peer(PeerError::Decode(_) | PeerError::TooLarge { .. }) => Code::InvalidArgument,
             NodeError::Peer(PeerError::Imposter { .. }) => Code::PermissionDenied,
             NodeError::Behind { .. }
@@ -42,14 +42,14 @@ impl From<NodeError> for Status {
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)
             | NodeError::Quarantined(_)
-            | NodeError::Peer(PeerError::Handover(_) | PeerError::InDoubt | PeerError::Transfer(_))
+            | NodeError::Peer(PeerError::Handover(_) | PeerError::Recovering | PeerError::Transfer(_))
             | NodeError::Stopped(_)
             | NodeError::Unconfirmed(_)
             | NodeError::Fatal(_) => Code::Unavailable,
             // There is no disk space or slot for a report or a backup now.
-            NodeError::Store(StoreError::Crowded | StoreError::NoRoom { .. } | StoreError::SpoolFull(_)) => {
-                Code::ResourceExhausted
-            }
+            NodeError::Store(
+                StoreError::Crowded | StoreError::DiskFull { .. } | StoreError::SpoolFull(_),
+            ) => Code::ResourceExhausted,
             NodeError::Store(StoreError::Abandoned | StoreError::Busy | StoreError::Closed) => {
                 Code::Unavailable
             }
@@ -71,7 +71,7 @@ impl From<NodeError> for Status {
                 "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
             ),
             NodeError::NoCluster => with(status, HINT_KEY, "add this node with: strongroom member add"),
-            NodeError::NoRoom(_) => {
+            NodeError::DiskFull(_) => {
                 with(status, HINT_KEY, "make room on these disks; writes resume by themselves")
             }
             NodeError::Clock(_)

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::domain::ids::KeyId;
 
-/// An error of this room. No variant holds or prints a secret.
+/// An error of this module. No variant holds or prints a secret.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum SealError {

@@ -1,6 +1,6 @@
 //! Sealing: a stolen disk, log or backup does not give away a key.
 //!
-//! A plaintext enters this room as a [`Secret`](crate::secret::Secret), at the node that received it. It
+//! A plaintext enters this module as a [`Secret`](crate::secret::Secret), at the node that received it. It
 //! leaves as a [`Sealed`](crate::domain::records::Sealed) record, a
 //! [`Fingerprint`](crate::domain::records::Fingerprint) or a custody proof. Only those are forwarded,
 //! replicated and stored.

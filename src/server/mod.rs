@@ -50,7 +50,7 @@ use crate::store::StoreError;
 use crate::store::directory::{DataDir, Owner};
 use crate::store::log::LogOptions;
 use crate::store::policy::SnapshotPolicy;
-use crate::store::state_store::MachineOptions;
+use crate::store::state_store::StateStoreOptions;
 use crate::task::spawn;
 use crate::telemetry;
 use crate::tls::{Tls, TlsError, TlsPaths, WebTls};
@@ -152,8 +152,9 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
     };
     let policy = SnapshotPolicy { floor_bytes: config.raft.snapshot_log_bytes, ..SnapshotPolicy::default() };
     let log = LogOptions { metrics: metrics.log.clone(), ..LogOptions::default() };
-    let machine = MachineOptions { metrics: metrics.machine.clone(), ..MachineOptions::default() };
-    let storage = StorageOptions { log, machine, snapshots: policy };
+    let state_store =
+        StateStoreOptions { metrics: metrics.state_store.clone(), ..StateStoreOptions::default() };
+    let storage = StorageOptions { log, state_store, snapshots: policy };
     Ok(Claimed { tls, directory, key, options, storage })
 }
 
@@ -180,8 +181,8 @@ fn tls_paths(config: &Config) -> TlsPaths {
 /// Creates a new cluster with this node as its only member, and stops the node.
 ///
 /// # Errors
-/// [`ServerError::AlreadyInitialized`] if the data directory belongs to a cluster, [`PeerError::InDoubt`] if
-/// it once did; otherwise any error that keeps the node from starting or from writing the first entry.
+/// [`ServerError::AlreadyInitialized`] if the data directory belongs to a cluster, [`PeerError::Recovering`]
+/// if it once did; otherwise any error that keeps the node from starting or from writing the first entry.
 pub async fn initialize(config: &Config, offline_recipient: String) -> Result<ClusterId, ServerError> {
     let (node, tls) = assemble(config).await?;
     let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
@@ -199,8 +200,8 @@ async fn initialize_node(
         return Err(ServerError::AlreadyInitialized(config.data_dir.display().to_string()));
     }
     // The directory holds remains of another cluster, and a new one must start empty.
-    if node.doubt().is_some() {
-        return Err(NodeError::from(PeerError::InDoubt).into());
+    if node.shortfall().is_some() {
+        return Err(NodeError::from(PeerError::Recovering).into());
     }
     let keyring = Keyring::generate()?;
     let age_file = keyring.seal_to(&[node.recipient(), offline_recipient.clone()])?;

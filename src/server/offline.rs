@@ -10,7 +10,7 @@ mod loose_keys;
 use std::path::Path;
 
 use self::keyrings::Keyrings;
-use self::loose_keys::Strays;
+use self::loose_keys::LooseKeys;
 use super::ServerError;
 use crate::domain::apply::salvaged;
 use crate::domain::command::SalvagedKey;
@@ -32,7 +32,7 @@ const PAGE: usize = 256;
 pub struct OfflineCopy {
     remains: Remains,
     keyrings: Keyrings,
-    strays: Strays,
+    loose_keys: LooseKeys,
     cluster: Option<ClusterRecord>,
 }
 
@@ -73,8 +73,8 @@ impl OfflineCopy {
                 format!("no keyring is readable, so no key opens: keep it, and try another disk ({unread})");
             return Err(StoreError::Directory { path: data_dir.to_owned(), reason }.into());
         };
-        let strays = Strays::collect(&mut remains, &keyrings).map_err(NodeError::from)?;
-        Ok(Self { remains, keyrings, strays, cluster })
+        let loose_keys = LooseKeys::collect(&mut remains, &keyrings).map_err(NodeError::from)?;
+        Ok(Self { remains, keyrings, loose_keys, cluster })
     }
 
     /// The cluster that the keys belong to, if that is readable.
@@ -118,7 +118,7 @@ impl OfflineCopy {
         })?;
         let machines = query.machine.as_ref().map(|name| find_by_name(&self.remains.state, name));
         let machines = machines.transpose()?.unwrap_or_default();
-        let mut strays = self.strays.keys().filter(|key| {
+        let mut loose_keys = self.loose_keys.keys().filter(|key| {
             let has_id = |digits| key.id.0.simple().to_string().starts_with(digits);
             // The state may not know the machine, and so none of its other names.
             let has_name = |name: &str| {
@@ -130,7 +130,7 @@ impl OfflineCopy {
                     .as_ref()
                     .is_none_or(|name| machines.contains(&key.machine) || has_name(name.as_str()))
         });
-        found.keys.extend(strays.by_ref().take(FIND_LIMIT_DEFAULT).map(|key| FoundKey {
+        found.keys.extend(loose_keys.by_ref().take(FIND_LIMIT_DEFAULT).map(|key| FoundKey {
             key: key.clone(),
             history: KeyHistory { key_id: key.id, disclosed_at: None, retired_at: None, replaced_by: None },
             made_at: None,
@@ -139,17 +139,17 @@ impl OfflineCopy {
             rotation_owed_since: None,
             is_on_disk: None,
         }));
-        found.truncated |= strays.next().is_some();
+        found.truncated |= loose_keys.next().is_some();
         Ok(found)
     }
 
     /// All keys, page by page: those of the newest state, then those that only other files have.
     pub fn pages(&self) -> impl Iterator<Item = Result<Vec<KeyRecord>, NodeError>> {
-        let mut strays = self.strays.keys().cloned();
-        let strays = std::iter::repeat_with(move || strays.by_ref().take(PAGE).collect::<Vec<_>>());
+        let mut loose_keys = self.loose_keys.keys().cloned();
+        let loose_keys = std::iter::repeat_with(move || loose_keys.by_ref().take(PAGE).collect::<Vec<_>>());
         pages(&self.remains.state)
             .map(|page| Ok(page?))
-            .chain(strays.take_while(|page| !page.is_empty()).map(Ok))
+            .chain(loose_keys.take_while(|page| !page.is_empty()).map(Ok))
     }
 
     /// Opens a key.
@@ -165,7 +165,7 @@ impl OfflineCopy {
     pub fn lost_key(&self, key: KeyRecord) -> Result<LostKey, ServerError> {
         let (opened, keyring) = self.keyrings.open_key(&key)?;
         keyring.check_kept(&key)?;
-        let found = match self.strays.found(&key) {
+        let found = match self.loose_keys.found(&key) {
             Some(found) => found.clone(),
             None => salvaged(&self.remains.state, key).map_err(NodeError::from)?,
         };

@@ -225,9 +225,10 @@ async fn prepare(
 /// Runs the node without ports until the new cluster id is committed.
 async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<(), RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
-    // This node's data now defines the cluster, so promises and doubts about missing entries are void.
-    storage.log.promise_no_more().await.map_err(StoreError::Log)?;
-    storage.doubt.lift()?;
+    // This node's data now defines the cluster, so the old watermark is void and the node is no longer
+    // recovering.
+    storage.log.reset_watermark().await.map_err(StoreError::Log)?;
+    storage.recovering.lift()?;
     let data_dir = directory.path().to_owned();
     let node = Node::start(options, directory, storage, tls, key).await?;
     let recovered = async {

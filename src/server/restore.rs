@@ -178,9 +178,9 @@ fn objections(config: &Config, contents: &BackupContents) -> Result<Vec<String>,
     if let Err(error) = Staging::check(data_dir, &kept) {
         objections.push(format!("{}: move it aside, and keep it for `salvage`", chain(&error)));
     }
-    // The remains of an earlier attempt take room that the next one frees.
+    // The remains of an earlier attempt take space that the next one frees.
     if !Staging::is_unfinished(data_dir) {
-        objections.extend(contents.check_room(data_dir).err().map(|error| chain(&error)));
+        objections.extend(contents.check_space(data_dir).err().map(|error| chain(&error)));
     }
     Ok(objections)
 }

@@ -12,7 +12,7 @@ use crate::domain::records::LogPosition;
 pub struct Applied {
     /// The last entry applied.
     pub position: Option<LogPosition>,
-    /// The last membership applied and its entry; only the raft room decodes the bytes.
+    /// The last membership applied and its entry; only the `raft` module decodes the bytes.
     pub membership: Option<(LogPosition, Vec<u8>)>,
     /// The digest of all rows.
     pub digest: DigestValue,

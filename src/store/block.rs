@@ -1,4 +1,4 @@
-//! Blocks: neighbouring rows of the base, compressed, in one value of sled.
+//! Blocks: neighbouring rows of the database, compressed, in one value of sled.
 //!
 //! sled puts at most sixteen values on a page, and keeps some hundred bytes in memory for each page, cached
 //! or not. Rows are small, and a machine has a dozen of them. With one row per value, sled's page table for a
@@ -165,9 +165,9 @@ impl Packer {
 
     /// The compressed rows, preceded by their size as [`block::uncompressed_size`] reads it.
     fn compressed(&mut self) -> Vec<u8> {
-        let room = block::get_maximum_output_size(self.rows.len());
-        if self.packed.len() < room {
-            self.packed.resize(room, 0);
+        let space = block::get_maximum_output_size(self.rows.len());
+        if self.packed.len() < space {
+            self.packed.resize(space, 0);
         }
         let size = block::compress_into_with_table(&self.rows, &mut self.packed, &mut self.table)
             .expect("there is room for the largest output");

@@ -1,12 +1,12 @@
-//! Compaction: the base is rewritten when sled's files have grown far beyond its rows.
+//! Compaction: the database is rewritten when sled's files have grown far beyond its rows.
 //!
 //! sled frees space by segments, once half of a segment is unused, and a page may lie in ten of them. After
-//! many writes all over the base, its files stay four times as large as its rows. So when there are few
+//! many writes all over the database, its files stay four times as large as its rows. So when there are few
 //! writes, the rows are copied to a fresh database, in the order of keys and in small slices, while entries
 //! are applied. During heavy writes the copy would cost a third of the write rate, and grow as fast as the
-//! base that it replaces. Then a compaction begins only when the files are larger still.
+//! database that it replaces. Then a compaction begins only when the files are larger still.
 //!
-//! Only the base writer writes the base, and it tells the copy. A row behind the cursor is written to the
+//! Only the flusher writes the database, and it tells the copy. A row behind the cursor is written to the
 //! copy too; a row ahead of it will be copied later. In the end both databases are the same, and the copy
 //! takes over.
 //!
@@ -20,8 +20,8 @@ use bytes::Bytes;
 
 use super::StoreError;
 use super::applied::Applied;
-use super::database::{Base, Slice};
-use super::database_dir::BaseDir;
+use super::database::{Database, Slice};
+use super::database_dir::DatabaseDir;
 use super::memtable::Changes;
 
 /// The files must have grown by this share, a quarter, since the last compaction.
@@ -32,7 +32,7 @@ const GROWTH: u64 = 4;
 pub struct CompactionLimits {
     /// The time between two checks, and after a failure.
     pub check_every: Duration,
-    /// A base with smaller files is never compacted.
+    /// A database with smaller files is never compacted.
     pub floor_bytes: u64,
     /// With few writes, a compaction is due when the files exceed the rows by this factor.
     pub times_rows: u64,
@@ -43,7 +43,7 @@ pub struct CompactionLimits {
     pub times_rows_busy: u64,
     /// Bytes of the disk that must stay free beside the copy.
     pub reserve_bytes: u64,
-    /// Most bytes of rows copied at once. The base writer does nothing else meanwhile, for some ten
+    /// Most bytes of rows copied at once. The flusher does nothing else meanwhile, for some ten
     /// milliseconds, and then pauses the copy for as long.
     pub slice_max_bytes: usize,
 }
@@ -72,12 +72,12 @@ pub(super) struct Compaction {
     after_last: u64,
     /// Bytes of rows written since the last check.
     written_bytes: u64,
-    copy: Option<BaseCopy>,
+    copy: Option<DatabaseCopy>,
 }
 
-/// An unfinished copy of the base.
-struct BaseCopy {
-    fresh: Base,
+/// An unfinished copy of the database.
+struct DatabaseCopy {
+    fresh: Database,
     number: u64,
     /// The last key that was copied; `None` before the first.
     cursor: Option<Vec<u8>>,
@@ -98,26 +98,30 @@ impl Compaction {
     /// it is complete.
     ///
     /// # Errors
-    /// Errors of reading `base`; errors of the copy only end the compaction.
-    pub fn step(&mut self, base: &Base, dir: &BaseDir) -> Result<Option<(u64, Base)>, StoreError> {
+    /// Errors of reading `database`; errors of the copy only end the compaction.
+    pub fn step(
+        &mut self,
+        database: &Database,
+        dir: &DatabaseDir,
+    ) -> Result<Option<(u64, Database)>, StoreError> {
         let now = Instant::now();
         if now < self.due {
             return Ok(None);
         }
         let Some(copy) = &mut self.copy else {
             self.due = now + self.limits.check_every;
-            self.begin_if_due(base, dir)?;
+            self.begin_if_due(database, dir)?;
             return Ok(None);
         };
-        let (slice, upto, is_last) = match copy.read(base, self.limits.slice_max_bytes) {
+        let (slice, upto, is_last) = match copy.read(database, self.limits.slice_max_bytes) {
             Ok(read) => read,
             Err(error) => {
                 self.abandon(dir);
                 return Err(error);
             }
         };
-        let written = enough_room(dir, self.limits.reserve_bytes).and_then(|()| copy.write(slice, &upto));
-        let written = written.and_then(|()| if is_last { copy.fresh.flush() } else { Ok(()) });
+        let written = enough_space(dir, self.limits.reserve_bytes).and_then(|()| copy.write(slice, &upto));
+        let written = written.and_then(|()| if is_last { copy.fresh.write_out() } else { Ok(()) });
         if let Err(error) = written {
             self.give_up(dir, &error);
             return Ok(None);
@@ -127,7 +131,7 @@ impl Compaction {
             return Ok(None);
         }
         self.put_off();
-        let Some(BaseCopy { fresh, number, .. }) = self.copy.take() else { return Ok(None) };
+        let Some(DatabaseCopy { fresh, number, .. }) = self.copy.take() else { return Ok(None) };
         self.after_last = fresh.bytes_on_disk().unwrap_or(0);
         Ok(Some((number, fresh)))
     }
@@ -151,10 +155,10 @@ impl Compaction {
         files >= self.limits.floor_bytes && files > rows.saturating_mul(times) && has_grown
     }
 
-    fn begin_if_due(&mut self, base: &Base, dir: &BaseDir) -> Result<(), StoreError> {
+    fn begin_if_due(&mut self, database: &Database, dir: &DatabaseDir) -> Result<(), StoreError> {
         let written = std::mem::take(&mut self.written_bytes);
-        let rows = base.applied()?.unwrap_or_default().bytes;
-        let files = base.bytes_on_disk()?;
+        let rows = database.applied()?.unwrap_or_default().bytes;
+        let files = database.bytes_on_disk()?;
         if !self.is_due(rows, files, written) {
             return Ok(());
         }
@@ -166,7 +170,7 @@ impl Compaction {
             Ok(Some((number, fresh))) => {
                 tracing::info!(files, rows, "compacting the base: its files have grown far beyond its rows");
                 self.due = Instant::now();
-                self.copy = Some(BaseCopy { fresh, number, cursor: None });
+                self.copy = Some(DatabaseCopy { fresh, number, cursor: None });
             }
             Ok(None) => tracing::debug!(files, rows, "no room on the disk to compact the base"),
             Err(error) => tracing::warn!(%error, "the base could not be compacted; tried again later"),
@@ -174,8 +178,8 @@ impl Compaction {
         Ok(())
     }
 
-    /// Must be called after `changes` were written to the base.
-    pub fn wrote(&mut self, changes: &Changes, dir: &BaseDir) {
+    /// Must be called after `changes` were written to the database.
+    pub fn wrote(&mut self, changes: &Changes, dir: &DatabaseDir) {
         let bytes: usize =
             changes.iter().map(|(key, change)| key.len() + change.as_ref().map_or(0, Bytes::len)).sum();
         self.written_bytes = self.written_bytes.saturating_add(bytes as u64);
@@ -191,15 +195,15 @@ impl Compaction {
         }
     }
 
-    fn give_up(&mut self, dir: &BaseDir, error: &StoreError) {
+    fn give_up(&mut self, dir: &DatabaseDir, error: &StoreError) {
         tracing::warn!(%error, "the base could not be compacted; tried again later");
         self.abandon(dir);
     }
 
     /// Ends the compaction that is under way, if any, and removes its copy.
-    pub fn abandon(&mut self, dir: &BaseDir) {
+    pub fn abandon(&mut self, dir: &DatabaseDir) {
         self.put_off();
-        let Some(BaseCopy { fresh, number, .. }) = self.copy.take() else { return };
+        let Some(DatabaseCopy { fresh, number, .. }) = self.copy.take() else { return };
         // sled may panic while it closes on a disk that fails.
         let closed = std::thread::spawn(move || drop(fresh)).join();
         if closed.is_err() || dir.remove(number).is_err() {
@@ -208,23 +212,23 @@ impl Compaction {
     }
 }
 
-fn enough_room(dir: &BaseDir, needed: u64) -> Result<(), StoreError> {
+fn enough_space(dir: &DatabaseDir, needed: u64) -> Result<(), StoreError> {
     let free = dir.free_bytes()?;
     if free >= needed {
         return Ok(());
     }
-    Err(StoreError::NoRoom { needed, free })
+    Err(StoreError::DiskFull { needed, free })
 }
 
-impl BaseCopy {
+impl DatabaseCopy {
     /// The next slice, the position to write with it, and whether it is the last. The position is empty until
-    /// the last slice, so an unfinished copy never passes for a complete base.
-    fn read(&self, base: &Base, max_bytes: usize) -> Result<(Changes, Applied, bool), StoreError> {
+    /// the last slice, so an unfinished copy never passes for a complete database.
+    fn read(&self, database: &Database, max_bytes: usize) -> Result<(Changes, Applied, bool), StoreError> {
         let lower = self.cursor.clone().map_or(Bound::Unbounded, Bound::Excluded);
-        let Slice { rows, stopped_at } = base.slice((lower, Bound::Unbounded), usize::MAX, max_bytes)?;
+        let Slice { rows, stopped_at } = database.slice((lower, Bound::Unbounded), usize::MAX, max_bytes)?;
         let slice = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
         let is_last = stopped_at.is_none();
-        let upto = if is_last { base.applied()?.unwrap_or_default() } else { Applied::default() };
+        let upto = if is_last { database.applied()?.unwrap_or_default() } else { Applied::default() };
         Ok((slice, upto, is_last))
     }
 
@@ -256,10 +260,10 @@ mod tests {
         }
     }
 
-    /// A base with a thousand rows, and its compaction.
-    struct CompactedBase {
-        dir: BaseDir,
-        base: Base,
+    /// A database with a thousand rows, and its compaction.
+    struct CompactedDatabase {
+        dir: DatabaseDir,
+        database: Database,
         compaction: Compaction,
         root: TempDir,
     }
@@ -272,32 +276,32 @@ mod tests {
         numbers.into_iter().map(|number| (key(number), value.map(Bytes::from))).collect()
     }
 
-    impl CompactedBase {
+    impl CompactedDatabase {
         fn filled(limits: CompactionLimits) -> Self {
             let root = tempfile::tempdir().unwrap();
-            let mut dir = BaseDir::open(root.path(), 1024 * 1024).unwrap();
-            let (number, base) = dir.create().unwrap();
+            let mut dir = DatabaseDir::open(root.path(), 1024 * 1024).unwrap();
+            let (number, database) = dir.create().unwrap();
             dir.switch_to(number).unwrap();
-            let mut bed = Self { dir, base, compaction: Compaction::new(limits), root };
+            let mut bed = Self { dir, database, compaction: Compaction::new(limits), root };
             bed.write(&changes(0..1_000, Some("old")));
             // sled writes its files in the background, and they are empty before.
-            bed.base.flush().unwrap();
+            bed.database.write_out().unwrap();
             bed
         }
 
-        /// Writes as the base writer does.
+        /// Writes as the flusher does.
         fn write(&mut self, changes: &Changes) {
-            let mut applied = self.base.applied().unwrap().unwrap_or_default();
+            let mut applied = self.database.applied().unwrap().unwrap_or_default();
             for (key, change) in changes {
-                applied.change(key, self.base.get(key).unwrap().as_deref(), change.as_deref());
+                applied.change(key, self.database.get(key).unwrap().as_deref(), change.as_deref());
             }
-            self.base.write(changes, &applied).unwrap();
+            self.database.write(changes, &applied).unwrap();
             self.compaction.wrote(changes, &self.dir);
         }
 
-        fn step(&mut self) -> Option<(u64, Base)> {
+        fn step(&mut self) -> Option<(u64, Database)> {
             self.compaction.due = Instant::now();
-            self.compaction.step(&self.base, &self.dir).unwrap()
+            self.compaction.step(&self.database, &self.dir).unwrap()
         }
     }
 
@@ -306,13 +310,13 @@ mod tests {
         entries.filter(|entry| entry.as_ref().unwrap().path().is_dir()).count()
     }
 
-    fn rows(base: &Base) -> Vec<(Bytes, Bytes)> {
-        base.rows().collect::<Result<_, _>>().unwrap()
+    fn rows(database: &Database) -> Vec<(Bytes, Bytes)> {
+        database.rows().collect::<Result<_, _>>().unwrap()
     }
 
     #[test]
     fn a_copy_has_what_was_written_behind_and_before_it_meanwhile() {
-        let mut bed = CompactedBase::filled(limits());
+        let mut bed = CompactedDatabase::filled(limits());
         let mut slices = 0;
         let (number, copy) = loop {
             if let Some(compacted) = bed.step() {
@@ -324,16 +328,16 @@ mod tests {
             bed.write(&changes([2_000 + slices], Some("new")));
         };
         assert!(slices > 5, "{slices} slices");
-        assert_eq!(rows(&copy), rows(&bed.base));
+        assert_eq!(rows(&copy), rows(&bed.database));
         let applied = copy.applied().unwrap().unwrap();
-        assert_eq!(Some(&applied), bed.base.applied().unwrap().as_ref());
+        assert_eq!(Some(&applied), bed.database.applied().unwrap().as_ref());
         assert!(applied.describes(&copy.recount().unwrap()));
         assert!(number > bed.dir.number());
     }
 
     #[test]
     fn one_that_is_not_over_says_so() {
-        let mut bed = CompactedBase::filled(limits());
+        let mut bed = CompactedDatabase::filled(limits());
         bed.step();
         bed.step();
         let copy = bed.compaction.copy.as_ref().unwrap();
@@ -344,29 +348,29 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_on_the_way_leaves_the_base_in_use_and_the_next_start_removes_the_copy() {
-        let mut bed = CompactedBase::filled(limits());
+    fn a_crash_on_the_way_leaves_the_database_in_use_and_the_next_start_removes_the_copy() {
+        let mut bed = CompactedDatabase::filled(limits());
         bed.step();
         bed.step();
         bed.write(&changes([3, 999], Some("newer")));
-        let expected = rows(&bed.base);
+        let expected = rows(&bed.database);
         assert_eq!(databases(&bed.root), 2);
-        let CompactedBase { dir, base, compaction, root } = bed;
-        drop((dir, base, compaction));
-        let dir = BaseDir::open(root.path(), 1024 * 1024).unwrap();
-        let (base, applied) = dir.open_current().unwrap().unwrap();
-        assert_eq!(rows(&base), expected);
-        assert!(applied.describes(&base.recount().unwrap()));
+        let CompactedDatabase { dir, database, compaction, root } = bed;
+        drop((dir, database, compaction));
+        let dir = DatabaseDir::open(root.path(), 1024 * 1024).unwrap();
+        let (database, applied) = dir.open_current().unwrap().unwrap();
+        assert_eq!(rows(&database), expected);
+        assert!(applied.describes(&database.recount().unwrap()));
         assert_eq!(databases(&root), 1);
     }
 
     #[test]
-    fn none_begins_without_need_or_without_room() {
+    fn none_begins_without_need_or_without_space() {
         let small = CompactionLimits { floor_bytes: u64::MAX, ..limits() };
         let tight = CompactionLimits { times_rows: u64::MAX, times_rows_busy: u64::MAX, ..limits() };
         let full = CompactionLimits { reserve_bytes: u64::MAX, ..limits() };
         for limits in [small, tight, full] {
-            let mut bed = CompactedBase::filled(limits);
+            let mut bed = CompactedDatabase::filled(limits);
             bed.step();
             assert!(bed.compaction.copy.is_none(), "{limits:?}");
             assert_eq!(databases(&bed.root), 1);
@@ -388,7 +392,7 @@ mod tests {
     #[test]
     fn what_is_written_counts_once() {
         let quiet = CompactionLimits { times_rows_busy: u64::MAX, quiet_max_bytes: 100, ..limits() };
-        let mut bed = CompactedBase::filled(quiet);
+        let mut bed = CompactedDatabase::filled(quiet);
         bed.step();
         assert!(bed.compaction.copy.is_none(), "a thousand rows were written");
         bed.step();

@@ -2,7 +2,7 @@
 //!
 //! Raft removes only entries that were never committed, unless a majority has forgotten them. Then this node may have
 //! the last copy of an acknowledged key, and cannot know it. So the keys are written here, sealed as they are, before
-//! the log is cut. The raft room returns those that the cluster lacks, and removes the file (see
+//! the log is cut. The `raft` module returns those that the cluster lacks, and removes the file (see
 //! [`raft::disk_loss::salvage`](crate::raft::disk_loss::salvage)).
 
 use std::fs;
@@ -15,7 +15,7 @@ use super::directory::DataDir;
 use super::files::{create_dir, entries, remove_durably, unless_gone, write_durably};
 use super::format::{self, Payload};
 use super::log::Log;
-use super::state_store::Machine;
+use super::state_store::StateStore;
 use crate::domain::apply::sealed_bytes;
 use crate::domain::command::Command;
 use crate::domain::lookup;
@@ -48,15 +48,15 @@ impl CutOff {
     ///
     /// # Errors
     /// [`StoreError::Log`], [`StoreError::Io`]: the entries must stay in the log.
-    pub fn keep(&self, log: &Log, machine: &Machine, from: u64) -> Result<(), StoreError> {
+    pub fn keep(&self, log: &Log, state_store: &StateStore, from: u64) -> Result<(), StoreError> {
         if log.state().map_err(StoreError::Log)?.last.is_none_or(|last| last.index < from) {
             return Ok(());
         }
         // Entries before `from` that are not applied yet may hold a newer keyring.
-        let mut next = machine.applied().position.map_or(0, |applied| applied.index + 1).min(from);
+        let mut next = state_store.applied().position.map_or(0, |applied| applied.index + 1).min(from);
         // The cluster may drop the data key before the keys are returned. If the state is unreadable, the
         // cluster's later keyring has to do.
-        let keyring = machine.view().ok().and_then(|view| lookup::keyring(&view).ok()?);
+        let keyring = state_store.view().ok().and_then(|view| lookup::keyring(&view).ok()?);
         let mut found = Unapplied { keyrings: keyring.into_iter().collect(), keys: Vec::new() };
         loop {
             let records = log.read_blocking(next, u64::MAX, READ_BYTES).map_err(StoreError::Log)?;
@@ -81,12 +81,12 @@ impl CutOff {
         let mut rest = &found.keys[..];
         while let Some(first) = rest.first() {
             let mut bytes = 0;
-            let has_room = |UnappliedKey { key, .. }: &&UnappliedKey| {
+            let has_space = |UnappliedKey { key, .. }: &&UnappliedKey| {
                 let before = bytes;
                 bytes += KEY_OVERHEAD_BYTES + sealed_bytes(&key.sealed, &key.sealed_package);
                 before < FILE_BYTES
             };
-            let (keys, behind) = rest.split_at(rest.iter().take_while(has_room).count());
+            let (keys, behind) = rest.split_at(rest.iter().take_while(has_space).count());
             let content =
                 format::encode(&Unapplied { keyrings: found.keyrings.clone(), keys: keys.to_vec() });
             // A cut that is repeated after a crash writes the same file again.
@@ -95,7 +95,7 @@ impl CutOff {
             let LogPosition { term, index } = first.key.position;
             let path = self.path.join(format!("{term:020}-{index:020}-{hash}{EXTENSION}"));
             create_dir(&self.path).map_err(StoreError::io("creating", &self.path))?;
-            self.make_room()?;
+            self.make_space()?;
             write_durably(&path, &content).map_err(StoreError::io("writing", &path))?;
             rest = behind;
         }
@@ -103,7 +103,7 @@ impl CutOff {
     }
 
     /// Removes unfinished files, and the oldest beyond the bound.
-    fn make_room(&self) -> Result<(), StoreError> {
+    fn make_space(&self) -> Result<(), StoreError> {
         let unfinished = entries(&self.path, |name| name.ends_with(".tmp"));
         unfinished
             .map_err(StoreError::io("listing", &self.path))?

@@ -1,5 +1,5 @@
-//! The base: all rows up to some entry, in sled, as [`block`](super::block)s. It is a cache of snapshot and
-//! log, and is treated as one.
+//! The database: all rows up to some entry, in sled, as [`block`](super::block)s. It is a cache of snapshot
+//! and log, and is treated as one.
 
 mod write;
 
@@ -35,13 +35,13 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 /// One sled database. Clones share it.
 #[derive(Clone)]
-pub(super) struct Base {
+pub(super) struct Database {
     db: Db,
     pub filter: Arc<RowFilter>,
     path: Arc<Path>,
 }
 
-impl Base {
+impl Database {
     /// Opens the database at `path`, or makes an empty one. Blocks.
     pub fn open(path: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
         create_dir(path).map_err(StoreError::io("creating", path))?;
@@ -49,7 +49,7 @@ impl Base {
             .path(path)
             .cache_capacity(cache_bytes)
             .segment_size(SEGMENT_BYTES)
-            // The base writer flushes when it is idle.
+            // The flusher calls `write_out` when it is idle.
             .flush_every_ms(None);
         let deadline = Instant::now() + LOCK_PATIENCE;
         loop {
@@ -96,9 +96,9 @@ impl Base {
         &self,
         read: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let base = self.clone();
+        let database = self.clone();
         let panicked = |_| StoreError::Damaged("sled panicked while reading the base".to_owned());
-        std::thread::spawn(move || read(&base)).join().map_err(panicked)?
+        std::thread::spawn(move || read(&database)).join().map_err(panicked)?
     }
 
     /// For every table number: the table's only row, or that it has none.
@@ -111,9 +111,9 @@ impl Base {
     ///
     /// A row that is written meanwhile may be missing, or have its old or its new value. Every other row
     /// comes exactly once.
-    pub fn range<R: RangeBounds<Vec<u8>>>(&self, range: R) -> RowsOfBase {
-        RowsOfBase {
-            base: self.clone(),
+    pub fn range<R: RangeBounds<Vec<u8>>>(&self, range: R) -> DatabaseRows {
+        DatabaseRows {
+            database: self.clone(),
             lower: range.start_bound().cloned(),
             upper: range.end_bound().cloned(),
             read: Vec::new().into_iter(),
@@ -141,7 +141,7 @@ impl Base {
     }
 
     /// All rows, in order.
-    pub fn rows(&self) -> RowsOfBase {
+    pub fn rows(&self) -> DatabaseRows {
         self.range(..)
     }
 
@@ -154,7 +154,8 @@ impl Base {
     }
 
     /// Hands everything written to the operating system: it survives this process, but not a power loss.
-    pub fn flush(&self) -> Result<(), StoreError> {
+    /// sled calls this a flush.
+    pub fn write_out(&self) -> Result<(), StoreError> {
         self.db.flush()?;
         Ok(())
     }
@@ -180,16 +181,16 @@ impl Base {
     }
 }
 
-/// The result of [`Base::slice`].
+/// The result of [`Database::slice`].
 pub(super) struct Slice {
     pub rows: Vec<(Bytes, Bytes)>,
     /// The last key, if there may be more rows behind it.
     pub stopped_at: Option<Bytes>,
 }
 
-/// The iterator of [`Base::range`].
-pub(super) struct RowsOfBase {
-    base: Base,
+/// The iterator of [`Database::range`].
+pub(super) struct DatabaseRows {
+    database: Database,
     /// Lower bound of the rows that are still to be read.
     lower: Bound<Vec<u8>>,
     upper: Bound<Vec<u8>>,
@@ -198,14 +199,14 @@ pub(super) struct RowsOfBase {
     is_over: bool,
 }
 
-impl RowsOfBase {
+impl DatabaseRows {
     /// Reads the next block. Each is looked up anew: a block may have been split meanwhile.
     fn read_block(&mut self) -> Result<(), StoreError> {
         let from = match &self.lower {
             Bound::Unbounded => Bound::Included(FIRST_ROW_KEY),
             lower => lower.as_ref().map(Vec::as_slice),
         };
-        let Some((bound, block)) = self.base.block(from)? else {
+        let Some((bound, block)) = self.database.block(from)? else {
             self.is_over = true;
             return Ok(());
         };
@@ -227,7 +228,7 @@ impl RowsOfBase {
     }
 }
 
-impl Iterator for RowsOfBase {
+impl Iterator for DatabaseRows {
     type Item = Result<(Bytes, Bytes), StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -1,8 +1,9 @@
 //! The folder `base/`: which database is in use, and whether it can be trusted.
 //!
-//! sled's `flush` does not end in an fsync on Linux, so after a power loss the base may hold anything. It is
-//! used again in two cases only: the page cache survived (same boot, same directory: the process died, not
-//! the machine), or every row was read and the digest matched. Otherwise the base is moved aside and rebuilt.
+//! sled's `flush` does not end in an fsync on Linux, so after a power loss the database may hold anything. It
+//! is used again in two cases only: the page cache survived (same boot, same directory: the process died, not
+//! the machine), or every row was read and the digest matched. Otherwise the database is moved aside and
+//! rebuilt.
 //!
 //! ```text
 //! base/current      the number of the database in use; replaced in one step
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StoreError;
 use super::applied::Applied;
-use super::database::{Base, SEGMENT_BYTES};
+use super::database::{Database, SEGMENT_BYTES};
 use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone, write_durably};
 use super::removal;
@@ -39,13 +40,13 @@ const KEEP: &str = "keep-";
 pub(super) const REPLACED: &str = "replaced-";
 
 /// The folder `base/`.
-pub(super) struct BaseDir {
+pub(super) struct DatabaseDir {
     path: PathBuf,
     cache_bytes: u64,
     number: u64,
 }
 
-/// How the base was left.
+/// How the database was left.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Witness {
     /// It was closed after its files were fsynced.
@@ -57,7 +58,7 @@ struct Witness {
     inode: u64,
 }
 
-impl BaseDir {
+impl DatabaseDir {
     /// Opens the folder, or makes it, and removes what a crash left.
     pub fn open(path: &Path, cache_bytes: u64) -> Result<Self, StoreError> {
         create_dir(path).map_err(StoreError::io("creating", path))?;
@@ -92,45 +93,45 @@ impl BaseDir {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if it cannot be trusted: move it aside.
-    pub fn open_current(&self) -> Result<Option<(Base, Applied)>, StoreError> {
+    pub fn open_current(&self) -> Result<Option<(Database, Applied)>, StoreError> {
         let path = self.database(self.number);
         if self.number == 0 || !path.is_dir() {
             return Ok(None);
         }
         check_readable(&path)?;
         // Before sled opens its files, for it may write to them. If the power failed then, a witness of a
-        // clean base would vouch for whatever is left.
+        // clean database would vouch for whatever is left.
         let trusted = self.is_trusted(&path);
         if trusted {
             self.witness(false)?;
         } else {
             self.distrust();
         }
-        let base = Base::open(&path, self.cache_bytes)?;
-        base.read_apart(Base::redo)?;
-        let Some(applied) = base.applied()? else {
+        let database = Database::open(&path, self.cache_bytes)?;
+        database.read_apart(Database::redo)?;
+        let Some(applied) = database.applied()? else {
             return Err(StoreError::Damaged("the base does not say where it stands".to_owned()));
         };
         if !trusted {
-            read_through(&base, &applied)?;
+            read_through(&database, &applied)?;
             self.witness(false)?;
         }
-        Ok(Some((base, applied)))
+        Ok(Some((database, applied)))
     }
 
     /// Makes an empty database beside the one in use.
-    pub fn create(&self) -> Result<(u64, Base), StoreError> {
+    pub fn create(&self) -> Result<(u64, Database), StoreError> {
         let number = self.number + 1;
         let path = self.database(number);
         if path.exists() {
             fs::remove_dir_all(&path).map_err(StoreError::io("removing", &path))?;
         }
-        let base = Base::open(&path, self.cache_bytes)?;
-        base.filter.complete_before(None);
-        Ok((number, base))
+        let database = Database::open(&path, self.cache_bytes)?;
+        database.filter.complete_before(None);
+        Ok((number, database))
     }
 
-    /// Puts a database into use, in one step. The previous one stays until [`BaseDir::remove`].
+    /// Puts a database into use, in one step. The previous one stays until [`DatabaseDir::remove`].
     ///
     /// # Errors
     /// [`StoreError::Io`]: the previous one is still in use, and still has to be synced and vouched for.
@@ -163,10 +164,10 @@ impl BaseDir {
 
     /// Closes and removes a database that was in use, on a thread of its own: sled syncs even a database that
     /// is about to be removed. The next start removes the rest.
-    pub fn discard(&self, number: u64, base: Base) {
+    pub fn discard(&self, number: u64, database: Database) {
         let (path, dir) = (self.database(number), Self { path: self.path.clone(), ..*self });
         removal::in_background(move || {
-            drop(base);
+            drop(database);
             match dir.settle_kept(number) {
                 Ok(true) => return,
                 Ok(false) => {}
@@ -192,7 +193,7 @@ impl BaseDir {
         self.move_aside(self.number, REPLACED).map_err(StoreError::io("setting aside", &self.path))
     }
 
-    /// Moves a replaced database aside if [`BaseDir::keep`] noted that; returns whether it did.
+    /// Moves a replaced database aside if [`DatabaseDir::keep`] noted that; returns whether it did.
     pub fn settle_kept(&self, number: u64) -> Result<bool, StoreError> {
         self.try_settle_kept(number).map_err(StoreError::io("setting aside", &self.path))
     }
@@ -235,7 +236,7 @@ impl BaseDir {
     }
 
     /// Notes that the database is in use, or that it was closed cleanly. The latter only after
-    /// [`BaseDir::sync_files`]: without the sync, the next start would trust rows that a power loss has
+    /// [`DatabaseDir::sync_files`]: without the sync, the next start would trust rows that a power loss has
     /// taken.
     pub fn witness(&self, clean: bool) -> Result<(), StoreError> {
         let path = self.witness_path();
@@ -247,7 +248,7 @@ impl BaseDir {
         write().map_err(StoreError::io("writing", &path))
     }
 
-    /// The file that [`BaseDir::witness`] writes.
+    /// The file that [`DatabaseDir::witness`] writes.
     pub fn witness_path(&self) -> PathBuf {
         self.path.join("witness")
     }
@@ -278,15 +279,15 @@ impl BaseDir {
 }
 
 /// Compares all rows with the digest.
-fn read_through(base: &Base, applied: &Applied) -> Result<(), StoreError> {
-    let counted = base.read_apart(Base::recount)?;
+fn read_through(database: &Database, applied: &Applied) -> Result<(), StoreError> {
+    let counted = database.read_apart(Database::recount)?;
     if applied.describes(&counted) {
         return Ok(());
     }
     Err(StoreError::Damaged("the rows of the base do not match its digest".to_owned()))
 }
 
-/// See [`BaseDir::distrust`].
+/// See [`DatabaseDir::distrust`].
 pub(super) fn distrust(witness: &Path) {
     // If even this fails the disk is gone, and with it what could be trusted wrongly.
     let _ = fs::remove_file(witness);
@@ -336,7 +337,7 @@ fn sync_tree(path: &Path) -> io::Result<()> {
     sync_dir(path)
 }
 
-/// The current boot; empty where the system does not name it, and then no base is trusted.
+/// The current boot; empty where the system does not name it, and then no database is trusted.
 fn boot_id() -> String {
     fs::read_to_string(BOOT_ID_PATH).map(|text| text.trim().to_owned()).unwrap_or_default()
 }
@@ -352,46 +353,46 @@ mod tests {
         let mut dir = filled(root.path());
         fs::remove_file(dir.witness_path()).unwrap();
         fs::create_dir(dir.witness_path()).unwrap();
-        let (number, base) = dir.create().unwrap();
-        base.write(&Changes::new(), &Applied::default()).unwrap();
+        let (number, database) = dir.create().unwrap();
+        database.write(&Changes::new(), &Applied::default()).unwrap();
         dir.switch_to(number).unwrap();
         assert_eq!(dir.number(), number);
-        drop(base);
-        let dir = BaseDir::open(root.path(), 1024 * 1024).unwrap();
+        drop(database);
+        let dir = DatabaseDir::open(root.path(), 1024 * 1024).unwrap();
         assert_eq!(dir.number(), number);
         assert!(!dir.is_trusted(&dir.database(number)));
     }
 
-    fn filled(path: &Path) -> BaseDir {
-        let mut dir = BaseDir::open(path, 1024 * 1024).unwrap();
-        let (number, base) = dir.create().unwrap();
+    fn filled(path: &Path) -> DatabaseDir {
+        let mut dir = DatabaseDir::open(path, 1024 * 1024).unwrap();
+        let (number, database) = dir.create().unwrap();
         let mut applied = Applied::default();
         applied.change(b"\x01key", None, Some(b"value"));
-        base.write(&Changes::from([("\x01key".into(), Some("value".into()))]), &applied).unwrap();
-        base.flush().unwrap();
+        database.write(&Changes::from([("\x01key".into(), Some("value".into()))]), &applied).unwrap();
+        database.write_out().unwrap();
         dir.switch_to(number).unwrap();
         dir
     }
 
     #[test]
-    fn a_clean_base_counts_as_in_use_from_its_next_opening_on() {
+    fn a_clean_database_counts_as_in_use_from_its_next_opening_on() {
         let root = tempfile::tempdir().unwrap();
         let dir = filled(root.path());
         dir.witness(true).unwrap();
-        let _base = dir.open_current().unwrap().unwrap();
+        let _database = dir.open_current().unwrap().unwrap();
         let witness: Witness = serde_json::from_slice(&fs::read(dir.witness_path()).unwrap()).unwrap();
         assert!(!witness.clean);
     }
 
     #[test]
-    fn a_copy_of_a_clean_base_is_read_through() {
+    fn a_copy_of_a_clean_database_is_read_through() {
         let root = tempfile::tempdir().unwrap();
         let dir = filled(root.path());
-        let (base, applied) = dir.open_current().unwrap().unwrap();
+        let (database, applied) = dir.open_current().unwrap().unwrap();
         let foreign = Changes::from([("\x01more".into(), Some("value".into()))]);
-        base.write(&foreign, &applied).unwrap();
-        base.flush().unwrap();
-        drop(base);
+        database.write(&foreign, &applied).unwrap();
+        database.write_out().unwrap();
+        drop(database);
         dir.witness(true).unwrap();
         // Like a restored backup, the copy has another inode under the same name.
         let (path, copy) = (dir.database(dir.number()), root.path().join("copy"));
@@ -406,11 +407,11 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_that_fails_leaves_the_old_base_in_use() {
+    fn a_switch_that_fails_leaves_the_old_database_in_use() {
         let root = tempfile::tempdir().unwrap();
         let mut dir = filled(root.path());
         let before = dir.number();
-        let (number, _base) = dir.create().unwrap();
+        let (number, _database) = dir.create().unwrap();
         fs::remove_file(root.path().join("current")).unwrap();
         fs::create_dir(root.path().join("current")).unwrap();
         assert!(matches!(dir.switch_to(number), Err(StoreError::Io { .. })));

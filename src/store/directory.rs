@@ -7,7 +7,7 @@
 //! <data>/removed        exists once the node knows that it was removed from its cluster; says so
 //! <data>/successor.json  exists once the node knows that its cluster was replaced; says by which
 //! <data>/log/           the Raft log (see `log`)
-//! <data>/base/          the base of the state, which can be rebuilt (see `base`)
+//! <data>/base/          the database, which can be rebuilt (see `database`)
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
 //! <data>/cut-off/       keys of entries that Raft has removed from the log (see `cut_off`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
@@ -15,8 +15,8 @@
 //! <data>/backups/       backups, unless the configuration names another folder (see `backup`)
 //! <data>/drill/         the data directory of a drill, while it runs
 //! <data>/members.json   the members, for a node that lost its state
-//! <data>/promises       how far the log went (see `promises`)
-//! <data>/doubt.json     the log came back shorter than that, and has not caught up (see `promises`)
+//! <data>/promises       the watermark: how far the log went (see `watermark`)
+//! <data>/doubt.json     the log came back shorter than that, and has not caught up (see `watermark`)
 //! <data>/quarantine.json  why the node has taken itself out of service (see `quarantine`)
 //! <data>/recovery.json  an unfinished `recover-cluster` (see `recovery`)
 //! ```
@@ -174,9 +174,15 @@ impl DataDir {
         self.path.join(LOG_DIRECTORY)
     }
 
-    /// The folder of the base.
-    pub fn base(&self) -> PathBuf {
+    /// The folder of the database. Its name on the disk is `base`.
+    pub fn database(&self) -> PathBuf {
         self.path.join("base")
+    }
+
+    #[deprecated(note = "use `database`")]
+    #[doc(hidden)]
+    pub fn base(&self) -> PathBuf {
+        self.database()
     }
 
     /// The folder of snapshots.
@@ -199,14 +205,26 @@ impl DataDir {
         self.path.join("members.json")
     }
 
-    /// The file of the [mark](super::promises).
-    pub fn promises(&self) -> PathBuf {
+    /// The file of the [watermark](super::watermark). Its name on the disk is `promises`.
+    pub fn watermark_file(&self) -> PathBuf {
         self.path.join("promises")
     }
 
-    /// The note that the node is in doubt.
-    pub fn doubt(&self) -> PathBuf {
+    #[deprecated(note = "use `watermark_file`")]
+    #[doc(hidden)]
+    pub fn promises(&self) -> PathBuf {
+        self.watermark_file()
+    }
+
+    /// The note that the node is recovering. Its name on the disk is `doubt.json`.
+    pub fn recovering_note(&self) -> PathBuf {
         self.path.join("doubt.json")
+    }
+
+    #[deprecated(note = "use `recovering_note`")]
+    #[doc(hidden)]
+    pub fn doubt(&self) -> PathBuf {
+        self.recovering_note()
     }
 
     /// The note that the node is quarantined.

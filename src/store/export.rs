@@ -1,19 +1,19 @@
-//! Export of whole tables at one index: a report reads the base in one fast scan.
+//! Export of whole tables at one index: a report reads the database in one fast scan.
 //!
-//! As for a snapshot, the base writer drains the overlay and scans the base; applying goes on. The
+//! As for a snapshot, the flusher drains the memtable and scans the database; applying goes on. The
 //! [`RowSink`] sets the speed of the scan, so a sink writes to a [spool](super::spool) and waits for nobody.
 //! Unlike a snapshot, a report can be repeated: it is given up when the node closes, or when writes would
 //! have to wait for it.
 
 use super::StoreError;
 use super::applied::Applied;
-use super::flusher::BaseWriter;
+use super::flusher::Flusher;
 use super::scan::{self, Scan};
 use super::shared::SharedState;
 use crate::domain::state::Table;
 
-/// Most of the overlay, in percent, that may be in use during an export. At 100 percent applying waits.
-pub const OVERLAY_MAX_PERCENT: usize = 75;
+/// Most of the memtable, in percent, that may be in use during an export. At 100 percent applying waits.
+pub const MEMTABLE_MAX_PERCENT: usize = 75;
 
 /// Receives the rows of an export.
 pub trait RowSink: Send {
@@ -24,7 +24,7 @@ pub trait RowSink: Send {
     fn take(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), StoreError>;
 }
 
-impl BaseWriter {
+impl Flusher {
     /// Hands the rows of `tables` to `sink`. Returns the position of the state.
     pub(super) fn export(
         &mut self,
@@ -54,7 +54,7 @@ fn check(shared: &SharedState, is_abandoned: &dyn Fn() -> bool) -> Result<(), St
     if is_abandoned() {
         return Err(StoreError::Abandoned);
     }
-    if shared.is_overlay_over(OVERLAY_MAX_PERCENT) {
+    if shared.is_memtable_over(MEMTABLE_MAX_PERCENT) {
         return Err(StoreError::Crowded);
     }
     Ok(())

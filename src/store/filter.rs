@@ -1,7 +1,8 @@
-//! A Bloom filter over the base, for rows that are often missing when they are looked up: a new key and its origin, its
-//! machine, and the report and other names of that machine. Each such lookup would read a random page of sled.
+//! A Bloom filter over the database, for rows that are often missing when they are looked up: a new key and
+//! its origin, its machine, and the report and other names of that machine. Each such lookup would read a
+//! random page of sled.
 //!
-//! The filter is in memory only. A new base adds every row that it writes. After a restart the
+//! The filter is in memory only. A new database adds every row that it writes. After a restart the
 //! [scrub](super::scrub) adds the rows that it reads, and a table is filtered once the scrub is past it. The size
 //! is fixed: with more rows, more lookups go to sled in vain.
 
@@ -15,7 +16,7 @@ const BITS_PER_ROW: u32 = 4;
 /// The tables whose rows are filtered by their whole key.
 const WHOLE_KEYS: [Table; 4] = [Table::Key, Table::Machine, Table::KeyOrigin, Table::Compliance];
 
-/// Tells of some rows that the base does not have them.
+/// Tells of some rows that the database does not have them.
 pub(super) struct RowFilter {
     words: Box<[AtomicU64]>,
     hasher: RandomState,
@@ -30,7 +31,7 @@ impl RowFilter {
         Self { words, hasher: RandomState::new(), complete_before: AtomicU8::new(0) }
     }
 
-    /// Adds a row. Call it before the row leaves the overlay.
+    /// Adds a row. Call it before the row leaves the memtable.
     pub fn add(&self, key: &[u8]) {
         if let Some(stem) = stem(key) {
             let (word, bits) = self.place(stem);
@@ -38,13 +39,13 @@ impl RowFilter {
         }
     }
 
-    /// Notes that all rows before `key` were added; for `None`, all rows of the base.
+    /// Notes that all rows before `key` were added; for `None`, all rows of the database.
     pub fn complete_before(&self, key: Option<&[u8]>) {
         let table = key.map_or(u8::MAX, |key| key.first().copied().unwrap_or(0));
         self.complete_before.fetch_max(table, Ordering::Release);
     }
 
-    /// Whether the base certainly has no row with this key.
+    /// Whether the database certainly has no row with this key.
     pub fn lacks(&self, key: &[u8]) -> bool {
         stem(key).filter(|stem| stem[0] < self.complete_before.load(Ordering::Acquire)).is_some_and(|stem| {
             let (word, bits) = self.place(stem);
@@ -52,7 +53,7 @@ impl RowFilter {
         })
     }
 
-    /// Whether the base certainly has no row whose key begins with `prefix`.
+    /// Whether the database certainly has no row whose key begins with `prefix`.
     pub fn lacks_prefix(&self, prefix: &[u8]) -> bool {
         prefix.first() == Some(&(Table::MachineName as u8)) && self.lacks(prefix)
     }

@@ -1,6 +1,6 @@
-//! The base writer: the one thread that writes the base. It drains the overlay, takes and installs snapshots,
-//! and exports tables, one after the other. During a long scan of the base it goes on draining, so that
-//! applying finds room in the overlay.
+//! The flusher: the one thread that writes the database. It drains the memtable, takes and installs
+//! snapshots, and exports tables, one after the other. During a long scan of the database it goes on
+//! draining, so that applying finds space in the memtable.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,60 +13,60 @@ use tokio::sync::oneshot;
 use super::StoreError;
 use super::applied::Applied;
 use super::compaction::Compaction;
-use super::database::Base;
-use super::database_dir::{self, BaseDir};
+use super::database::Database;
+use super::database_dir::{self, DatabaseDir};
 use super::memtable::Changes;
 use super::rebuild::{keep_if_it_has_more, load};
 use super::scan::{self, Scan, ScanLimits};
 use super::scrub::{self, Scrub, ScrubStep};
-use super::shared::{OpenBase, SharedState};
+use super::shared::{OpenDatabase, SharedState};
 use super::snapshot::{SnapshotFile, Snapshots};
-use crate::metrics::{MachineMetrics, SnapshotAction};
+use crate::metrics::{SnapshotAction, StateStoreMetrics};
 use crate::mutation::Mutation;
 
 /// How long an installation waits for readers of the old rows. After that, the next start removes the old
 /// files.
 const OLD_READERS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Writes are heavy if the overlay grows by so many bytes between two looks: some hundred escrows. Then the base
-/// writer waits for a full generation.
+/// Writes are heavy if the memtable grows by so many bytes between two looks: some hundred escrows. Then the
+/// flusher waits for a full generation.
 const HEAVY_BYTES: usize = 256 * 1024;
 
 /// Takes the result of a task to its caller.
 pub(super) type Done<T> = oneshot::Sender<Result<T, StoreError>>;
 
-/// A task of the base writer.
-pub(super) enum BaseTask {
-    /// Drain everything, sync the base and stop.
+/// A task of the flusher.
+pub(super) enum FlusherTask {
+    /// Drain everything, sync the database and stop.
     Close(Done<()>),
     /// Anything else.
-    Job(Box<dyn FnOnce(&mut BaseWriter) + Send>),
+    Job(Box<dyn FnOnce(&mut Flusher) + Send>),
 }
 
-/// The base writer.
-pub(super) struct BaseWriter {
-    pub base: Base,
+/// The flusher.
+pub(super) struct Flusher {
+    pub database: Database,
     pub compaction: Compaction,
-    pub dir: BaseDir,
+    pub dir: DatabaseDir,
     pub scrub: Scrub,
     pub drain_every: Duration,
-    pub metrics: MachineMetrics,
+    pub metrics: StateStoreMetrics,
     pub scan_limits: ScanLimits,
-    /// The previous base and its number after a compaction, until no view uses it.
-    pub retired: Option<(u64, Base)>,
+    /// The previous database and its number after a compaction, until no view uses it.
+    pub retired: Option<(u64, Database)>,
     pub shared: Arc<SharedState>,
     pub snapshots: Snapshots,
     pub view_patience: Duration,
 }
 
-/// Ends applying if the base writer panics, as sled may over damaged files: otherwise callers would wait for
-/// ever, and the next start would trust the base.
-struct WriterPanicGuard {
+/// Ends applying if the flusher panics, as sled may over damaged files: otherwise callers would wait for
+/// ever, and the next start would trust the database.
+struct FlusherPanicGuard {
     shared: Arc<SharedState>,
     witness: PathBuf,
 }
 
-impl Drop for WriterPanicGuard {
+impl Drop for FlusherPanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             database_dir::distrust(&self.witness);
@@ -75,15 +75,15 @@ impl Drop for WriterPanicGuard {
     }
 }
 
-impl BaseWriter {
-    /// Starts the thread. It ends after [`BaseTask::Close`], or when all senders are dropped.
-    pub fn start(self, tasks: Receiver<BaseTask>) -> std::io::Result<JoinHandle<()>> {
+impl Flusher {
+    /// Starts the thread. It ends after [`FlusherTask::Close`], or when all senders are dropped.
+    pub fn start(self, tasks: Receiver<FlusherTask>) -> std::io::Result<JoinHandle<()>> {
         std::thread::Builder::new().name("strongroom-base".to_owned()).spawn(move || self.run(&tasks))
     }
 
-    fn run(mut self, tasks: &Receiver<BaseTask>) {
-        let _guard = WriterPanicGuard { shared: self.shared.clone(), witness: self.dir.witness_path() };
-        let (mut flushed, mut quiet_since, mut last_bytes) = (true, Instant::now(), 0);
+    fn run(mut self, tasks: &Receiver<FlusherTask>) {
+        let _guard = FlusherPanicGuard { shared: self.shared.clone(), witness: self.dir.witness_path() };
+        let (mut is_written_out, mut quiet_since, mut last_bytes) = (true, Instant::now(), 0);
         loop {
             self.shared.note_free_bytes(self.dir.free_bytes().unwrap_or(0));
             let task = tasks.recv_timeout(self.compaction.rest(self.drain_every));
@@ -93,29 +93,29 @@ impl BaseWriter {
                 continue;
             }
             quiet_since = Instant::now();
-            let (bytes, _, sealed) = self.shared.overlay_stats();
+            let (bytes, _, sealed) = self.shared.memtable_stats();
             let is_heavy = sealed == 0 && bytes >= last_bytes + HEAVY_BYTES;
             match task {
-                Ok(BaseTask::Close(done)) => return self.close(done),
-                Ok(BaseTask::Job(job)) => job(&mut self),
+                Ok(FlusherTask::Close(done)) => return self.close(done),
+                Ok(FlusherTask::Job(job)) => job(&mut self),
                 Err(RecvTimeoutError::Timeout) if is_heavy => {}
                 // Idle: drain what little there is, and hand it to the operating system.
-                Err(RecvTimeoutError::Timeout) if self.shared.overlay_len() > 0 => {
+                Err(RecvTimeoutError::Timeout) if self.shared.memtable_len() > 0 => {
                     let drained = self.drain();
                     self.note_failure(&drained);
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    if !flushed {
-                        let done = self.base.flush();
+                    if !is_written_out {
+                        let done = self.database.write_out();
                         self.note_failure(&done);
                     }
-                    flushed = true;
+                    is_written_out = true;
                     continue;
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            flushed = false;
-            last_bytes = self.shared.overlay_stats().0;
+            is_written_out = false;
+            last_bytes = self.shared.memtable_stats().0;
         }
     }
 
@@ -138,10 +138,10 @@ impl BaseWriter {
         Ok(file)
     }
 
-    /// Ends applying after a failure of the base: it is read through before it is used again.
+    /// Ends applying after a failure of the database: it is read through before it is used again.
     pub(super) fn note_failure<T>(&self, result: &Result<T, StoreError>) {
         match result {
-            Err(error) if error.is_of_the_base() => {
+            Err(error) if error.is_of_the_database() => {
                 tracing::error!(%error, "the base has failed");
                 self.dir.distrust();
                 self.shared.fail(error.to_string());
@@ -155,20 +155,20 @@ impl BaseWriter {
         }
     }
 
-    /// Writes the sealed generations up to `newest` to the base, oldest first. Generations that are sealed
-    /// meanwhile have to wait: the caller is told where the base stands.
+    /// Writes the sealed generations up to `newest` to the database, oldest first. Generations that are
+    /// sealed meanwhile have to wait: the caller is told where the database stands.
     pub(super) fn write_sealed(&mut self, newest: Option<u64>) -> Result<(), StoreError> {
         while self.write_oldest(newest, self.view_patience, |_, _| Ok(()))? {}
         Ok(())
     }
 
-    /// Writes the oldest generation up to `newest` to the base, if there is one; returns whether there was.
-    /// `before` sees the base before the write.
+    /// Writes the oldest generation up to `newest` to the database, if there is one; returns whether there
+    /// was. `before` sees the database before the write.
     pub(super) fn write_oldest(
         &mut self,
         newest: Option<u64>,
         view_patience: Duration,
-        before: impl FnOnce(&Base, &Changes) -> Result<(), StoreError>,
+        before: impl FnOnce(&Database, &Changes) -> Result<(), StoreError>,
     ) -> Result<bool, StoreError> {
         let Some(sealed) = self.shared.oldest_sealed().filter(|sealed| Some(sealed.number()) <= newest)
         else {
@@ -178,45 +178,46 @@ impl BaseWriter {
             return Err(StoreError::Busy);
         }
         let changes = sealed.changes();
-        self.scrub.before_write(&self.base, &changes)?;
-        before(&self.base, &changes)?;
-        self.base.write(&changes, &sealed.upto)?;
+        self.scrub.before_write(&self.database, &changes)?;
+        before(&self.database, &changes)?;
+        self.database.write(&changes, &sealed.upto)?;
         self.compaction.wrote(&changes, &self.dir);
         self.shared.forget_oldest();
         Ok(true)
     }
 
-    /// Writes all that is applied by now to the base, and returns its position.
+    /// Writes all that is applied by now to the database, and returns its position.
     pub(super) fn drain(&mut self) -> Result<Applied, StoreError> {
         let (upto, newest) = self.shared.seal();
         self.write_sealed(Some(newest))?;
         Ok(upto)
     }
 
-    /// Writes a snapshot of the state as it is when this begins. Applies go on, and so does the base.
+    /// Writes a snapshot of the state as it is when this begins. Applies go on, and so does the database.
     pub(super) fn snapshot(&mut self) -> Result<SnapshotFile, StoreError> {
         let upto = self.drain()?;
         if let Some(newest) = self.snapshots.newest().filter(|newest| newest.position() == upto.position) {
             return Ok(newest);
         }
         let snapshots = self.snapshots.clone();
-        self.measured(SnapshotAction::Build, |writer| {
-            snapshots.write(&upto, Scan::over(writer, [scan::EVERYTHING]).at_leisure())
+        self.measured(SnapshotAction::Build, |flusher| {
+            snapshots.write(&upto, Scan::over(flusher, [scan::EVERYTHING]).at_leisure())
         })
     }
 
     /// Reads all rows again and compares them with the digest.
     pub(super) fn compare(&mut self) -> Result<Applied, StoreError> {
         let upto = self.drain()?;
-        if upto.describes(&self.base.recount()?) {
+        if upto.describes(&self.database.recount()?) {
             return Ok(upto);
         }
         Err(StoreError::Damaged("the rows of the base do not match the digest".to_owned()))
     }
 
-    /// Reads the next part of the base. A mismatch does not stop the node; the raft room quarantines it.
+    /// Reads the next part of the database. A mismatch does not stop the node; the `raft` module quarantines
+    /// it.
     fn scrub_on(&mut self) {
-        let why = match self.scrub.step(&self.base) {
+        let why = match self.scrub.step(&self.database) {
             Ok(ScrubStep::More | ScrubStep::Matches) => return,
             Ok(ScrubStep::Mismatch) => "the rows of the base do not match its digest".to_owned(),
             Err(error) if error.is_damage() => error.to_string(),
@@ -228,22 +229,22 @@ impl BaseWriter {
         self.suspect(&why);
     }
 
-    /// Notes that the base does not hold what was written to it. The node goes on; the raft room quarantines
-    /// it.
+    /// Notes that the database does not hold what was written to it. The node goes on; the `raft` module
+    /// quarantines it.
     fn suspect(&mut self, why: &str) {
         if self.shared.suspicion().is_none() {
             tracing::error!(why, "the base does not hold what was written to it");
         }
         self.scrub.begin_again(scrub::ROUND_EVERY);
-        // Without this, a start after a crash would trust the base.
+        // Without this, a start after a crash would trust the database.
         self.dir.distrust();
         self.shared.suspect(why);
     }
 
-    /// Copies the next part of a compaction, and removes the previous base once no view uses it. A suspicious
-    /// base is not copied: the copy would pass for a good one.
+    /// Copies the next part of a compaction, and removes the previous database once no view uses it. A
+    /// suspicious database is not copied: the copy would pass for a good one.
     fn compact_on(&mut self) {
-        if let Some((number, old)) = self.retired.take_if(|(_, base)| base.is_unshared()) {
+        if let Some((number, old)) = self.retired.take_if(|(_, database)| database.is_unshared()) {
             self.dir.discard(number, old);
         }
         if self.shared.failure().is_some() || self.shared.suspicion().is_some() {
@@ -252,7 +253,7 @@ impl BaseWriter {
         if self.retired.is_some() && !self.compaction.is_under_way() {
             return self.compaction.put_off();
         }
-        match self.compaction.step(&self.base, &self.dir) {
+        match self.compaction.step(&self.database, &self.dir) {
             Ok(None) => {}
             Ok(Some((number, copy))) => self.switch_to(number, copy),
             Err(error) if error.is_damage() => self.suspect(&error.to_string()),
@@ -262,16 +263,16 @@ impl BaseWriter {
         }
     }
 
-    /// Replaces the base by its compacted copy, unless the disk refuses to note that. A scrub goes on: the
-    /// rows are the same.
-    fn switch_to(&mut self, number: u64, base: Base) {
+    /// Replaces the database by its compacted copy, unless the disk refuses to note that. A scrub goes on:
+    /// the rows are the same.
+    fn switch_to(&mut self, number: u64, database: Database) {
         let before = self.dir.number();
         if let Err(error) = self.dir.switch_to(number) {
             return tracing::warn!(%error, "the compacted base cannot take over");
         }
-        self.shared.swap_base(base.clone());
-        let old = std::mem::replace(&mut self.base, base);
-        let (files, now) = (old.bytes_on_disk().ok(), self.base.bytes_on_disk().ok());
+        self.shared.swap_database(database.clone());
+        let old = std::mem::replace(&mut self.database, database);
+        let (files, now) = (old.bytes_on_disk().ok(), self.database.bytes_on_disk().ok());
         tracing::info!(files, now, "the base was compacted");
         self.retired = Some((before, old));
     }
@@ -289,9 +290,9 @@ impl BaseWriter {
         self.put_in_place(file, Snapshots::adopt)
     }
 
-    /// As [`BaseWriter::install`], but replaces a newer state too, because that state is wrong. Older
-    /// snapshots may be wrong as well, whatever their index. After a crash the old base is in use, or the new
-    /// one.
+    /// As [`Flusher::install`], but replaces a newer state too, because that state is wrong. Older
+    /// snapshots may be wrong as well, whatever their index. After a crash the old database is in use, or the
+    /// new one.
     pub(super) fn replace(&mut self, file: SnapshotFile) -> Result<SnapshotFile, StoreError> {
         self.put_in_place(file, Snapshots::replace)
     }
@@ -310,18 +311,18 @@ impl BaseWriter {
         let before = self.dir.number();
         let fresh = self.dir.create().and_then(|(number, fresh)| {
             if Mutation::MergeSnapshot.is_active() {
-                let old = self.base.rows().map(|row| row.map(|(key, value)| (key, Some(value))));
+                let old = self.database.rows().map(|row| row.map(|(key, value)| (key, Some(value))));
                 fresh.write(&old.collect::<Result<_, _>>()?, &Applied::default())?;
             }
             load(&fresh, Some(&file))?;
-            Ok((number, OpenBase::new(fresh, file.applied().clone())?))
+            Ok((number, OpenDatabase::new(fresh, file.applied().clone())?))
         });
         let (number, fresh) = match fresh {
             Ok(fresh) => fresh,
             Err(error) => {
                 self.dir.remove(before + 1)?;
-                // The base in use is not affected.
-                return Err(error.of_a_fresh_base(file.path()));
+                // The database in use is not affected.
+                return Err(error.of_a_fresh_database(file.path()));
             }
         };
         let file = match publish(&self.snapshots, file) {
@@ -333,9 +334,9 @@ impl BaseWriter {
             }
         };
         // Entries behind the snapshot are applied from the log again.
-        keep_if_it_has_more(&self.dir, &self.base, &fresh.base, fresh.applied.index())?;
+        keep_if_it_has_more(&self.dir, &self.database, &fresh.database, fresh.applied.index())?;
         self.dir.switch_to(number)?;
-        let old = std::mem::replace(&mut self.base, fresh.base.clone());
+        let old = std::mem::replace(&mut self.database, fresh.database.clone());
         let views = self.shared.replace(fresh);
         self.scrub.begin_again(scrub::STEP_EVERY);
         // Readers of the old rows may finish. If one takes long, the next start removes its files.
@@ -345,19 +346,19 @@ impl BaseWriter {
         Ok(file)
     }
 
-    /// Drains, syncs and closes the base before it answers, so that the directory is free by then. After a
-    /// failure it only closes: a clean witness of a base known to be damaged would make every later start
-    /// trust it.
+    /// Drains, syncs and closes the database before it answers, so that the directory is free by then. After
+    /// a failure it only closes: a clean witness of a database known to be damaged would make every later
+    /// start trust it.
     fn close(mut self, done: Done<()>) {
         self.compaction.abandon(&self.dir);
         let closed = match self.shared.failure() {
             Some(_) => Ok(()),
-            None => self.drain().and_then(|_| self.base.flush()),
+            None => self.drain().and_then(|_| self.database.write_out()),
         };
         self.note_failure(&closed);
-        let Self { base, dir, shared, retired, .. } = self;
+        let Self { database, dir, shared, retired, .. } = self;
         shared.close();
-        drop((base, retired));
+        drop((database, retired));
         // sled is closed now, unless a view still holds it: then sled writes nothing more, but its files are
         // not all synced.
         let closed = match shared.failure() {
@@ -365,7 +366,7 @@ impl BaseWriter {
                 dir.distrust();
                 closed.and(Err(StoreError::Stopped(reason)))
             }
-            // A suspicious base is read through at the next start.
+            // A suspicious database is read through at the next start.
             None if shared.suspicion().is_some() => {
                 dir.distrust();
                 closed

@@ -20,7 +20,7 @@ pub const VERSION: u8 = 1;
 /// Most bytes of one value, and so the most that a forged length can make us allocate. An age file for
 /// hundreds of members or a key package is far smaller.
 pub const VALUE_MAX_BYTES: usize = 16 * 1024 * 1024;
-/// Room for most rows and commands, so that their buffer need not grow.
+/// Enough for most rows and commands, so that their buffer need not grow.
 const USUAL_BYTES: usize = 256;
 
 /// Why bytes do not decode.
@@ -107,7 +107,7 @@ pub enum Payload<'a> {
     /// At least one encoded [`Command`](crate::domain::command::Command). They are applied in order and take
     /// effect together.
     Commands(Vec<&'a [u8]>),
-    /// An encoded membership. Only the raft room decodes it.
+    /// An encoded membership. Only the `raft` module decodes it.
     Membership(&'a [u8]),
 }
 

@@ -50,7 +50,7 @@ pub const OWN_DENIALS_MAX: usize = OWN_ENTRIES_MAX / 2;
 /// Most of them that ask for an approval. Each leads to three entries at most (the request, the grant and the
 /// reveal), so all of them fit beside the denials.
 pub const OWN_ASKS_MAX: usize = OWN_ENTRIES_MAX / 8;
-/// Most entries of other nodes. Each sender gets at most half of the room that the others leave, so that one
+/// Most entries of other nodes. Each sender gets at most half of the space that the others leave, so that one
 /// which never stops sending blocks nobody.
 pub const TOLD_ENTRIES_MAX: usize = 16_384;
 /// Largest file. Each entry may use two thirds of the longest reason and names.

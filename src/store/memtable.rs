@@ -1,12 +1,12 @@
-//! The overlay: rows in memory that were applied and are not in the base yet.
+//! The memtable: rows in memory that were applied and are not in the database yet.
 //!
-//! It consists of generations, in the order in which they go to the base. Entries are added to the active one; the
-//! others are sealed. A generation ends with an entry. It keeps the [versions](super::versions) of its rows, so a
-//! reader keeps the state at its index while applying goes on.
+//! It consists of generations, in the order in which they go to the database. Entries are added to the active
+//! one; the others are sealed. A generation ends with an entry. It keeps the [versions](super::versions) of
+//! its rows, so a reader keeps the state at its index while applying goes on.
 //!
-//! The only row of a table (the keyring, the policy) is read all the time. The overlay always holds it, or that
-//! there is none, even if the base has the same. The same goes for every row whose key within its table is
-//! empty.
+//! The only row of a table (the keyring, the policy) is read all the time. The memtable always holds it, or
+//! that there is none, even if the database has the same. The same goes for every row whose key within its
+//! table is empty.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -27,24 +27,24 @@ pub(super) type Changes = BTreeMap<Bytes, RowChange>;
 /// The rows of a generation. The lock is held for one lookup or one entry, and never while the disk is used.
 type SharedRows = Arc<RwLock<VersionedRows>>;
 
-/// Held by every view. A generation may go to the base when the last view from before its end is dropped:
+/// Held by every view. A generation may go to the database when the last view from before its end is dropped:
 /// that view would read rows that are newer than itself.
 pub(super) type Epoch = Sender<Infallible>;
 
 /// Memory of a row in [`Changes`] beyond its bytes, rounded up.
 const ROW_OVERHEAD_BYTES: usize = 256;
 
-/// The overlay after one entry, as readers see it.
+/// The memtable after one entry, as readers see it.
 #[derive(Clone)]
-pub(super) struct OverlayRows {
+pub(super) struct MemtableRows {
     /// Those of [`is_only_row`] that exist.
     only: BTreeMap<u8, Bytes>,
     /// The generations, the newest first, and how many entries of each are visible.
     generations: VecDeque<(SharedRows, usize)>,
 }
 
-impl OverlayRows {
-    /// The change of a row; `None` if the base has to be asked.
+impl MemtableRows {
+    /// The change of a row; `None` if the database has to be asked.
     pub fn get(&self, key: &[u8]) -> Option<RowChange> {
         if is_only_row(key) {
             return Some(self.only.get(&key[0]).cloned());
@@ -66,7 +66,7 @@ fn read(rows: &SharedRows) -> RwLockReadGuard<'_, VersionedRows> {
     rows.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The changes of a complete run of entries, ready for the base.
+/// The changes of consecutive, complete entries, ready for the database.
 pub(super) struct Generation {
     rows: SharedRows,
     /// The position and digest after its last entry.
@@ -96,9 +96,9 @@ impl Generation {
     }
 }
 
-/// The overlay.
-pub(super) struct Overlay {
-    rows: Arc<OverlayRows>,
+/// The memtable.
+pub(super) struct Memtable {
+    rows: Arc<MemtableRows>,
     active_bytes: usize,
     active_number: u64,
     sealed: VecDeque<Arc<Generation>>,
@@ -107,13 +107,13 @@ pub(super) struct Overlay {
     views: Receiver<Infallible>,
 }
 
-impl Overlay {
-    /// An empty overlay over a base with these [only rows](is_only_row).
+impl Memtable {
+    /// An empty memtable over a database with these [only rows](is_only_row).
     pub fn new(only_rows: Changes) -> Self {
         let (epoch, views) = channel();
         let only = only_rows.into_iter().filter_map(|(key, value)| Some((key[0], value?))).collect();
         Self {
-            rows: Arc::new(OverlayRows { only, generations: [Default::default()].into() }),
+            rows: Arc::new(MemtableRows { only, generations: [Default::default()].into() }),
             active_bytes: 0,
             active_number: 1,
             sealed: VecDeque::new(),
@@ -123,12 +123,12 @@ impl Overlay {
         }
     }
 
-    /// The rows as they are now, and the token that keeps the base from running ahead of them.
-    pub fn share(&self) -> (Arc<OverlayRows>, Epoch) {
+    /// The rows as they are now, and the token that keeps the database from running ahead of them.
+    pub fn share(&self) -> (Arc<MemtableRows>, Epoch) {
         (self.rows.clone(), self.epoch.clone())
     }
 
-    /// Ends the overlay. The receiver disconnects when no view of the last epoch is left.
+    /// Ends the memtable. The receiver disconnects when no view of the last epoch is left.
     pub fn into_views(self) -> Receiver<Infallible> {
         self.views
     }
@@ -143,17 +143,17 @@ impl Overlay {
         self.active_bytes
     }
 
-    /// Changed rows that are not in the base yet; a row counts once for each generation that changed it.
+    /// Changed rows that are not in the database yet; a row counts once for each generation that changed it.
     pub fn len(&self) -> usize {
         self.rows.generations.iter().map(|(rows, _)| read(rows).len()).sum()
     }
 
-    /// The number of the newest generation that waits for the base.
+    /// The number of the newest generation that waits for the database.
     pub fn newest_sealed(&self) -> Option<u64> {
         self.sealed.back().map(|sealed| sealed.number)
     }
 
-    /// Generations that wait for the base.
+    /// Generations that wait for the database.
     pub fn sealed_len(&self) -> usize {
         self.sealed.len()
     }
@@ -163,7 +163,7 @@ impl Overlay {
         if changes.is_empty() {
             return;
         }
-        let OverlayRows { only, generations } = Arc::make_mut(&mut self.rows);
+        let MemtableRows { only, generations } = Arc::make_mut(&mut self.rows);
         let (active, entries) = &mut generations[0];
         let bytes = active.write().unwrap_or_else(PoisonError::into_inner).push(changes);
         *entries += 1;
@@ -195,12 +195,12 @@ impl Overlay {
         number
     }
 
-    /// The generation that goes to the base next.
+    /// The generation that goes to the database next.
     pub fn oldest(&self) -> Option<Arc<Generation>> {
         self.sealed.front().cloned()
     }
 
-    /// Forgets the oldest generation, which is in the base now.
+    /// Forgets the oldest generation, which is in the database now.
     pub fn forget_oldest(&mut self) {
         let Some(sealed) = self.sealed.pop_front() else { return };
         Arc::make_mut(&mut self.rows).generations.pop_back();
@@ -227,40 +227,40 @@ mod tests {
         Changes::from([(Bytes::from(key), value.map(Bytes::from))])
     }
 
-    fn empty() -> Overlay {
-        Overlay::new(Changes::new())
+    fn empty() -> Memtable {
+        Memtable::new(Changes::new())
     }
 
-    fn seen(rows: &OverlayRows, key: &str) -> Option<RowChange> {
+    fn seen(rows: &MemtableRows, key: &str) -> Option<RowChange> {
         rows.get(key.as_bytes())
     }
 
     #[test]
     fn a_row_changed_again_outlives_its_older_generation() {
-        let mut overlay = empty();
-        overlay.put(&change("aa", Some("1")));
-        overlay.put(&change("bb", Some("1")));
-        overlay.seal(Applied::default());
-        overlay.put(&change("aa", None));
-        overlay.forget_oldest();
-        let (rows, _) = overlay.share();
+        let mut memtable = empty();
+        memtable.put(&change("aa", Some("1")));
+        memtable.put(&change("bb", Some("1")));
+        memtable.seal(Applied::default());
+        memtable.put(&change("aa", None));
+        memtable.forget_oldest();
+        let (rows, _) = memtable.share();
         assert_eq!(seen(&rows, "aa"), Some(None));
         assert_eq!(seen(&rows, "bb"), None);
-        overlay.seal(Applied::default());
-        overlay.forget_oldest();
-        assert_eq!((overlay.bytes(), overlay.len(), overlay.sealed_len()), (0, 0, 0));
+        memtable.seal(Applied::default());
+        memtable.forget_oldest();
+        assert_eq!((memtable.bytes(), memtable.len(), memtable.sealed_len()), (0, 0, 0));
     }
 
     #[test]
     fn a_shared_view_does_not_move_and_holds_back_the_generations_after_it() {
-        let mut overlay = empty();
-        overlay.put(&change("aa", Some("1")));
-        let (rows, view) = overlay.share();
-        overlay.put(&change("aa", Some("2")));
-        overlay.seal(Applied::default());
-        let later = overlay.share();
+        let mut memtable = empty();
+        memtable.put(&change("aa", Some("1")));
+        let (rows, view) = memtable.share();
+        memtable.put(&change("aa", Some("2")));
+        memtable.seal(Applied::default());
+        let later = memtable.share();
         assert_eq!(seen(&rows, "aa"), Some(Some("1".into())));
-        let sealed = overlay.oldest().unwrap();
+        let sealed = memtable.oldest().unwrap();
         assert!(!sealed.views_are_gone(Duration::ZERO));
         drop(view);
         assert!(sealed.views_are_gone(Duration::ZERO));
@@ -269,19 +269,19 @@ mod tests {
 
     #[test]
     fn every_view_sees_its_own_entry_by_key_and_in_order() {
-        let (mut overlay, mut expected, mut views) = (empty(), Changes::new(), Vec::new());
+        let (mut memtable, mut expected, mut views) = (empty(), Changes::new(), Vec::new());
         let keys = ["aa", "bb", "cc", "a key that is too long to lie in the map", "dd"];
         for entry in 0..60 {
             let changes = change(keys[entry * 3 % 5], [Some("1"), None, Some(""), Some("4")][entry % 4]);
-            overlay.put(&changes);
+            memtable.put(&changes);
             expected.extend(changes);
-            views.push((overlay.share().0, expected.clone()));
+            views.push((memtable.share().0, expected.clone()));
             if entry % 13 == 12 {
-                overlay.seal(Applied::default());
+                memtable.seal(Applied::default());
             }
         }
-        assert_eq!(overlay.oldest().unwrap().changes(), views[12].1);
-        overlay.forget_oldest();
+        assert_eq!(memtable.oldest().unwrap().changes(), views[12].1);
+        memtable.forget_oldest();
         for (rows, expected) in views {
             for key in keys {
                 assert_eq!(seen(&rows, key), expected.get(key.as_bytes()).cloned());
@@ -293,16 +293,16 @@ mod tests {
     }
 
     #[test]
-    fn the_only_row_of_a_table_stays_when_the_base_has_it() {
+    fn the_only_row_of_a_table_stays_when_the_database_has_it() {
         let resting = Changes::from([("r".into(), Some("1".into())), ("s".into(), None)]);
-        let mut overlay = Overlay::new(resting);
-        let (before, _) = overlay.share();
-        overlay.put(&change("r", None));
-        overlay.put(&change("s", Some("2")));
-        overlay.seal(Applied::default());
-        overlay.forget_oldest();
-        assert_eq!((overlay.bytes(), overlay.len()), (0, 0));
-        let (rows, _) = overlay.share();
+        let mut memtable = Memtable::new(resting);
+        let (before, _) = memtable.share();
+        memtable.put(&change("r", None));
+        memtable.put(&change("s", Some("2")));
+        memtable.seal(Applied::default());
+        memtable.forget_oldest();
+        assert_eq!((memtable.bytes(), memtable.len()), (0, 0));
+        let (rows, _) = memtable.share();
         assert_eq!([seen(&rows, "r"), seen(&rows, "s")], [Some(None), Some(Some("2".into()))]);
         assert_eq!([seen(&before, "r"), seen(&before, "s")], [Some(Some("1".into())), Some(None)]);
     }

@@ -1,57 +1,59 @@
-//! Storage: the only room that names sled and raft-log.
+//! Storage: the only module that names sled and raft-log.
 //!
 //! # Writes
 //!
 //! 1. [`log`]: the entry is appended to the Raft log and fsynced; one fsync covers many entries. The log is
 //!    the truth. An acknowledgement rests on the logs of a majority and on nothing else.
-//! 2. [`machine`]: once committed, the entry is applied. Its rows, the applied position and the digest take
-//!    effect together, in memory: in the *overlay*.
-//! 3. In the background, the *base writer* thread moves runs of entries from the overlay to the *base*, which
-//!    is sled. A run takes effect with its position, or not at all. The base is never fsynced for an
-//!    acknowledgement: it is a cache of snapshot and log, and saves replaying everything at a restart.
-//! 4. [`snapshot`]: now and then ([`policy`]) the base writer scans the base as it is at one index and writes
+//! 2. [`state_store`]: once committed, the entry is applied. Its rows, the applied position and the digest
+//!    take effect together, in memory: in the *memtable*.
+//! 3. In the background, the *flusher* thread moves the rows of whole entries from the memtable to the
+//!    *database*, which is sled. Such a *flush* takes effect with its position, or not at all. The database
+//!    is never fsynced for an acknowledgement: it is a cache of snapshot and log, and saves replaying
+//!    everything at a restart.
+//! 4. [`snapshot`]: now and then ([`policy`]) the flusher scans the database as it is at one index and writes
 //!    it to a file, fsynced. Between the slices of the scan it goes on with step 3. The log is purged on the
 //!    strength of this file alone.
 //!
 //! # Reads
 //!
-//! A [`view::View`] is the overlay at one index (it keeps the versions of its rows) over the base.
-//! The base must not run ahead of a view, so a run of entries reaches the base only after all views from
-//! before its end are dropped. Views are therefore for requests. A report scans the base once ([`export`])
-//! into temporary files ([`spool`]), and its reader, however slow, reads those.
+//! A [`view::View`] is the memtable at one index (it keeps the versions of its rows) over the database.
+//! The database must not run ahead of a view, so a flush begins only after all views from before its last
+//! entry are dropped. Views are therefore for requests. A report scans the database once ([`export`]) into
+//! temporary files ([`spool`]), and its reader, however slow, reads those.
 //!
-//! Tables with a single row (the keyring, the policy) stay in the overlay: nearly every entry and request
+//! Tables with a single row (the keyring, the policy) stay in the memtable: nearly every entry and request
 //! reads one, and never waits for the disk.
 //!
 //! # Crashes
 //!
 //! What the node does when it starts after:
 //!
-//! - *a kill:* The base stands at some earlier entry, once an interrupted run is finished. The log is applied
-//!   from there.
-//! - *a power loss:* The base may hold anything, so it is read through. With a wrong digest it counts as
+//! - *a kill:* The database stands at some earlier entry, once an interrupted flush is finished. The log is
+//!   applied from there.
+//! - *a power loss:* The database may hold anything, so it is read through. With a wrong digest it counts as
 //!   damaged.
-//! - *a base that is damaged, older than the snapshot, or of another history than the log:* It is moved aside
-//!   and rebuilt from the newest snapshot. The log is applied from there.
-//! - *a base ahead of the log:* Applied entries are committed, so a snapshot is made of the base, and the log
-//!   begins there.
-//! - *a log that is lost, cut short or older:* The node is in [doubt](promises). The raft room lets it vote
-//!   again once it has caught up.
+//! - *a database that is damaged, older than the snapshot, or of another history than the log:* It is moved
+//!   aside and rebuilt from the newest snapshot. The log is applied from there.
+//! - *a database ahead of the log:* Applied entries are committed, so a snapshot is made of the database, and
+//!   the log begins there.
+//! - *a log that is lost, cut short or older:* The node is [recovering](watermark). The `raft` module lets it
+//!   vote again once it has caught up.
 //! - *a cluster that went on without entries that were committed here:* The state is set [aside](replaced).
-//!   The node begins with nothing, in doubt.
-//! - *a log, base or snapshot that cannot be read at the moment:* The start fails with the name of the file.
-//!   Nothing is moved or begun anew.
-//! - *a base that could not be synced when it was closed:* It is read through, as after a power loss.
-//! - *a purged log without a snapshot:* The start fails with [`StoreError::Unrecoverable`], and the raft room
-//!   fetches a snapshot from a peer.
-//! - *rows that changed on the disk during use:* The scrub finds them, and the raft room replaces the state
-//!   by a peer's.
-//! - *a kill while the state was replaced:* The old base is in use, or the new one. [`quarantine`] says that
-//!   the repair is not complete.
-//! - *a kill while a snapshot was installed:* The old state is in use, or the base is rebuilt from the new
-//!   snapshot.
+//!   The node begins with nothing, and is recovering.
+//! - *a log, database or snapshot that cannot be read at the moment:* The start fails with the name of the
+//!   file. Nothing is moved or begun anew.
+//! - *a database that could not be synced when it was closed:* It is read through, as after a power loss.
+//! - *a purged log without a snapshot:* The start fails with [`StoreError::Unrecoverable`], and the `raft`
+//!   module fetches a snapshot from a peer.
+//! - *rows that changed on the disk during use:* The scrub finds them, and the `raft` module replaces the
+//!   state by a peer's.
+//! - *a kill while the state was replaced:* The old database is in use, or the new one. [`quarantine`] says
+//!   that the repair is not complete.
+//! - *a kill while a snapshot was installed:* The old state is in use, or the database is rebuilt from the
+//!   new snapshot.
 //! - *a kill while a snapshot was written or received:* The temporary file is removed.
-//! - *a kill while the base was compacted:* The old base is in use, or the new one. The other is removed.
+//! - *a kill while the database was compacted:* The old database is in use, or the new one. The other is
+//!   removed.
 //! - *a kill while a report was made:* Its temporary files have no names, so nothing is left.
 //! - *a torn record at the end of the log:* It was never acknowledged, and is cut off.
 //! - *other damage to the log:* The start fails with [`StoreError::Log`]. Acknowledged entries may be lost,
@@ -69,11 +71,11 @@
 //! | `files` | durable file operations |
 //! | [`mod@format`] | versioned encoding; the only file that names bincode |
 //! | [`log`] | the Raft log, over raft-log |
-//! | [`machine`] | the state machine: apply, view, snapshot, install |
-//! | `shared`, `overlay`, `versions`, `base`, `base_dir`, `base_writer`, `rebuild`, [`scan`], `scrub` | its parts |
-//! | `filter` | rows that the base certainly lacks |
+//! | [`state_store`] | the replicated state: apply, view, snapshot, install |
+//! | `shared`, `memtable`, `versions`, `database`, `database_dir`, `flusher`, `rebuild`, [`scan`], `scrub` | its parts |
+//! | `filter` | rows that the database certainly lacks |
 //! | `removal` | removal of large files in small steps |
-//! | [`compaction`] | rewriting the base when its files have grown far beyond its rows |
+//! | [`compaction`] | rewriting the database when its files have grown far beyond its rows |
 //! | [`block`] | how rows are packed into sled's values |
 //! | [`view`] | reading at one index, and the transaction of one entry |
 //! | [`applied`], [`digest`] | the applied position, and the digest of all rows |
@@ -83,7 +85,7 @@
 //! | [`spool`] | temporary files of reports, and sorting in them |
 //! | [`note`] | notes that must outlive a restart |
 //! | [`quarantine`] | why this node has taken itself out of service |
-//! | [`promises`] | how far the log went, and that it came back shorter |
+//! | [`watermark`] | how far the log went, and that it came back shorter |
 //! | [`journal`] | reveals without a quorum, until they are in the audit trail |
 //! | [`replaced`] | old states with keys that their replacement lacks |
 //! | [`cut_off`] | the keys of entries that Raft has removed from the log |
@@ -136,9 +138,10 @@ use crate::domain::state::StateError;
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum StoreError {
-    /// sled failed. If need be, the base is rebuilt when the node opens again.
+    /// sled failed. If need be, the database is rebuilt when the node opens again. Messages call the database
+    /// "base", after its folder.
     #[error("base: {0}")]
-    Base(#[from] sled::Error),
+    Database(#[from] sled::Error),
     /// Writes are so heavy that a report would delay them.
     #[error("writes are too heavy at the moment for a report; try again, or use another node")]
     Crowded,
@@ -149,7 +152,7 @@ pub enum StoreError {
     Abandoned,
     #[error("the state is closed")]
     Closed,
-    /// The base does not hold what was written to it. It is rebuilt when the node opens again.
+    /// The database does not hold what was written to it. It is rebuilt when the node opens again.
     #[error("base: {0}")]
     Damaged(String),
     /// This release may not open the data directory.
@@ -163,7 +166,7 @@ pub enum StoreError {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Too little disk is free for work that can wait.
     #[error("it takes {needed} bytes of free disk, and there are {free}")]
-    NoRoom { needed: u64, free: u64 },
+    DiskFull { needed: u64, free: u64 },
     /// A report has used up its share of the disk.
     #[error("the temporary files of a report: {0}")]
     SpoolFull(String),
@@ -196,7 +199,7 @@ pub enum StoreError {
         path.display()
     )]
     Unreleased { path: PathBuf, found: u32, oldest: u32 },
-    /// Neither base nor snapshot reaches up to the beginning of the log.
+    /// Neither database nor snapshot reaches up to the beginning of the log.
     #[error(
         "the state cannot be rebuilt: the log was purged up to index {}, the newest snapshot stands at {}; \
          remove this node from the cluster and add it again with an empty data directory",
@@ -234,31 +237,31 @@ impl StoreError {
         matches!(self, Self::Io { source, .. } if is_of_the_disk(source))
     }
 
-    /// Whether the base cannot be relied on any more.
-    fn is_of_the_base(&self) -> bool {
-        matches!(self, Self::Base(_) | Self::Damaged(_))
+    /// Whether the database cannot be relied on any more.
+    fn is_of_the_database(&self) -> bool {
+        matches!(self, Self::Database(_) | Self::Damaged(_))
     }
 
-    /// Whether the base or a snapshot does not hold what was written to it, as opposed to being unreadable
-    /// for now.
+    /// Whether the database or a snapshot does not hold what was written to it, as opposed to being
+    /// unreadable for now.
     pub fn is_damage(&self) -> bool {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         match self {
-            Self::Base(sled::Error::Io(error)) => {
+            Self::Database(sled::Error::Io(error)) => {
                 matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
             }
             Self::Io { source, .. } => matches!(source.kind(), InvalidData | UnexpectedEof),
-            Self::Base(_) | Self::Damaged(_) | Self::Snapshot { .. } => true,
+            Self::Database(_) | Self::Damaged(_) | Self::Snapshot { .. } => true,
             _ => false,
         }
     }
 
-    /// Rewords an error that occurred while a fresh base was filled from the snapshot at `path`: the base in
-    /// use is not affected.
-    fn of_a_fresh_base(self, path: &Path) -> Self {
+    /// Rewords an error that occurred while a fresh database was filled from the snapshot at `path`: the
+    /// database in use is not affected.
+    fn of_a_fresh_database(self, path: &Path) -> Self {
         match self {
-            Self::Base(sled::Error::Io(error)) => Self::io("loading", path)(error),
-            Self::Base(_) | Self::Damaged(_) => {
+            Self::Database(sled::Error::Io(error)) => Self::io("loading", path)(error),
+            Self::Database(_) | Self::Damaged(_) => {
                 Self::Snapshot { path: path.to_owned(), reason: format!("it cannot be loaded: {self}") }
             }
             other => other,

@@ -3,7 +3,7 @@
 use super::StoreError;
 use super::applied::Applied;
 use super::log::Log;
-use super::state_store::Machine;
+use super::state_store::StateStore;
 
 /// A snapshot is due when the log since the last one exceeds a share of the state that it holds. So all snapshots together
 /// cost a constant factor of what is written, and the log never grows far beyond the state.
@@ -50,14 +50,14 @@ impl SnapshotPolicy {
         self.floor_bytes.max(u64::try_from(share).unwrap_or(u64::MAX))
     }
 
-    /// Whether a snapshot of `machine` is due, and there is room for it. A snapshot that does not fit would
-    /// stop the node; a log that is too long does not.
+    /// Whether a snapshot of `state_store` is due, and there is space for it. A snapshot that does not fit
+    /// would stop the node; a log that is too long does not.
     ///
     /// # Errors
-    /// The log is broken by an earlier panic, or the file system does not say how much room there is.
-    pub fn is_due_for(&self, machine: &Machine, log: &Log) -> Result<bool, StoreError> {
-        let applied = machine.applied();
-        let snapshots = machine.snapshots();
+    /// The log is broken by an earlier panic, or the file system does not say how much space there is.
+    pub fn is_due_for(&self, state_store: &StateStore, log: &Log) -> Result<bool, StoreError> {
+        let applied = state_store.applied();
+        let snapshots = state_store.snapshots();
         let newest = snapshots.newest().and_then(|file| file.position());
         if applied.position == newest {
             return Ok(false);
@@ -67,7 +67,7 @@ impl SnapshotPolicy {
         if !self.is_due(log_bytes, snapshots.newest().map_or(0, |file| file.applied().bytes)) {
             return Ok(false);
         }
-        let needed = room_for_snapshot(&applied);
+        let needed = space_for_snapshot(&applied);
         let free = snapshots.free_bytes()?;
         if free < needed {
             tracing::warn!(free, needed, "no room for a snapshot: the log is not purged");
@@ -77,7 +77,7 @@ impl SnapshotPolicy {
 }
 
 /// Bytes that must be free before a snapshot of the state at `applied` is written.
-pub fn room_for_snapshot(applied: &Applied) -> u64 {
+pub fn space_for_snapshot(applied: &Applied) -> u64 {
     applied.bytes + 8 * applied.rows + SPARE_BYTES
 }
 

@@ -1,39 +1,51 @@
-//! Opening the base, or rebuilding it from a snapshot.
+//! Opening the database, or rebuilding it from a snapshot.
 
 use super::StoreError;
 use super::applied::Applied;
-use super::database::Base;
-use super::database_dir::{BaseDir, DAMAGED, REPLACED};
+use super::database::Database;
+use super::database_dir::{DAMAGED, DatabaseDir, REPLACED};
 use super::log::Log;
 use super::memtable::Changes;
 use super::replaced;
-use super::shared::OpenBase;
+use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::domain::records::LogPosition;
 
-/// Rows written to a fresh base at once.
+/// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;
 
-/// Opens the base, or rebuilds it from the newest snapshot if the node cannot go on from it. An old base that
-/// is damaged, or has keys that the new one lacks, is kept.
-pub(super) fn open_base(dir: &mut BaseDir, snapshots: &Snapshots, log: &Log) -> Result<OpenBase, StoreError> {
+/// Opens the database, or rebuilds it from the newest snapshot if the node cannot go on from it. An old
+/// database that is damaged, or has keys that the new one lacks, is kept.
+pub(super) fn open_database(
+    dir: &mut DatabaseDir,
+    snapshots: &Snapshots,
+    log: &Log,
+) -> Result<OpenDatabase, StoreError> {
     let snapshot = snapshots.newest();
     let durable = snapshot.as_ref().map_or_else(Applied::default, |file| file.applied().clone());
     let purged = index(log.state().map_err(StoreError::Log)?.purged);
     let (mut is_damaged, mut old) = (false, None);
     let current = dir.open_current();
-    match current.and_then(|current| current.map(|(base, applied)| OpenBase::new(base, applied)).transpose())
-    {
+    match current.and_then(|current| {
+        current.map(|(database, applied)| OpenDatabase::new(database, applied)).transpose()
+    }) {
         Ok(Some(opened)) => {
             if index(opened.applied.position) >= purged && can_go_on(&opened.applied, &durable, log)? {
                 return Ok(opened);
             }
-            let (base, snapshot) = (opened.applied.index(), durable.index());
-            tracing::warn!(base, snapshot, purged, "log and base do not meet: the base is rebuilt");
-            old = Some(opened.base);
+            let (database, snapshot) = (opened.applied.index(), durable.index());
+            // Log messages call the database "base".
+            tracing::warn!(
+                base = database,
+                snapshot,
+                purged,
+                "log and base do not meet: the base is rebuilt"
+            );
+            old = Some(opened.database);
         }
         Ok(None) => {}
-        // A lack of file handles, space or rights says nothing about the base: it stays until that is mended.
+        // A lack of file handles, space or rights says nothing about the database: it stays until that is
+        // mended.
         Err(error) if !error.is_damage() => return Err(error),
         Err(error) => {
             tracing::error!(%error, "the base cannot be used");
@@ -47,24 +59,24 @@ pub(super) fn open_base(dir: &mut BaseDir, snapshots: &Snapshots, log: &Log) -> 
         dir.set_aside()?;
     }
     let before = dir.number();
-    let (number, base) = dir.create()?;
-    load(&base, snapshot.as_ref())?;
+    let (number, database) = dir.create()?;
+    load(&database, snapshot.as_ref())?;
     if let Some(old) = old {
-        keep_if_it_has_more(dir, &old, &base, u64::MAX)?;
+        keep_if_it_has_more(dir, &old, &database, u64::MAX)?;
     }
     dir.switch_to(number)?;
     if !dir.settle_kept(before)? {
         dir.remove(before)?;
     }
-    OpenBase::new(base, durable)
+    OpenDatabase::new(database, durable)
 }
 
-/// Keeps `old`, the base in use, beside its replacement `new` if it has keys of entries up to `upto` that
+/// Keeps `old`, the database in use, beside its replacement `new` if it has keys of entries up to `upto` that
 /// `new` lacks: nobody else may have them.
 pub(super) fn keep_if_it_has_more(
-    dir: &BaseDir,
-    old: &Base,
-    new: &Base,
+    dir: &DatabaseDir,
+    old: &Database,
+    new: &Database,
     upto: u64,
 ) -> Result<(), StoreError> {
     let new = new.clone();
@@ -76,7 +88,7 @@ pub(super) fn keep_if_it_has_more(
             );
             // Without this sync a power loss could take those keys: the log, which has them too, may be
             // purged next.
-            old.flush()?;
+            old.write_out()?;
             dir.sync_files()?;
             dir.keep(REPLACED)
         }
@@ -91,10 +103,10 @@ fn index(position: Option<LogPosition>) -> Option<u64> {
     position.map(|position| position.index)
 }
 
-/// Whether a base at `applied` may be used. Behind the snapshot it lacks entries that the log may no longer
-/// have. Ahead of the snapshot it must stand at an entry of the log, or behind the log's end: applied entries
-/// are committed, and where the log has lost them, the base may be the last that has them. The log then
-/// begins there.
+/// Whether a database at `applied` may be used. Behind the snapshot it lacks entries that the log may no
+/// longer have. Ahead of the snapshot it must stand at an entry of the log, or behind the log's end: applied
+/// entries are committed, and where the log has lost them, the database may be the last that has them. The
+/// log then begins there.
 fn can_go_on(applied: &Applied, durable: &Applied, log: &Log) -> Result<bool, StoreError> {
     match applied.position {
         Some(position) if applied.position > durable.position => {
@@ -105,22 +117,22 @@ fn can_go_on(applied: &Applied, durable: &Applied, log: &Log) -> Result<bool, St
     }
 }
 
-/// Fills an empty base with the rows of a snapshot and checks them all. The position is written last, so a
-/// half-filled base never passes for a complete one.
-pub(super) fn load(base: &Base, snapshot: Option<&SnapshotFile>) -> Result<(), StoreError> {
+/// Fills an empty database with the rows of a snapshot and checks them all. The position is written last, so
+/// a half-filled database never passes for a complete one.
+pub(super) fn load(database: &Database, snapshot: Option<&SnapshotFile>) -> Result<(), StoreError> {
     let Some(snapshot) = snapshot else {
-        base.write(&Changes::new(), &Applied::default())?;
-        return base.flush();
+        database.write(&Changes::new(), &Applied::default())?;
+        return database.write_out();
     };
     let unfinished = Applied::default();
     let mut batch = Changes::new();
     snapshot.read_rows(|key, value| {
         batch.insert(key, Some(value));
         if batch.len() >= LOAD_BATCH_ROWS {
-            base.write(&std::mem::take(&mut batch), &unfinished)?;
+            database.write(&std::mem::take(&mut batch), &unfinished)?;
         }
         Ok(())
     })?;
-    base.write(&batch, snapshot.applied())?;
-    base.flush()
+    database.write(&batch, snapshot.applied())?;
+    database.write_out()
 }

@@ -1,22 +1,22 @@
 //! Old states with keys that their replacement lacks.
 //!
 //! Applied entries are committed, and keys are never deleted. So if a new state lacks a key that the old one
-//! has, the cluster lost that key. The old state stays beside the base (`base/replaced-<n>`) until the raft
-//! room has restored the lost keys (see [`raft::disk_loss::salvage`](crate::raft::disk_loss::salvage)). It takes as much
-//! disk as it did in use.
+//! has, the cluster lost that key. The old state stays beside the database (`base/replaced-<n>`) until the
+//! `raft` module has restored the lost keys (see
+//! [`raft::disk_loss::salvage`](crate::raft::disk_loss::salvage)). It takes as much disk as it did in use.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::StoreError;
-use super::database::Base;
-use super::database_dir::{BaseDir, REPLACED};
+use super::database::Database;
+use super::database_dir::{DatabaseDir, REPLACED};
 use super::directory::DataDir;
 use super::files::{entries, sync_dir, unless_gone};
 use super::format;
 use super::removal;
-use super::shared::{OpenBase, SharedState};
+use super::shared::{OpenDatabase, SharedState};
 use super::view::View;
 use crate::domain::records::KeyRecord;
 use crate::domain::state::Table;
@@ -35,7 +35,7 @@ pub struct Replaced {
 impl Replaced {
     /// All old states in `directory`.
     pub fn all(directory: &DataDir) -> Result<Vec<Self>, StoreError> {
-        let path = directory.base();
+        let path = directory.database();
         let found = entries(&path, |name| name.starts_with(REPLACED));
         let found = found.map_err(StoreError::io("listing", &path))?;
         Ok(found.into_iter().map(|path| Self { path }).collect())
@@ -48,12 +48,12 @@ impl Replaced {
 
     /// Opens it for reading. Blocks. Its rows may be damaged: compare each key with its fingerprint.
     pub fn view(&self) -> Result<View, StoreError> {
-        let base = Base::open(&self.path, CACHE_BYTES)?;
-        if let Err(error) = base.read_apart(Base::redo) {
+        let database = Database::open(&self.path, CACHE_BYTES)?;
+        if let Err(error) = database.read_apart(Database::redo) {
             tracing::warn!(%error, "an old state may lack its newest rows");
         }
-        let applied = base.applied()?.unwrap_or_default();
-        SharedState::new(OpenBase::new(base, applied)?, usize::MAX, usize::MAX).view()
+        let applied = database.applied()?.unwrap_or_default();
+        SharedState::new(OpenDatabase::new(database, applied)?, usize::MAX, usize::MAX).view()
     }
 
     /// Removes it. Blocks.
@@ -63,9 +63,9 @@ impl Replaced {
 }
 
 /// Whether `old` has a key of an entry up to `upto` that `new` lacks, or holds with another secret.
-pub(super) fn has_more_keys(old: &Base, new: &Base, upto: u64) -> Result<bool, StoreError> {
+pub(super) fn has_more_keys(old: &Database, new: &Database, upto: u64) -> Result<bool, StoreError> {
     let table = Table::Key as u8;
-    let keys = |base: &Base| base.range(vec![table]..vec![table + 1]);
+    let keys = |database: &Database| database.range(vec![table]..vec![table + 1]);
     let secret = |value: &[u8]| format::decode::<KeyRecord>(value).map(|key| key.fingerprint);
     let mut kept = keys(new).peekable();
     for row in keys(old) {
@@ -84,7 +84,7 @@ pub(super) fn has_more_keys(old: &Base, new: &Base, upto: u64) -> Result<bool, S
 /// after a crash: until it is complete, the node has all its data, or a part of the same history. Blocks.
 pub fn begin_anew(directory: &DataDir) -> Result<(), StoreError> {
     // The state first: if the node stops after that, log and snapshot can still restore it.
-    BaseDir::open(&directory.base(), CACHE_BYTES)?.give_up()?;
+    DatabaseDir::open(&directory.database(), CACHE_BYTES)?.give_up()?;
     for path in [directory.log(), directory.snapshots()] {
         give_up(&path).map_err(StoreError::io("removing", &path))?;
     }

@@ -1,10 +1,10 @@
-//! A scan of the base as it is at one index, while entries are applied and written to it. Snapshots and
+//! A scan of the database as it is at one index, while entries are applied and written to it. Snapshots and
 //! reports show one moment, and no write waits for them.
 //!
-//! The base writer reads a slice of rows, then writes what was sealed meanwhile, and so on. Before a row
+//! The flusher reads a slice of rows, then writes what was sealed meanwhile, and so on. Before a row
 //! ahead of the scan is overwritten, its old value is saved in memory. Rows behind the scan need no copy. If
-//! that memory is full, writes to the base wait until the scan has come further, and the overlay takes what
-//! is applied.
+//! that memory is full, writes to the database wait until the scan has come further, and the memtable takes
+//! what is applied.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -13,15 +13,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::StoreError;
-use super::database::{Base, Slice};
-use super::flusher::BaseWriter;
+use super::database::{Database, Slice};
+use super::flusher::Flusher;
 use super::memtable::{Changes, RowChange, row_bytes};
 use crate::domain::state::Table;
 
 /// Bounds of a scan; smaller in tests.
 #[derive(Debug, Clone, Copy)]
 pub struct ScanLimits {
-    /// Most rows read before the base is written again: some tens of milliseconds.
+    /// Most rows read before the database is written again: some tens of milliseconds.
     pub slice_max_rows: usize,
     /// Most bytes of rows read before that, approximately.
     pub slice_max_bytes: usize,
@@ -49,7 +49,7 @@ type RowQueue = VecDeque<(Bytes, Bytes)>;
 
 /// A scan. The rows come range by range, and in each range in the order of keys.
 pub(super) struct Scan<'a> {
-    writer: &'a mut BaseWriter,
+    flusher: &'a mut Flusher,
     /// Ranges that are still to be read. The first one begins at the scan's position.
     ahead: VecDeque<KeyRange>,
     undo: Undo,
@@ -59,10 +59,10 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Begins a scan of `ranges`, which must not overlap. It shows the base as it is now.
-    pub fn over(writer: &'a mut BaseWriter, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
+    /// Begins a scan of `ranges`, which must not overlap. It shows the database as it is now.
+    pub fn over(flusher: &'a mut Flusher, ranges: impl IntoIterator<Item = KeyRange>) -> Self {
         let ahead = ranges.into_iter().collect();
-        Self { writer, ahead, undo: Undo::default(), slice: RowQueue::new(), rested: None }
+        Self { flusher, ahead, undo: Undo::default(), slice: RowQueue::new(), rested: None }
     }
 
     /// The same scan at half the speed: all nodes write their snapshots at about the same time.
@@ -73,8 +73,8 @@ impl<'a> Scan<'a> {
     /// Pauses for as long as the last slice took, unless the node stops or a write is waiting.
     fn rest(&mut self) {
         let Some(rested) = self.rested else { return };
-        if !self.writer.shared.is_closing() && self.writer.shared.oldest_sealed().is_none() {
-            std::thread::sleep(rested.elapsed().min(self.writer.scan_limits.rest_max));
+        if !self.flusher.shared.is_closing() && self.flusher.shared.oldest_sealed().is_none() {
+            std::thread::sleep(rested.elapsed().min(self.flusher.scan_limits.rest_max));
         }
         self.rested = Some(Instant::now());
     }
@@ -84,10 +84,10 @@ impl<'a> Scan<'a> {
         self.let_write()?;
         self.rest();
         let Some((lower, upper)) = self.ahead.pop_front() else { return Ok(false) };
-        let limits = self.writer.scan_limits;
+        let limits = self.flusher.scan_limits;
         let range = (lower.clone(), upper.clone());
         let Slice { rows: read, stopped_at } =
-            self.writer.base.slice(range, limits.slice_max_rows, limits.slice_max_bytes)?;
+            self.flusher.database.slice(range, limits.slice_max_rows, limits.slice_max_bytes)?;
         let upto = match stopped_at {
             Some(key) => {
                 self.ahead.push_front((Bound::Excluded(key.to_vec()), upper));
@@ -99,24 +99,24 @@ impl<'a> Scan<'a> {
         Ok(true)
     }
 
-    /// Writes the sealed generations to the base, as far as there is memory for the old values ahead of the
-    /// scan.
+    /// Writes the sealed generations to the database, as far as there is memory for the old values ahead of
+    /// the scan.
     fn let_write(&mut self) -> Result<(), StoreError> {
-        let newest = self.writer.shared.newest_sealed();
-        while self.undo.bytes < self.writer.scan_limits.undo_max_bytes {
+        let newest = self.flusher.shared.newest_sealed();
+        while self.undo.bytes < self.flusher.scan_limits.undo_max_bytes {
             let (ahead, undo) = (&self.ahead, &mut self.undo);
-            let keep = |base: &Base, changes: &Changes| {
+            let keep = |database: &Database, changes: &Changes| {
                 for key in changes.keys().filter(|key| ahead.iter().any(|range| contains(range, key))) {
                     if !undo.rows.contains_key(key) {
                         // A clone would keep all rows of its entry in memory.
-                        undo.put(Bytes::copy_from_slice(key), base.get(key)?);
+                        undo.put(Bytes::copy_from_slice(key), database.get(key)?);
                     }
                 }
                 Ok(())
             };
-            match self.writer.write_oldest(newest, Duration::ZERO, keep) {
+            match self.flusher.write_oldest(newest, Duration::ZERO, keep) {
                 Ok(true) => {}
-                // A view still needs the base as it is: read the next slice first.
+                // A view still needs the database as it is: read the next slice first.
                 Ok(false) | Err(StoreError::Busy) => break,
                 Err(error) => return Err(error),
             }

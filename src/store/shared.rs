@@ -1,4 +1,4 @@
-//! The state that the users of the machine and the base writer share.
+//! The state that the users of the state store and the flusher share.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,42 +7,42 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::database::Base;
+use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
-use super::memtable::{Changes, Generation, Overlay};
+use super::memtable::{Changes, Generation, Memtable};
 use super::view::View;
 use crate::mutex::lock;
 
-/// With less room than this on the disk, generations are small. A large one may rewrite hundreds of megabytes of
-/// blocks, and a node takes writes until a few dozen are left.
+/// With less space than this on the disk, generations are small. A large one may rewrite hundreds of
+/// megabytes of blocks, and a node takes writes until a few dozen are left.
 const TIGHT_BELOW_BYTES: u64 = 1024 * 1024 * 1024;
 /// Generations then have this share of their usual size.
 const TIGHT_GENERATION_SHARE: usize = 16;
 
-/// A base before anything is applied over it.
-pub(super) struct OpenBase {
-    pub base: Base,
+/// A database before anything is applied over it.
+pub(super) struct OpenDatabase {
+    pub database: Database,
     pub applied: Applied,
-    /// See [`Base::only_rows`].
+    /// See [`Database::only_rows`].
     pub only_rows: Changes,
 }
 
-impl OpenBase {
-    /// Reads the only rows of a base at `applied`.
-    pub fn new(base: Base, applied: Applied) -> Result<Self, StoreError> {
-        let only_rows = base.read_apart(Base::only_rows)?;
-        Ok(Self { base, applied, only_rows })
+impl OpenDatabase {
+    /// Reads the only rows of a database at `applied`.
+    pub fn new(database: Database, applied: Applied) -> Result<Self, StoreError> {
+        let only_rows = database.read_apart(Database::only_rows)?;
+        Ok(Self { database, applied, only_rows })
     }
 }
 
-/// The state that the users of the machine and the base writer share.
+/// The state that the users of the state store and the flusher share.
 pub(super) struct SharedState {
     current: Mutex<CurrentState>,
-    /// Notified when the overlay shrinks, or when applying ends.
-    room: Condvar,
-    overlay_max_bytes: usize,
+    /// Notified when the memtable shrinks, or when applying ends.
+    space: Condvar,
+    memtable_max_bytes: usize,
     generation_max_bytes: usize,
-    /// Set while the disk has little room.
+    /// Set while the disk has little space.
     is_tight: AtomicBool,
     /// Set before closing: long work that can be repeated gives way.
     closing: AtomicBool,
@@ -51,8 +51,8 @@ pub(super) struct SharedState {
 struct CurrentState {
     applied: Applied,
     /// `None` once closed.
-    base: Option<Base>,
-    overlay: Overlay,
+    database: Option<Database>,
+    memtable: Memtable,
     /// The digests after the last entries, the newest last.
     recent: VecDeque<Digest>,
     /// The failure that ended applying, if there was one.
@@ -62,11 +62,11 @@ struct CurrentState {
 }
 
 impl CurrentState {
-    fn new(OpenBase { base, applied, only_rows }: OpenBase) -> Self {
+    fn new(OpenDatabase { database, applied, only_rows }: OpenDatabase) -> Self {
         Self {
             applied,
-            base: Some(base),
-            overlay: Overlay::new(only_rows),
+            database: Some(database),
+            memtable: Memtable::new(only_rows),
             recent: VecDeque::new(),
             failure: None,
             suspicion: None,
@@ -75,13 +75,13 @@ impl CurrentState {
 }
 
 impl SharedState {
-    pub fn new(opened: OpenBase, overlay_max_bytes: usize, generation_max_bytes: usize) -> Self {
-        let (current, room, closing) =
+    pub fn new(opened: OpenDatabase, memtable_max_bytes: usize, generation_max_bytes: usize) -> Self {
+        let (current, space, closing) =
             (CurrentState::new(opened).into(), Condvar::new(), AtomicBool::new(false));
         Self {
             current,
-            room,
-            overlay_max_bytes,
+            space,
+            memtable_max_bytes,
             generation_max_bytes,
             is_tight: AtomicBool::new(false),
             closing,
@@ -101,24 +101,25 @@ impl SharedState {
         self.lock().applied.index()
     }
 
-    /// The state as it is now. Works after a failure of the base too: rows that can still be read are right.
+    /// The state as it is now. Works after a failure of the database too: rows that can still be read are
+    /// right.
     pub fn view(&self) -> Result<View, StoreError> {
         let state = self.lock();
-        let base = state.base.clone().ok_or(StoreError::Closed)?;
-        let (rows, epoch) = state.overlay.share();
-        Ok(View { base, position: state.applied.position, rows, _epoch: epoch })
+        let database = state.database.clone().ok_or(StoreError::Closed)?;
+        let (rows, epoch) = state.memtable.share();
+        Ok(View { database, position: state.applied.position, rows, _epoch: epoch })
     }
 
-    /// Waits until the overlay has room, and returns the applied position.
-    pub fn wait_for_room(&self) -> Result<Applied, StoreError> {
+    /// Waits until the memtable has space, and returns the applied position.
+    pub fn wait_for_space(&self) -> Result<Applied, StoreError> {
         let full = |state: &mut CurrentState| {
-            let is_open = state.failure.is_none() && state.base.is_some();
-            is_open && state.overlay.bytes() >= self.overlay_max_bytes
+            let is_open = state.failure.is_none() && state.database.is_some();
+            is_open && state.memtable.bytes() >= self.memtable_max_bytes
         };
-        let state = self.room.wait_while(self.lock(), full).unwrap_or_else(PoisonError::into_inner);
+        let state = self.space.wait_while(self.lock(), full).unwrap_or_else(PoisonError::into_inner);
         match &state.failure {
             Some(reason) => Err(StoreError::Stopped(reason.clone())),
-            None if state.base.is_none() => Err(StoreError::Closed),
+            None if state.database.is_none() => Err(StoreError::Closed),
             None => Ok(state.applied.clone()),
         }
     }
@@ -126,7 +127,7 @@ impl SharedState {
     /// Makes the whole effect of an entry visible at once. Returns whether that sealed a generation.
     pub fn commit(&self, effect: Effect) -> bool {
         let mut state = self.lock();
-        state.overlay.put(&effect.changes);
+        state.memtable.put(&effect.changes);
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();
@@ -134,15 +135,15 @@ impl SharedState {
         let digest = state.applied.digest();
         state.recent.push_back(digest);
         let share = if self.is_tight.load(Ordering::Relaxed) { TIGHT_GENERATION_SHARE } else { 1 };
-        if state.overlay.active_bytes() < self.generation_max_bytes / share {
+        if state.memtable.active_bytes() < self.generation_max_bytes / share {
             return false;
         }
         let upto = state.applied.clone();
-        state.overlay.seal(upto);
+        state.memtable.seal(upto);
         true
     }
 
-    /// Notes the room on the disk, which bounds the next generations.
+    /// Notes the space on the disk, which bounds the next generations.
     pub fn note_free_bytes(&self, free: u64) {
         self.is_tight.store(free < TIGHT_BELOW_BYTES, Ordering::Relaxed);
     }
@@ -152,63 +153,63 @@ impl SharedState {
     pub fn seal(&self) -> (Applied, u64) {
         let mut state = self.lock();
         let upto = state.applied.clone();
-        let number = state.overlay.seal(upto.clone());
+        let number = state.memtable.seal(upto.clone());
         (upto, number)
     }
 
     pub fn oldest_sealed(&self) -> Option<Arc<Generation>> {
-        self.lock().overlay.oldest()
+        self.lock().memtable.oldest()
     }
 
-    /// The number of the newest sealed generation that is not in the base yet.
+    /// The number of the newest sealed generation that is not in the database yet.
     pub fn newest_sealed(&self) -> Option<u64> {
-        self.lock().overlay.newest_sealed()
+        self.lock().memtable.newest_sealed()
     }
 
-    /// Drops the oldest generation, which is in the base now.
+    /// Drops the oldest generation, which is in the database now.
     pub fn forget_oldest(&self) {
-        self.lock().overlay.forget_oldest();
-        self.room.notify_all();
+        self.lock().memtable.forget_oldest();
+        self.space.notify_all();
     }
 
-    /// Replaces the base by its copy. Existing views go on reading the old one.
-    pub fn swap_base(&self, copy: Base) {
+    /// Replaces the database by its copy. Existing views go on reading the old one.
+    pub fn swap_database(&self, copy: Database) {
         let mut state = self.lock();
-        if state.base.is_some() {
-            state.base = Some(copy);
+        if state.database.is_some() {
+            state.database = Some(copy);
         }
     }
 
     /// Replaces the state. The receiver disconnects when no view of the old one is left.
-    pub fn replace(&self, opened: OpenBase) -> Receiver<std::convert::Infallible> {
+    pub fn replace(&self, opened: OpenDatabase) -> Receiver<std::convert::Infallible> {
         let mut state = self.lock();
         // Recent digests and suspicions belong to the old state.
         let next = CurrentState { failure: state.failure.clone(), ..CurrentState::new(opened) };
         let old = std::mem::replace(&mut *state, next);
         drop(state);
-        self.room.notify_all();
-        old.overlay.into_views()
+        self.space.notify_all();
+        old.memtable.into_views()
     }
 
     /// Ends applying after a failure, unless it has ended. The first failure counts.
     pub fn fail(&self, reason: String) {
         let mut state = self.lock();
-        if state.base.is_some() {
+        if state.database.is_some() {
             state.failure.get_or_insert(reason);
         }
         drop(state);
-        self.room.notify_all();
+        self.space.notify_all();
     }
 
     /// Ends applying and reading.
     pub fn close(&self) {
-        let base = self.lock().base.take();
-        drop(base);
-        self.room.notify_all();
+        let database = self.lock().database.take();
+        drop(database);
+        self.space.notify_all();
     }
 
     pub fn is_closed(&self) -> bool {
-        self.lock().base.is_none()
+        self.lock().database.is_none()
     }
 
     /// Announces that the state will be closed next.
@@ -226,7 +227,7 @@ impl SharedState {
         self.lock().failure.clone()
     }
 
-    /// Notes that the rows of the base are not what was written.
+    /// Notes that the rows of the database are not what was written.
     pub fn suspect(&self, why: &str) {
         self.lock().suspicion.get_or_insert_with(|| why.to_owned());
     }
@@ -245,24 +246,24 @@ impl SharedState {
         digests
     }
 
-    /// Whether the overlay has more than `percent` of its bound: applying will have to wait for the base
+    /// Whether the memtable has more than `percent` of its bound: applying will have to wait for the database
     /// soon.
-    pub fn is_overlay_over(&self, percent: usize) -> bool {
-        self.lock().overlay.bytes() > self.overlay_max_bytes / 100 * percent
+    pub fn is_memtable_over(&self, percent: usize) -> bool {
+        self.lock().memtable.bytes() > self.memtable_max_bytes / 100 * percent
     }
 
-    pub fn overlay_len(&self) -> usize {
-        self.lock().overlay.len()
+    pub fn memtable_len(&self) -> usize {
+        self.lock().memtable.len()
     }
 
-    pub fn overlay_max_bytes(&self) -> usize {
-        self.overlay_max_bytes
+    pub fn memtable_max_bytes(&self) -> usize {
+        self.memtable_max_bytes
     }
 
-    /// Bytes, rows and sealed generations in the overlay.
-    pub fn overlay_stats(&self) -> (usize, usize, usize) {
+    /// Bytes, rows and sealed generations in the memtable.
+    pub fn memtable_stats(&self) -> (usize, usize, usize) {
         let state = self.lock();
-        (state.overlay.bytes(), state.overlay.len(), state.overlay.sealed_len())
+        (state.memtable.bytes(), state.memtable.len(), state.memtable.sealed_len())
     }
 }
 
@@ -271,10 +272,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generations_are_small_while_the_disk_has_little_room() {
+    fn generations_are_small_while_the_disk_has_little_space() {
         let root = tempfile::tempdir().unwrap();
-        let base = OpenBase::new(Base::open(root.path(), 1024 * 1024).unwrap(), Applied::default()).unwrap();
-        let shared = SharedState::new(base, usize::MAX, TIGHT_GENERATION_SHARE * 1_000);
+        let database =
+            OpenDatabase::new(Database::open(root.path(), 1024 * 1024).unwrap(), Applied::default()).unwrap();
+        let shared = SharedState::new(database, usize::MAX, TIGHT_GENERATION_SHARE * 1_000);
         for (free, seals) in [(u64::MAX, false), (TIGHT_BELOW_BYTES - 1, true), (TIGHT_BELOW_BYTES, false)] {
             shared.note_free_bytes(free);
             let changes = [("key".into(), Some(vec![7; 1_000].into()))].into();

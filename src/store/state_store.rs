@@ -1,8 +1,8 @@
-//! The state machine of this node: the overlay over the base, changed by one entry after the other.
+//! The replicated state of this node: the memtable over the database, changed by one entry after the other.
 //!
 //! An entry takes effect in one step, in memory: its rows, its position and the digest. In the background,
-//! the base writer moves runs of entries to the base. So the base always stands at the end of an entry, and
-//! whatever a crash leaves of it, replaying the log from there restores the state.
+//! the flusher moves the rows of whole entries to the database. So the database always stands at the end of
+//! an entry, and whatever a crash leaves of it, replaying the log from there restores the state.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -17,13 +17,13 @@ use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::compaction::{Compaction, CompactionLimits};
 use super::database;
-use super::database_dir::BaseDir;
+use super::database_dir::DatabaseDir;
 use super::digest::Digest;
 use super::export::RowSink;
-use super::flusher::{BaseTask, BaseWriter, Done};
+use super::flusher::{Done, Flusher, FlusherTask};
 use super::format::{self, Payload};
 use super::log::Log;
-use super::rebuild::open_base;
+use super::rebuild::open_database;
 use super::scan::ScanLimits;
 use super::scrub::Scrub;
 use super::shared::SharedState;
@@ -33,41 +33,41 @@ use crate::domain::apply;
 use crate::domain::command::{Command, Reply};
 use crate::domain::records::LogPosition;
 use crate::domain::state::Table;
-use crate::metrics::{MachineMetrics, SnapshotAction};
+use crate::metrics::{SnapshotAction, StateStoreMetrics};
 use crate::mutex::lock;
 
-/// Use of the overlay, in percent, past which an entry may have to wait for the base.
+/// Use of the memtable, in percent, past which an entry may have to wait for the database.
 const APPLIES_AT_ONCE_MAX_PERCENT: usize = 50;
 /// Bytes of entries read at once when the log is applied over a replaced state.
 const REPLAY_MAX_BYTES: usize = 1024 * 1024;
 
-/// Sizes and waits of a [`Machine`]; smaller in tests.
+/// Sizes and waits of a [`StateStore`]; smaller in tests.
 #[derive(Debug, Clone)]
-pub struct MachineOptions {
+pub struct StateStoreOptions {
     /// Memory of sled's page cache, in bytes; its own default is a gigabyte. During a compaction there are
     /// two.
     pub cache_bytes: u64,
-    /// Bounds of a compaction of the base.
+    /// Bounds of a compaction of the database.
     pub compaction_limits: CompactionLimits,
-    /// How long the base writer waits for more before it drains what there is, unless writes are heavy.
+    /// How long the flusher waits for more before it drains what there is, unless writes are heavy.
     pub drain_every: Duration,
     /// Whether an entry must follow the last one without a gap. Only openraft's test suite, which applies
     /// single entries of a log, switches this off.
     pub every_entry: bool,
-    /// Memory of the overlay at which its rows go to the base, in bytes. The more there are, the more of them share
-    /// a block, and the longer a restart replays the log.
+    /// Memory of the memtable at which its rows go to the database, in bytes. The more there are, the more of
+    /// them share a block, and the longer a restart replays the log.
     pub generation_max_bytes: usize,
     /// The metrics it updates.
-    pub metrics: MachineMetrics,
-    /// Memory of the overlay, in bytes. Past it, applying waits for the base.
-    pub overlay_max_bytes: usize,
+    pub metrics: StateStoreMetrics,
+    /// Memory of the memtable, in bytes. Past it, applying waits for the database.
+    pub memtable_max_bytes: usize,
     /// Bounds of a scan for a snapshot or a report.
     pub scan_limits: ScanLimits,
-    /// How long the base writer waits for old views, before it answers [`StoreError::Busy`].
+    /// How long the flusher waits for old views, before it answers [`StoreError::Busy`].
     pub view_patience: Duration,
 }
 
-impl Default for MachineOptions {
+impl Default for StateStoreOptions {
     fn default() -> Self {
         Self {
             cache_bytes: 32 * 1024 * 1024,
@@ -75,27 +75,27 @@ impl Default for MachineOptions {
             drain_every: Duration::from_secs(1),
             every_entry: true,
             generation_max_bytes: 16 * 1024 * 1024,
-            metrics: MachineMetrics::default(),
-            overlay_max_bytes: 64 * 1024 * 1024,
+            metrics: StateStoreMetrics::default(),
+            memtable_max_bytes: 64 * 1024 * 1024,
             scan_limits: ScanLimits::default(),
             view_patience: Duration::from_secs(10),
         }
     }
 }
 
-/// Sizes of a machine.
+/// Sizes of a state store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MachineStats {
-    /// Approximate memory of the overlay, in bytes.
-    pub overlay_bytes: usize,
+pub struct StateStoreStats {
+    /// Approximate memory of the memtable, in bytes.
+    pub memtable_bytes: usize,
     /// The bound of that memory, past which applying waits.
-    pub overlay_max_bytes: usize,
-    /// Rows in the overlay.
-    pub overlay_rows: usize,
-    /// Generations of the overlay that wait for the base.
-    pub overlay_generations: usize,
-    /// Bytes of the base on disk.
-    pub base_bytes: u64,
+    pub memtable_max_bytes: usize,
+    /// Rows in the memtable.
+    pub memtable_rows: usize,
+    /// Generations of the memtable that wait for the database.
+    pub memtable_generations: usize,
+    /// Bytes of the database on disk.
+    pub database_bytes: u64,
     /// Rows of the state.
     pub rows: u64,
     /// Bytes of the keys and values of the state.
@@ -104,45 +104,45 @@ pub struct MachineStats {
 
 /// The state of this node. Clones share it.
 #[derive(Clone)]
-pub struct Machine(Arc<Handle>);
+pub struct StateStore(Arc<Handle>);
 
 struct Handle {
     /// Held while an entry is applied: one at a time.
     applying: Mutex<()>,
     every_entry: bool,
-    base_writer: Option<JoinHandle<()>>,
-    metrics: MachineMetrics,
+    flusher: Option<JoinHandle<()>>,
+    metrics: StateStoreMetrics,
     shared: Arc<SharedState>,
     snapshots: Snapshots,
-    /// Taken when dropped, which ends the base writer.
-    tasks: Option<Sender<BaseTask>>,
+    /// Taken when dropped, which ends the flusher.
+    tasks: Option<Sender<FlusherTask>>,
 }
 
-impl Machine {
-    /// Opens the state in `dir`. Blocks; after a power loss it reads the whole base.
+impl StateStore {
+    /// Opens the state in `dir`. Blocks; after a power loss it reads the whole database.
     ///
-    /// A base that is damaged, older than the newest snapshot, or at an entry that `log` does not hold is
+    /// A database that is damaged, older than the newest snapshot, or at an entry that `log` does not hold is
     /// rebuilt from that snapshot. The log is applied from there.
     ///
     /// # Errors
     /// [`StoreError::Unrecoverable`] if the log begins behind the snapshot: the state has to come from a
-    /// peer. [`StoreError::Io`], [`StoreError::Base`].
+    /// peer. [`StoreError::Io`], [`StoreError::Database`].
     pub fn open(
         dir: &Path,
-        options: &MachineOptions,
+        options: &StateStoreOptions,
         snapshots: Snapshots,
         log: &Log,
     ) -> Result<Self, StoreError> {
-        let mut base_dir = BaseDir::open(dir, options.cache_bytes)?;
-        let opened = open_base(&mut base_dir, &snapshots, log)?;
-        let base = opened.base.clone();
+        let mut database_dir = DatabaseDir::open(dir, options.cache_bytes)?;
+        let opened = open_database(&mut database_dir, &snapshots, log)?;
+        let database = opened.database.clone();
         let shared =
-            Arc::new(SharedState::new(opened, options.overlay_max_bytes, options.generation_max_bytes));
+            Arc::new(SharedState::new(opened, options.memtable_max_bytes, options.generation_max_bytes));
         let (tasks, received) = channel();
-        let base_writer = BaseWriter {
-            base,
+        let flusher = Flusher {
+            database,
             compaction: Compaction::new(options.compaction_limits),
-            dir: base_dir,
+            dir: database_dir,
             scrub: Scrub::new(),
             drain_every: options.drain_every,
             metrics: options.metrics.clone(),
@@ -152,12 +152,11 @@ impl Machine {
             snapshots: snapshots.clone(),
             view_patience: options.view_patience,
         };
-        let base_writer =
-            base_writer.start(received).map_err(StoreError::io("starting a thread for", dir))?;
+        let flusher = flusher.start(received).map_err(StoreError::io("starting a thread for", dir))?;
         Ok(Self(Arc::new(Handle {
             applying: Mutex::new(()),
             every_entry: options.every_entry,
-            base_writer: Some(base_writer),
+            flusher: Some(flusher),
             metrics: options.metrics.clone(),
             shared,
             snapshots,
@@ -215,19 +214,19 @@ impl Machine {
     }
 
     /// Whether a read waits for nothing but the disk: as far as is known, nothing is being written to the
-    /// base.
+    /// database.
     pub fn reads_at_once(&self) -> bool {
         !database::is_being_written()
     }
 
-    /// Whether an entry can be applied without waiting for more than the disk: as [`Machine::reads_at_once`],
-    /// and the overlay has room.
+    /// Whether an entry can be applied without waiting for more than the disk: as
+    /// [`StateStore::reads_at_once`], and the memtable has space.
     pub fn applies_at_once(&self) -> bool {
-        self.reads_at_once() && !self.0.shared.is_overlay_over(APPLIES_AT_ONCE_MAX_PERCENT)
+        self.reads_at_once() && !self.0.shared.is_memtable_over(APPLIES_AT_ONCE_MAX_PERCENT)
     }
 
     /// Applies the entry at `position` and returns the reply to each command. Blocks: it may read the disk,
-    /// and waits while the overlay is full.
+    /// and waits while the memtable is full.
     ///
     /// # Errors
     /// After any error this replica must stop applying; no part of the entry took effect.
@@ -241,24 +240,26 @@ impl Machine {
         if applied.is_ok() {
             self.0.metrics.apply.observe(began.elapsed());
         }
-        if let Err(error @ (StoreError::State(_) | StoreError::Base(_) | StoreError::Damaged(_))) = &applied {
+        if let Err(error @ (StoreError::State(_) | StoreError::Database(_) | StoreError::Damaged(_))) =
+            &applied
+        {
             self.distrust(error.to_string());
         }
         applied
     }
 
-    /// Ends applying. Without this, an orderly stop would vouch for a base that could not be read.
+    /// Ends applying. Without this, an orderly stop would vouch for a database that could not be read.
     fn distrust(&self, reason: String) {
         self.0.shared.fail(reason);
-        // If the base writer is gone, it has distrusted the base itself.
-        drop(self.order(|writer, _| {
-            writer.dir.distrust();
+        // If the flusher is gone, it has distrusted the database itself.
+        drop(self.order(|flusher, _| {
+            flusher.dir.distrust();
             Ok(())
         }));
     }
 
     fn apply_next(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Reply>, StoreError> {
-        let mut applied = self.0.shared.wait_for_room()?;
+        let mut applied = self.0.shared.wait_for_space()?;
         // A skipped entry would be missing from this replica for ever, and from every snapshot it writes.
         let follows = |last: LogPosition| {
             let next = last.index + 1;
@@ -283,40 +284,40 @@ impl Machine {
         let effect: Effect = transaction.finish(applied, position)?;
         if self.0.shared.commit(effect) {
             // Nobody waits for it.
-            self.order(|writer, _| writer.write_sealed(writer.shared.newest_sealed()))?;
+            self.order(|flusher, _| flusher.write_sealed(flusher.shared.newest_sealed()))?;
         }
         Ok(replies)
     }
 
-    /// Writes all that is applied by now to the base.
+    /// Writes all that is applied by now to the database.
     pub async fn drain(&self) -> Result<(), StoreError> {
-        self.ask(|writer, _| writer.drain().map(drop)).await
+        self.ask(|flusher, _| flusher.drain().map(drop)).await
     }
 
-    /// Writes a snapshot of the state as it is when the base writer gets to it; applying goes on meanwhile.
+    /// Writes a snapshot of the state as it is when the flusher gets to it; applying goes on meanwhile.
     /// Durable when this returns.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`] if the base does not hold what was written to it: then there is no snapshot.
-    /// [`StoreError::Io`], [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// [`StoreError::Damaged`] if the database does not hold what was written to it: then there is no
+    /// snapshot. [`StoreError::Io`], [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn snapshot(&self) -> Result<SnapshotFile, StoreError> {
-        self.ask(|writer, _| writer.snapshot()).await
+        self.ask(|flusher, _| flusher.snapshot()).await
     }
 
-    /// Hands the rows of `tables` to `sink`, table by table, as they are when the base writer gets to it;
+    /// Hands the rows of `tables` to `sink`, table by table, as they are when the flusher gets to it;
     /// applying goes on meanwhile. Returns the sink and the position of that state. Stops if the caller goes
     /// away.
     ///
     /// # Errors
-    /// Errors of the sink. [`StoreError::Crowded`] if the overlay fills up: no write waits for a report.
-    /// [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// Errors of the sink. [`StoreError::Crowded`] if the memtable fills up: no write waits for a report.
+    /// [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn export<S: RowSink + 'static>(
         &self,
         tables: &'static [Table],
         mut sink: S,
     ) -> Result<(S, Applied), StoreError> {
-        self.ask(move |writer, done| {
-            let upto = writer.export(tables, &mut sink, &|| done.is_closed())?;
+        self.ask(move |flusher, done| {
+            let upto = flusher.export(tables, &mut sink, &|| done.is_closed())?;
             Ok((sink, upto))
         })
         .await
@@ -327,20 +328,21 @@ impl Machine {
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged: the state is as before. [`StoreError::Io`],
-    /// [`StoreError::Base`], [`StoreError::Closed`].
+    /// [`StoreError::Database`], [`StoreError::Closed`].
     pub async fn install(&self, file: SnapshotFile) -> Result<SnapshotFile, StoreError> {
-        self.ask(|writer, _| writer.measured(SnapshotAction::Install, |writer| writer.install(file))).await
+        self.ask(|flusher, _| flusher.measured(SnapshotAction::Install, |flusher| flusher.install(file)))
+            .await
     }
 
     /// Replaces a wrong state by that of a snapshot, and applies from `log` the entries beyond it, up to
-    /// where the old state stood. Callers of [`Machine::apply`] notice only a wait. Nothing may be installed
-    /// meanwhile. Returns the new digest. Blocks.
+    /// where the old state stood. Callers of [`StateStore::apply`] notice only a wait. Nothing may be
+    /// installed meanwhile. Returns the new digest. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged or ahead of the state, or the log does not reach back
-    /// to it: the state is as before. [`StoreError::Io`], [`StoreError::Base`], [`StoreError::Closed`]. If
-    /// the log cannot be applied over the new state, this replica stops; when it opens again, it goes on from
-    /// the new state.
+    /// to it: the state is as before. [`StoreError::Io`], [`StoreError::Database`], [`StoreError::Closed`].
+    /// If the log cannot be applied over the new state, this replica stops; when it opens again, it goes on
+    /// from the new state.
     pub fn replace(&self, file: SnapshotFile, log: &Log) -> Result<Digest, StoreError> {
         let _nothing_is_applied = lock(&self.0.applying);
         let _guard = ApplyPanicGuard(self);
@@ -354,7 +356,7 @@ impl Machine {
             Some(position) if from >= purged && log.holds(position).map_err(StoreError::Log)? => {}
             _ => return refused("the log does not begin there"),
         }
-        self.order(|writer, _| writer.replace(file))?.blocking_recv().map_err(|_| StoreError::Closed)??;
+        self.order(|flusher, _| flusher.replace(file))?.blocking_recv().map_err(|_| StoreError::Closed)??;
         let replayed = self.replay(upto, log);
         if let Err(error) = &replayed {
             // Going on from here would leave a gap in the applied entries.
@@ -381,30 +383,30 @@ impl Machine {
         }
     }
 
-    /// Reads all rows again and compares them with the digest. Slow; the base is not written meanwhile.
+    /// Reads all rows again and compares them with the digest. Slow; the database is not written meanwhile.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if they differ: this replica stops applying, and is rebuilt when it opens
-    /// again. [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// again. [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn scrub(&self) -> Result<Digest, StoreError> {
-        self.ask(|writer, _| writer.compare().map(|upto| upto.digest())).await
+        self.ask(|flusher, _| flusher.compare().map(|upto| upto.digest())).await
     }
 
-    /// Writes everything to the base, syncs it and releases the directory. Whatever is missing after a crash,
-    /// or after simply dropping the machine, is replayed from the log at the next start.
+    /// Writes everything to the database, syncs it and releases the directory. Whatever is missing after a
+    /// crash, or after simply dropping the state store, is replayed from the log at the next start.
     ///
     /// # Errors
-    /// [`StoreError::Stopped`] if it failed before: the next start reads the base through.
-    /// [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Io`].
+    /// [`StoreError::Stopped`] if it failed before: the next start reads the database through.
+    /// [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Io`].
     pub async fn close(&self) -> Result<(), StoreError> {
         self.0.shared.begin_closing();
         let (done, answer) = oneshot::channel();
-        if self.send(BaseTask::Close(done)).is_ok()
+        if self.send(FlusherTask::Close(done)).is_ok()
             && let Ok(closed) = answer.await
         {
             return closed;
         }
-        // The base writer is gone: it was closed before, or it panicked.
+        // The flusher is gone: it was closed before, or it panicked.
         match self.0.shared.failure() {
             Some(reason) => Err(StoreError::Stopped(reason)),
             None if self.0.shared.is_closed() => Ok(()),
@@ -412,58 +414,58 @@ impl Machine {
         }
     }
 
-    /// Whether the machine is being closed, or was.
+    /// Whether the state store is being closed, or was.
     pub fn is_closing(&self) -> bool {
         self.0.shared.is_closing()
     }
 
-    /// Its sizes. Looks at the files of the base: not for every request.
-    pub fn stats(&self) -> Result<MachineStats, StoreError> {
-        let (overlay_bytes, overlay_rows, overlay_generations) = self.0.shared.overlay_stats();
+    /// Its sizes. Looks at the files of the database: not for every request.
+    pub fn stats(&self) -> Result<StateStoreStats, StoreError> {
+        let (memtable_bytes, memtable_rows, memtable_generations) = self.0.shared.memtable_stats();
         let applied = self.applied();
-        let base_bytes = self.view()?.base.bytes_on_disk()?;
-        Ok(MachineStats {
-            overlay_bytes,
-            overlay_max_bytes: self.0.shared.overlay_max_bytes(),
-            overlay_rows,
-            overlay_generations,
-            base_bytes,
+        let database_bytes = self.view()?.database.bytes_on_disk()?;
+        Ok(StateStoreStats {
+            memtable_bytes,
+            memtable_max_bytes: self.0.shared.memtable_max_bytes(),
+            memtable_rows,
+            memtable_generations,
+            database_bytes,
             rows: applied.rows,
             row_bytes: applied.bytes,
         })
     }
 
-    fn send(&self, task: BaseTask) -> Result<(), StoreError> {
+    fn send(&self, task: FlusherTask) -> Result<(), StoreError> {
         let tasks = self.0.tasks.as_ref().ok_or(StoreError::Closed)?;
         tasks.send(task).map_err(|_| StoreError::Closed)
     }
 
-    /// Gives the base writer a task. The receiver gets its result.
+    /// Gives the flusher a task. The receiver gets its result.
     fn order<T: Send + 'static>(
         &self,
-        task: impl FnOnce(&mut BaseWriter, &Done<T>) -> Result<T, StoreError> + Send + 'static,
+        task: impl FnOnce(&mut Flusher, &Done<T>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<oneshot::Receiver<Result<T, StoreError>>, StoreError> {
         let (done, answer) = oneshot::channel();
-        self.send(BaseTask::Job(Box::new(move |writer| {
-            let result = task(writer, &done);
-            writer.note_failure(&result);
+        self.send(FlusherTask::Job(Box::new(move |flusher| {
+            let result = task(flusher, &done);
+            flusher.note_failure(&result);
             // The caller may have gone away.
             drop(done.send(result));
         })))?;
         Ok(answer)
     }
 
-    /// Gives the base writer a task, and waits for its result.
+    /// Gives the flusher a task, and waits for its result.
     async fn ask<T: Send + 'static>(
         &self,
-        task: impl FnOnce(&mut BaseWriter, &Done<T>) -> Result<T, StoreError> + Send + 'static,
+        task: impl FnOnce(&mut Flusher, &Done<T>) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         self.order(task)?.await.map_err(|_| StoreError::Closed)?
     }
 }
 
 /// Ends applying if it panics, as sled may over damaged files.
-struct ApplyPanicGuard<'a>(&'a Machine);
+struct ApplyPanicGuard<'a>(&'a StateStore);
 
 impl Drop for ApplyPanicGuard<'_> {
     fn drop(&mut self) {
@@ -477,9 +479,9 @@ impl Drop for Handle {
     fn drop(&mut self) {
         self.tasks = None;
         self.shared.begin_closing();
-        if let Some(base_writer) = self.base_writer.take() {
+        if let Some(flusher) = self.flusher.take() {
             // It finishes its task. A panic was reported by then.
-            drop(base_writer.join());
+            drop(flusher.join());
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The changes of a run of entries, in one ordered map that keeps every version of a row. A reader names the number
-//! of entries that it may see, so nothing is copied for it.
+//! The changes of consecutive entries, in one ordered map that keeps every version of a row. A reader names
+//! the number of entries that it may see, so nothing is copied for it.
 //!
 //! The rows of an entry share one buffer, and short keys lie in the map itself. So there is little to free when the
 //! whole is dropped.

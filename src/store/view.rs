@@ -9,20 +9,20 @@ use bytes::Bytes;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::database::Base;
+use super::database::Database;
 use super::format;
-use super::memtable::{Changes, Epoch, OverlayRows, RowChange};
+use super::memtable::{Changes, Epoch, MemtableRows, RowChange};
 use crate::domain::records::LogPosition;
 use crate::domain::state::{Row, Rows, State, StateError};
 
 /// The state after one entry, however much is applied meanwhile. Cheap to make. Drop it soon, because no
-/// write reaches the base while it lives: use it within a request, not while a report is sent (which reads a
-/// [`spool`](super::spool)).
+/// write reaches the database while it lives: use it within a request, not while a report is sent (which
+/// reads a [`spool`](super::spool)).
 #[derive(Clone)]
 pub struct View {
-    pub(super) base: Base,
+    pub(super) database: Database,
     pub(super) position: Option<LogPosition>,
-    pub(super) rows: Arc<OverlayRows>,
+    pub(super) rows: Arc<MemtableRows>,
     pub(super) _epoch: Epoch,
 }
 
@@ -32,25 +32,29 @@ impl View {
         self.position
     }
 
-    /// The value under the key of a row, from the overlay or else from the base.
+    /// The value under the key of a row, from the memtable or else from the database.
     fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.rows.get(key) {
             Some(change) => Ok(change),
-            None => self.base.get(key),
+            None => self.database.get(key),
         }
     }
 
-    /// At most `limit` values whose keys are in `range`. `changes` mask the overlay, which masks the base.
+    /// At most `limit` values whose keys are in `range`. `changes` mask the memtable, which masks the
+    /// database.
     fn values(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
         let bounds = || (range.lower.as_ref().map(Vec::as_slice), Bound::Excluded(range.end.as_slice()));
         let mut changed = changes.range::<[u8], _>(bounds()).peekable();
         let mut overlaid = self.rows.first(bounds());
-        let in_base = || self.base.range((range.lower.clone(), Bound::Excluded(range.end.clone())));
-        let mut resting =
-            (!self.base.filter.lacks_prefix(&range.prefix)).then(in_base).into_iter().flatten().peekable();
+        let in_database = || self.database.range((range.lower.clone(), Bound::Excluded(range.end.clone())));
+        let mut resting = (!self.database.filter.lacks_prefix(&range.prefix))
+            .then(in_database)
+            .into_iter()
+            .flatten()
+            .peekable();
         let mut values = Vec::new();
         while values.len() < limit {
-            let base_key = match resting.peek() {
+            let database_key = match resting.peek() {
                 Some(Ok((key, _))) => Some(key.clone()),
                 Some(Err(_)) => return resting.next().transpose().map(|_| values),
                 None => None,
@@ -58,7 +62,7 @@ impl View {
             let keys = [
                 changed.peek().map(|(key, _)| *key),
                 overlaid.as_ref().map(|(key, _)| key),
-                base_key.as_ref(),
+                database_key.as_ref(),
             ];
             let Some(key) = keys.into_iter().flatten().min().cloned() else { break };
             let change = changed.next_if(|(at, _)| **at == key).map(|(_, change)| change.clone());
@@ -173,7 +177,7 @@ impl Transaction {
                 }
             };
             applied.change(key, before.as_deref(), after.as_deref());
-            // An unchanged row needs no place in the overlay.
+            // An unchanged row needs no place in the memtable.
             before != *after
         });
         if let Some(error) = failure {
@@ -233,16 +237,16 @@ mod tests {
     use super::*;
     use crate::domain::ids::Timestamp;
     use crate::domain::records::DepartedNode;
-    use crate::store::shared::{OpenBase, SharedState};
+    use crate::store::shared::{OpenDatabase, SharedState};
 
     fn departed(id: u64, at: u64) -> DepartedNode {
         DepartedNode { id, at: Timestamp(at) }
     }
 
-    /// Applies `write` to a base with rows 1 and 2, and returns whether the digest matches the rows.
+    /// Applies `write` to a database with rows 1 and 2, and returns whether the digest matches the rows.
     fn sums_up(write: impl FnOnce(&mut Transaction)) -> bool {
         let root = tempfile::tempdir().unwrap();
-        let base = Base::open(&root.path().join("1"), 1024 * 1024).unwrap();
+        let database = Database::open(&root.path().join("1"), 1024 * 1024).unwrap();
         let mut resting = Applied::default();
         let rows: Changes = [1, 2]
             .map(|id| departed(id, 7))
@@ -251,14 +255,17 @@ mod tests {
         for (key, value) in &rows {
             resting.change(key, None, value.as_deref());
         }
-        base.write(&rows, &resting).unwrap();
-        let shared =
-            SharedState::new(OpenBase::new(base.clone(), resting.clone()).unwrap(), usize::MAX, usize::MAX);
+        database.write(&rows, &resting).unwrap();
+        let shared = SharedState::new(
+            OpenDatabase::new(database.clone(), resting.clone()).unwrap(),
+            usize::MAX,
+            usize::MAX,
+        );
         let mut transaction = Transaction::over(shared.view().unwrap());
         write(&mut transaction);
         let effect = transaction.finish(resting, LogPosition { term: 1, index: 1 }).unwrap();
-        base.write(&effect.changes, &effect.applied).unwrap();
-        effect.applied.describes(&base.recount().unwrap())
+        database.write(&effect.changes, &effect.applied).unwrap();
+        effect.applied.describes(&database.recount().unwrap())
     }
 
     #[test]

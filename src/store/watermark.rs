@@ -1,18 +1,20 @@
-//! The mark of this node: the term of its last vote, and the end of its log. Kept beside the log, not in it.
+//! The watermark: the term of this node's last vote, and the end of its log. It is stored beside the log.
 //!
 //! A voter that forgets what it acknowledged can lose it for the cluster: it elects a leader without the
 //! entry, or becomes one. A log that was lost, cut short or restored from an older copy does not show it. But
-//! it falls short of the mark, and then the node is in doubt (see
-//! [`raft::disk_loss::doubt`](crate::raft::disk_loss::doubt)).
+//! it falls short of the watermark, and then the node is recovering (see
+//! [`raft::disk_loss::recovering`](crate::raft::disk_loss::recovering)).
 //!
-//! - *No false alarm.* The mark is raised after the vote or entry is on the disk, and lowered, durably,
+//! - *No false alarm.* The watermark is raised after the vote or entry is on the disk, and lowered, durably,
 //!   before entries are removed. So neither a crash nor a power loss leaves a log that falls short of it.
 //! - *Cost.* 40 bytes are written in place beside each sync of the log, and not synced themselves. After a
-//!   power loss the mark may be older, and detect less.
-//! - *Copies.* A copied mark counts for nothing, because it may have been copied at another moment than the
-//!   log: nodes restored from copies start normally. The file is recognised by its inode and creation time.
-//! - *Releases.* A release that does not know the file leaves an outdated mark. Marks are compared by the
-//!   term first, so an outdated mark raises no alarm when entries of a later term have replaced others.
+//!   power loss the watermark may be older, and detect less.
+//! - *Copies.* A copied watermark counts for nothing, because it may have been copied at another moment than
+//!   the log: nodes restored from copies start normally. The file is recognised by its inode and creation
+//!   time.
+//! - *Releases.* A release that does not know the file leaves an outdated watermark. Watermarks are compared
+//!   by the term first, so an outdated watermark raises no alarm when entries of a later term have replaced
+//!   others.
 
 use std::fmt;
 use std::fs::{File, Metadata, OpenOptions};
@@ -38,26 +40,26 @@ const SLOT_BYTES: usize = FIELDS * 8 + SUM_BYTES;
 
 /// How far a log goes. Compared by the term first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Mark {
+pub struct LogWatermark {
     /// The term of the last vote.
     pub term: u64,
     /// The index of the last entry.
     pub index: u64,
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for LogWatermark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "entry {} and a vote of term {}", self.index, self.term)
     }
 }
 
-/// A log that falls short of its mark.
+/// A log that falls short of its watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortfall {
-    /// The mark.
-    pub promised: Mark,
+    /// The watermark. The name of the field is stored in the note.
+    pub promised: LogWatermark,
     /// How far the log goes.
-    pub found: Mark,
+    pub found: LogWatermark,
     /// Whether the node has followed a leader since. Then it may have acknowledged entries into this log, and
     /// no other log that is put in its place has them all.
     pub has_followed: bool,
@@ -70,7 +72,7 @@ pub struct Shortfall {
 impl Shortfall {
     /// Whether a log that goes up to `found` ends the shortfall, for example because the right disk is
     /// mounted now.
-    pub fn is_over_with(&self, found: Mark) -> bool {
+    pub fn is_over_with(&self, found: LogWatermark) -> bool {
         !self.has_followed && found.term > 0 && found >= self.promised
     }
 }
@@ -83,7 +85,7 @@ impl fmt::Display for Shortfall {
                 "the cluster went on without entries that this node had, which it keeps for salvage",
             );
         }
-        if *promised == Mark::default() {
+        if *promised == LogWatermark::default() {
             return f.write_str("its log was lost, or cut short");
         }
         write!(f, "its log goes up to {found}, and it had acknowledged more, up to {promised}")
@@ -92,43 +94,44 @@ impl fmt::Display for Shortfall {
 
 impl NoteValue for Shortfall {
     const UNREADABLE: Self = Self {
-        promised: Mark { term: 0, index: 0 },
-        found: Mark { term: 0, index: 0 },
+        promised: LogWatermark { term: 0, index: 0 },
+        found: LogWatermark { term: 0, index: 0 },
         has_followed: true,
         is_forked: false,
     };
 }
 
-/// The note that this node is in doubt. It stays until the node has caught up with all that it may have lost.
-pub type DoubtNote = Note<Shortfall>;
+/// The note that this node is recovering. It stays until the node has caught up with all that it may have
+/// lost.
+pub type RecoveringNote = Note<Shortfall>;
 
-/// The mark, in a file and in memory.
+/// The watermark, in a file and in memory.
 #[derive(Debug)]
-pub struct Promises {
+pub struct WatermarkFile {
     file: File,
     /// Distinguishes the file from a copy.
     identity: u64,
     path: PathBuf,
-    last: Mutex<MarkSlot>,
+    last: Mutex<Slot>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct MarkSlot {
+struct Slot {
     /// Counts writes: the slot with the higher number is valid.
     turn: u64,
-    mark: Mark,
+    watermark: LogWatermark,
     /// A failed write was logged since the last success.
     failure_is_logged: bool,
 }
 
-impl Promises {
-    /// Opens the file at `path`, or makes one with an empty mark.
+impl WatermarkFile {
+    /// Opens the file at `path`, or makes one with an empty watermark.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
         let open = || {
             let mut options = OpenOptions::new();
             let file = options.create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
             let identity = identity(&file.metadata()?);
-            let mut last = MarkSlot::default();
+            let mut last = Slot::default();
             for offset in SLOT_OFFSETS {
                 let slot = read(&file, offset, identity)?.filter(|slot| slot.turn > last.turn);
                 last = slot.unwrap_or(last);
@@ -138,45 +141,51 @@ impl Promises {
         open().map_err(StoreError::io("opening", path))
     }
 
-    /// The mark.
-    pub fn mark(&self) -> Mark {
-        self.last().mark
+    /// The watermark.
+    pub fn watermark(&self) -> LogWatermark {
+        self.last().watermark
     }
 
-    /// Raises the mark after a vote of `term` is on the disk.
+    #[deprecated(note = "use `watermark`")]
+    #[doc(hidden)]
+    pub fn mark(&self) -> LogWatermark {
+        self.watermark()
+    }
+
+    /// Raises the watermark after a vote of `term` is on the disk.
     pub(super) fn voted(&self, term: u64) {
-        self.raise(|mark| mark.term = mark.term.max(term));
+        self.raise(|watermark| watermark.term = watermark.term.max(term));
     }
 
-    /// Raises the mark after the log is on the disk up to `index`.
+    /// Raises the watermark after the log is on the disk up to `index`.
     pub(super) fn reached(&self, index: u64) {
-        self.raise(|mark| mark.index = mark.index.max(index));
+        self.raise(|watermark| watermark.index = watermark.index.max(index));
     }
 
-    /// Lowers the mark before the log is cut to end at `index`. Durable when this returns.
+    /// Lowers the watermark before the log is cut to end at `index`. Durable when this returns.
     ///
     /// # Errors
-    /// The mark cannot be written: then nothing may be removed from the log.
+    /// The watermark cannot be written: then nothing may be removed from the log.
     pub(super) fn lower(&self, index: u64) -> io::Result<()> {
-        let mark = self.mark();
-        if mark.index > index { self.set(Mark { index, ..mark }) } else { Ok(()) }
+        let watermark = self.watermark();
+        if watermark.index > index { self.set(LogWatermark { index, ..watermark }) } else { Ok(()) }
     }
 
-    /// Replaces the mark. Durable when this returns.
-    pub fn set(&self, mark: Mark) -> io::Result<()> {
-        self.write(&mut self.last(), mark)?;
+    /// Replaces the watermark. Durable when this returns.
+    pub fn set(&self, watermark: LogWatermark) -> io::Result<()> {
+        self.write(&mut self.last(), watermark)?;
         self.file.sync_data()
     }
 
-    fn raise(&self, change: impl FnOnce(&mut Mark)) {
+    fn raise(&self, change: impl FnOnce(&mut LogWatermark)) {
         let mut last = self.last();
-        let mut mark = last.mark;
-        change(&mut mark);
-        if mark == last.mark {
+        let mut watermark = last.watermark;
+        change(&mut watermark);
+        if watermark == last.watermark {
             return;
         }
-        // The log is as good without a mark.
-        if let Err(error) = self.write(&mut last, mark)
+        // The log is as good without a watermark.
+        if let Err(error) = self.write(&mut last, watermark)
             && !std::mem::replace(&mut last.failure_is_logged, true)
         {
             let path = self.path.display();
@@ -184,15 +193,15 @@ impl Promises {
         }
     }
 
-    fn write(&self, last: &mut MarkSlot, mark: Mark) -> io::Result<()> {
+    fn write(&self, last: &mut Slot, watermark: LogWatermark) -> io::Result<()> {
         let turn = last.turn + 1;
-        let slot = encode([turn, mark.term, mark.index, self.identity]);
+        let slot = encode([turn, watermark.term, watermark.index, self.identity]);
         self.file.write_all_at(&slot, SLOT_OFFSETS[usize::from(turn % 2 == 1)])?;
-        *last = MarkSlot { turn, mark, failure_is_logged: false };
+        *last = Slot { turn, watermark, failure_is_logged: false };
         Ok(())
     }
 
-    fn last(&self) -> MutexGuard<'_, MarkSlot> {
+    fn last(&self) -> MutexGuard<'_, Slot> {
         lock(&self.last)
     }
 }
@@ -216,7 +225,7 @@ fn identity(file: &Metadata) -> u64 {
 }
 
 /// The slot at `offset`, if it is whole and was written to the file with this identity.
-fn read(file: &File, offset: u64, identity: u64) -> io::Result<Option<MarkSlot>> {
+fn read(file: &File, offset: u64, identity: u64) -> io::Result<Option<Slot>> {
     let mut slot = [0; SLOT_BYTES];
     match file.read_exact_at(&mut slot, offset) {
         Ok(()) => {}
@@ -229,7 +238,7 @@ fn read(file: &File, offset: u64, identity: u64) -> io::Result<Option<MarkSlot>>
     }
     let [turn, term, index, written_to] = fields;
     let is_sound = slot == encode(fields) && written_to == identity;
-    Ok(is_sound.then_some(MarkSlot { turn, mark: Mark { term, index }, failure_is_logged: false }))
+    Ok(is_sound.then_some(Slot { turn, watermark: LogWatermark { term, index }, failure_is_logged: false }))
 }
 
 #[cfg(test)]
@@ -238,51 +247,51 @@ mod tests {
 
     use super::*;
 
-    const PROMISED: Mark = Mark { term: 7, index: 100 };
+    const WATERMARK: LogWatermark = LogWatermark { term: 7, index: 100 };
 
-    fn promised(path: &Path) -> Promises {
-        let promises = Promises::open(path).unwrap();
-        promises.voted(PROMISED.term);
-        promises.reached(PROMISED.index);
-        promises
+    fn raised(path: &Path) -> WatermarkFile {
+        let watermark_file = WatermarkFile::open(path).unwrap();
+        watermark_file.voted(WATERMARK.term);
+        watermark_file.reached(WATERMARK.index);
+        watermark_file
     }
 
     #[test]
-    fn what_was_promised_is_known_after_a_restart_and_only_what_is_lowered_is_less() {
+    fn the_watermark_survives_a_restart_and_falls_only_when_it_is_lowered() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("promises");
-        let promises = promised(&path);
-        promises.voted(6);
-        promises.reached(99);
-        assert_eq!(promises.mark(), PROMISED);
-        drop(promises);
-        let promises = Promises::open(&path).unwrap();
-        assert_eq!(promises.mark(), PROMISED);
-        promises.lower(101).unwrap();
-        assert_eq!(promises.mark(), PROMISED);
-        promises.lower(90).unwrap();
-        assert_eq!(Promises::open(&path).unwrap().mark(), Mark { term: 7, index: 90 });
+        let watermark_file = raised(&path);
+        watermark_file.voted(6);
+        watermark_file.reached(99);
+        assert_eq!(watermark_file.watermark(), WATERMARK);
+        drop(watermark_file);
+        let watermark_file = WatermarkFile::open(&path).unwrap();
+        assert_eq!(watermark_file.watermark(), WATERMARK);
+        watermark_file.lower(101).unwrap();
+        assert_eq!(watermark_file.watermark(), WATERMARK);
+        watermark_file.lower(90).unwrap();
+        assert_eq!(WatermarkFile::open(&path).unwrap().watermark(), LogWatermark { term: 7, index: 90 });
     }
 
     #[test]
     fn a_slot_that_was_cut_off_leaves_the_one_before_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("promises");
-        let promises = promised(&path);
-        promises.reached(101);
-        let newest = SLOT_OFFSETS[usize::from(promises.last().turn % 2 == 1)];
-        promises.file.write_all_at(&[0xff; 16], newest).unwrap();
-        assert_eq!(Promises::open(&path).unwrap().mark(), PROMISED);
+        let watermark_file = raised(&path);
+        watermark_file.reached(101);
+        let newest = SLOT_OFFSETS[usize::from(watermark_file.last().turn % 2 == 1)];
+        watermark_file.file.write_all_at(&[0xff; 16], newest).unwrap();
+        assert_eq!(WatermarkFile::open(&path).unwrap().watermark(), WATERMARK);
     }
 
     #[test]
     fn a_copy_says_nothing_and_one_that_was_moved_does() {
         let dir = tempfile::tempdir().unwrap();
         let [path, copy, moved] = ["promises", "copy", "moved"].map(|name| dir.path().join(name));
-        drop(promised(&path));
+        drop(raised(&path));
         fs::copy(&path, &copy).unwrap();
-        assert_eq!(Promises::open(&copy).unwrap().mark(), Mark::default());
+        assert_eq!(WatermarkFile::open(&copy).unwrap().watermark(), LogWatermark::default());
         fs::rename(&path, &moved).unwrap();
-        assert_eq!(Promises::open(&moved).unwrap().mark(), PROMISED);
+        assert_eq!(WatermarkFile::open(&moved).unwrap().watermark(), WATERMARK);
     }
 }

@@ -11,9 +11,9 @@ use super::calendar;
 use crate::domain::ids::{ClusterName, Identity, Invalid, NodeId};
 use crate::error::causes;
 
-/// A failure of this room. The other side is at fault in [`TlsError::Peer`], [`TlsError::NoPeerCertificate`]
-/// and [`TlsError::HandshakeTimeout`]. In [`TlsError::RefusedByPeer`] it blames our certificate. In all
-/// others our own files are at fault.
+/// A failure of this module. The other side is at fault in [`TlsError::Peer`],
+/// [`TlsError::NoPeerCertificate`] and [`TlsError::HandshakeTimeout`]. In [`TlsError::RefusedByPeer`] it
+/// blames our certificate. In all others our own files are at fault.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe them")]

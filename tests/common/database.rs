@@ -9,9 +9,9 @@ use strongroom::store::block::{Block, Packer};
 pub type RowsOfBlock = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// An open base.
-pub struct StoppedBase(sled::Db);
+pub struct StoppedDatabase(sled::Db);
 
-impl StoppedBase {
+impl StoppedDatabase {
     /// Opens the database at `path`, which no process has open.
     pub fn open(path: &Path) -> Self {
         Self(sled::open(path).expect("the base of a stopped node"))

@@ -51,7 +51,7 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     let data = DataDir::open_or_create(data(test, node)).expect("the node is stopped");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
-    let (mut records, view) = (Vec::<AuditRecord>::new(), storage.machine.view().expect("a view"));
+    let (mut records, view) = (Vec::<AuditRecord>::new(), storage.state_store.view().expect("a view"));
     let heads = lookup::heads(&view).expect("read");
     while let page = lookup::audit(&view, records.len() as u64, AUDIT_PAGE_MAX).expect("the trail")
         && !page.is_empty()

@@ -103,7 +103,7 @@ fn a_snapshot_is_taken_only_as_it_was_written() {
         let mut node = Node::begin(dir.path(), support::small()).await;
         node.escrow(0, 6).await;
         node.apply(&sample::reveal(node.next, 3)).await;
-        let file = node.storage.machine.snapshot().await.unwrap();
+        let file = node.storage.state_store.snapshot().await.unwrap();
         fs::read(file.path()).unwrap()
     });
     let folder = scratch();

@@ -428,7 +428,7 @@ async fn the_base_of_a_node_killed_under_load_is_a_replay_of_its_log() {
 async fn assert_base_is_a_replay(data: &Path) -> u64 {
     let data = DataDir::open_or_create(data).expect("nobody has it open");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("it opens");
-    let applied = storage.machine.applied();
+    let applied = storage.state_store.applied();
     let mut replay = Memory::new();
     let entries = storage.log.read(0, applied.index() + 1, usize::MAX).await.expect("read");
     assert_eq!(entries.len() as u64, applied.index() + 1, "nothing of the log is purged");
@@ -439,7 +439,7 @@ async fn assert_base_is_a_replay(data: &Path) -> u64 {
             }
         }
     }
-    let view = storage.machine.view().expect("it is open");
+    let view = storage.state_store.view().expect("it is open");
     assert_eq!(rows::differ(&view, &replay, applied.rows), None);
     applied.index()
 }

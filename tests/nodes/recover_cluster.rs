@@ -138,7 +138,7 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
     let (cluster, records, heads) = {
-        let view = storage.machine.view().expect("a view");
+        let view = storage.state_store.view().expect("a view");
         let records = lookup::audit(&view, 0, usize::MAX).expect("the trail");
         let cluster = lookup::cluster(&view).expect("read").expect("a cluster").id;
         (cluster, records, lookup::heads(&view).expect("read"))

@@ -20,13 +20,13 @@ fn log_of(test: &TestCluster, node: NodeId) -> PathBuf {
     test.cluster.layout().node(node).expect("a node").data_path().join("log")
 }
 
-fn is_in_doubt(status: &StatusResponse, node: NodeId) -> bool {
+fn is_recovering(status: &StatusResponse, node: NodeId) -> bool {
     status.nodes.iter().any(|one| one.id == node && !one.doubt.is_empty())
 }
 
 /// Every node has every key, and none is in doubt.
 async fn assert_whole(test: &TestCluster, kept: &[Kept]) {
-    let whole = |status: &StatusResponse| !ALL.iter().any(|node| is_in_doubt(status, *node));
+    let whole = |status: &StatusResponse| !ALL.iter().any(|node| is_recovering(status, *node));
     test.cluster.wait_for("an end of the doubt", SOON, &ALL, whole).await.expect("it has all again");
     let status = test.cluster.wait_settled(&ALL).await.expect("all have the same");
     assert_eq!(status.failure_tolerance, 1);
@@ -53,7 +53,7 @@ async fn a_voter_that_lost_its_log_elects_nobody_who_lacks_what_it_acknowledged(
     test.cluster.start(lagging).await.expect("it starts");
     tokio::time::sleep(SOME_ELECTIONS).await;
     let status = test.client("operator", &[forgetful]).status().await.expect("it answers");
-    assert!(status.leader.is_none() && is_in_doubt(&status, forgetful), "{status:?}");
+    assert!(status.leader.is_none() && is_recovering(&status, forgetful), "{status:?}");
     assert_eq!(status.health, "no-quorum");
     // What it had applied is still there to be shown.
     assert_all_held(&test, forgetful, &kept).await;

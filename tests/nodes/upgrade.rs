@@ -101,7 +101,7 @@ impl Stopped {
         let data = test.cluster.layout().node(1).expect("a node").data_path();
         let stopped = Self { test, acknowledged, data };
         let storage = stopped.storage().await;
-        storage.machine.snapshot().await.expect("a snapshot");
+        storage.state_store.snapshot().await.expect("a snapshot");
         storage.close().await.expect("closed");
         stopped
     }

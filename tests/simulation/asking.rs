@@ -83,7 +83,7 @@ impl World {
     /// Looks a key up in the replica of node `at` as it is.
     pub fn local_read(self: &Arc<Self>, at: NodeId, key: KeyId) -> Option<Seen> {
         let storage = self.life_of(at)?.storage().ok()?;
-        let view = storage.machine.view().expect("it is open");
+        let view = storage.state_store.view().expect("it is open");
         let key = lookup::key(&view, key).expect("read");
         Some(Seen { index: view.position().map_or(0, |position| position.index), key })
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use openraft::EntryPayload;
 use strongroom::raft::types::{LogId, Vote};
-use strongroom::store::watermark::Mark;
+use strongroom::store::watermark::LogWatermark;
 
 use crate::ledger::Halves;
 use crate::types::Entry;
@@ -38,9 +38,9 @@ impl Content {
     }
 
     /// How far it goes, as the product promises it.
-    pub fn mark(&self) -> Mark {
+    pub fn watermark(&self) -> LogWatermark {
         let term = self.vote.map_or(0, |vote| vote.leader_id.term);
-        Mark { term, index: self.last().map_or(0, |last| last.index) }
+        LogWatermark { term, index: self.last().map_or(0, |last| last.index) }
     }
 
     /// Whether this very entry is here, or was purged.
@@ -92,7 +92,7 @@ pub struct Disk {
     /// How many writes are durable.
     synced: u64,
     /// What was durable before the disk lost a part of it.
-    promised: Option<Mark>,
+    promised: Option<LogWatermark>,
 }
 
 impl Disk {
@@ -102,8 +102,8 @@ impl Disk {
     }
 
     /// What is durable, and how much was acknowledged.
-    pub fn left(&self) -> (Content, Mark) {
-        (self.durable.clone(), self.promised.unwrap_or_else(|| self.durable.mark()))
+    pub fn left(&self) -> (Content, LogWatermark) {
+        (self.durable.clone(), self.promised.unwrap_or_else(|| self.durable.watermark()))
     }
 
     /// Whether it has this very entry, or had it before it lost a part.
@@ -114,7 +114,7 @@ impl Disk {
 
     /// Whether it has all that was acknowledged.
     pub fn is_whole(&self) -> bool {
-        self.promised.is_none_or(|promised| promised <= self.durable.mark())
+        self.promised.is_none_or(|promised| promised <= self.durable.watermark())
     }
 
     /// Loses a part of what is durable, of a node that is down.

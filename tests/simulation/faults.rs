@@ -9,7 +9,7 @@ use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
 
 use crate::clients::Clients;
-use crate::host::{Base, Host};
+use crate::host::{DatabaseFate, Host};
 use crate::links::Links;
 use crate::members;
 use crate::mutation::Mutation;
@@ -123,8 +123,8 @@ pub fn crash(world: &Arc<World>, host: &Arc<Host>) {
     let unsynced = host.disk().unsynced();
     // As likely none of it as some.
     let kept = if world.draw(2) == 0 { 0 } else { world.draw(unsynced + 1) };
-    let base = if world.draw(4) == 0 { Base::Lost } else { Base::Kept };
-    host.crash(world, kept, base);
+    let fate = if world.draw(4) == 0 { DatabaseFate::Lost } else { DatabaseFate::Kept };
+    host.crash(world, kept, fate);
     if world.is_mutated(Mutation::WipedVoterReturns) && world.draw(2) == 0 {
         host.wipe();
     }
@@ -135,7 +135,7 @@ pub fn crash(world: &Arc<World>, host: &Arc<Host>) {
 fn lose_some(world: &Arc<World>) {
     if let Some(host) = victim(world).filter(|_| world.is_whole()) {
         let written = host.disk().unsynced();
-        host.crash(world, written, Base::Kept);
+        host.crash(world, written, DatabaseFate::Kept);
         host.lose(world);
         start_later(world, &host);
     }
@@ -160,7 +160,7 @@ pub async fn snapshot(world: &Arc<World>) {
 fn drain(world: &Arc<World>) {
     let storage = victim(world).and_then(|host| host.life(world)?.storage().ok());
     if let Some(storage) = storage {
-        world.outside(storage.machine.drain()).expect("it drains");
+        world.outside(storage.state_store.drain()).expect("it drains");
     }
 }
 

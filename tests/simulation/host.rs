@@ -13,7 +13,7 @@ use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role, Timestamp};
 use strongroom::metrics::Metrics;
 use strongroom::raft::NodeOptions;
-use strongroom::raft::disk_loss::recovering::Trust;
+use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::raft::storage::Storage;
 use strongroom::raft::types::Member;
 use strongroom::store::directory::DataDir;
@@ -50,7 +50,7 @@ struct Running {
     /// What it has open; `None` while the node is down.
     opened: Option<(Storage, DataDir)>,
     raft: Option<Raft>,
-    trust: Trust,
+    voting_state: VotingState,
     /// It has heard of a leader since it started, or taken a new term.
     has_new_term: bool,
 }
@@ -97,17 +97,17 @@ impl Life {
     }
 
     /// What it may do.
-    pub fn trust(&self) -> Trust {
+    pub fn voting_state(&self) -> VotingState {
         let running = self.host.running();
-        if running.life == self.number { running.trust } else { Trust::None }
+        if running.life == self.number { running.voting_state } else { VotingState::None }
     }
 
-    pub fn set_trust(&self, trust: Trust) {
+    pub fn set_voting_state(&self, voting_state: VotingState) {
         let mut running = self.host.running();
         if running.life == self.number {
-            running.trust = trust;
+            running.voting_state = voting_state;
             if let Some(raft) = &running.raft {
-                raft.runtime_config().elect(trust.votes());
+                raft.runtime_config().elect(voting_state.votes());
             }
         }
     }
@@ -127,14 +127,20 @@ impl Life {
 
 /// What becomes of the base of a node that crashes: sled promises nothing, so anything may.
 #[derive(Debug, Clone, Copy)]
-pub enum Base {
+pub enum DatabaseFate {
     Kept,
     Lost,
 }
 
 impl Host {
     pub fn new(id: NodeId, dir: PathBuf) -> Self {
-        let running = Running { life: 0, opened: None, raft: None, trust: Trust::Full, has_new_term: false };
+        let running = Running {
+            life: 0,
+            opened: None,
+            raft: None,
+            voting_state: VotingState::Full,
+            has_new_term: false,
+        };
         let running = running.into();
         Self { id, dir, disk: Mutex::default(), clock_ahead_ms: AtomicI64::new(0), running }
     }
@@ -194,24 +200,24 @@ impl Host {
         };
         self.disk().reopen(content);
         let forgets = world.is_mutated(Mutation::ForgetDoubt);
-        let doubt = storage.doubt.current().filter(|_| !forgets);
-        let trust = if doubt.is_some() { Trust::None } else { Trust::Full };
+        let shortfall = storage.recovering.current().filter(|_| !forgets);
+        let voting_state = if shortfall.is_some() { VotingState::None } else { VotingState::Full };
         let number = {
             let mut running = self.running();
             running.life += 1;
             running.opened = Some((storage, data));
-            running.trust = trust;
+            running.voting_state = voting_state;
             running.has_new_term = false;
             running.life
         };
-        world.event(|| format!("{} starts, {trust:?}", self.id));
+        world.event(|| format!("{} starts, {voting_state:?}", self.id));
         let life = Arc::new(Life { world: world.clone(), host: self.clone(), number });
         let (log, replica) = (SimulatedLog::new(life.clone()), Replica::new(life.clone()));
         let mut config = self.options(world).consensus(&"acme".parse().unwrap()).unwrap();
         if world.is_mutated(Mutation::ResumeOldTerm) {
             config.enable_leader_restore = Some(true);
         }
-        config.enable_elect = trust.votes();
+        config.enable_elect = voting_state.votes();
         match Raft::new(self.id, Arc::new(config), Wires::new(life.clone()), log, replica).await {
             Ok(raft) if life.is_on() => self.running().raft = Some(raft),
             // It has crashed meanwhile.
@@ -222,14 +228,14 @@ impl Host {
         world.look_at_replica(&life);
         life.clone().watch_salvage();
         life.clone().watch_commits();
-        if trust == Trust::None {
+        if voting_state == VotingState::None {
             life.come_back();
         }
     }
 
     /// Whether it has all that it ever acknowledged, as far as is known.
     pub fn is_whole(&self) -> bool {
-        self.disk().is_whole() && self.running().trust == Trust::Full
+        self.disk().is_whole() && self.running().voting_state == VotingState::Full
     }
 
     /// Loses the end of its log, or all of it with what else the seed says; while it is down.
@@ -237,7 +243,7 @@ impl Host {
         let whole = self.disk().durable().clone();
         let (first, last) = (whole.purged.map_or(0, |purged| purged.index + 1), whole.last());
         let kept = first + world.draw(last.map_or(0, |last| last.index + 1).saturating_sub(first) + 1);
-        let (loses_all, loses_base) = (world.draw(3) == 0, world.draw(2) == 0);
+        let (loses_all, loses_database) = (world.draw(3) == 0, world.draw(2) == 0);
         self.disk().lose(|content| {
             if loses_all {
                 *content = Content::default();
@@ -247,7 +253,7 @@ impl Host {
             }
         });
         // Behind what was purged there must be a state.
-        if loses_base && whole.purged.is_none() {
+        if loses_database && whole.purged.is_none() {
             remove(&self.dir.join("base"));
             remove(&self.dir.join("snapshots"));
         }
@@ -257,7 +263,7 @@ impl Host {
     }
 
     /// Kills it. Of what was written and not synced the first `kept` writes are on its disk when it starts again.
-    pub fn crash(&self, world: &World, kept: u64, base: Base) {
+    pub fn crash(&self, world: &World, kept: u64, fate: DatabaseFate) {
         let (opened, raft) = {
             let mut running = self.running();
             (running.opened.take(), running.raft.take())
@@ -266,7 +272,7 @@ impl Host {
         if let Some(raft) = &raft {
             world.look_at_core(self.id, raft);
         }
-        world.event(|| format!("{} crashes, {kept} unsynced writes kept, base {base:?}", self.id));
+        world.event(|| format!("{} crashes, {kept} unsynced writes kept, base {fate:?}", self.id));
         drop(opened);
         world.forget_known_by(self.id);
         world.count("crashes");
@@ -274,8 +280,8 @@ impl Host {
             world.count("crashes that took what was not synced");
         }
         self.disk().crash(kept);
-        if let Base::Lost = base {
-            lose_base(&self.dir.join("base"));
+        if let DatabaseFate::Lost = fate {
+            lose_database(&self.dir.join("base"));
         }
         if let Some(raft) = raft {
             SimRuntime::spawn(async move { drop(raft.shutdown().await) });
@@ -303,7 +309,7 @@ impl Host {
 }
 
 /// Removes what sled had not brought to the disk: all of the base, but for states that were set aside, which are synced before.
-fn lose_base(dir: &Path) {
+fn lose_database(dir: &Path) {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("replaced-")) {
         let path = entry.path();

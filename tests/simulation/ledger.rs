@@ -107,7 +107,7 @@ impl Ledger {
     }
 
     /// A voter has lost what it knew of its votes. One that it gives anew in the same term cannot make up a majority with the old one: see
-    /// `raft::doubt`; that is left to [`Ledger::leads`].
+    /// `raft::disk_loss::recovering`; that is left to [`Ledger::leads`].
     pub fn forgets(&mut self, voter: NodeId) {
         self.votes.retain(|(known, _), _| *known != voter);
     }
@@ -173,7 +173,7 @@ impl Ledger {
     /// Everything a node holds: its log up to what it applied, and, if it is not behind, each row of its state and the
     /// whole audit chain.
     pub fn look_at(&mut self, node: NodeId, log: &Content, storage: &Storage) {
-        let applied = storage.machine.applied();
+        let applied = storage.state_store.applied();
         if applied.position.is_none() {
             return;
         }
@@ -190,7 +190,7 @@ impl Ledger {
                 ));
             }
         }
-        let view = storage.machine.view().expect("it is open");
+        let view = storage.state_store.view().expect("it is open");
         if applied.index() + 1 == self.len()
             && let Some(difference) = rows::differ(&view, &self.reference, applied.rows)
         {

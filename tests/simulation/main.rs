@@ -6,7 +6,7 @@
 //! | real | simulated |
 //! |---|---|
 //! | `escrow::apply`, lookups, the audit chain | clients, and what they hold against what they were told ([`oracle`]) |
-//! | `store::machine` with base, snapshots and base writer, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, with what is written and not synced ([`disk`]) |
+//! | `store::state_store` with base, snapshots and base writer, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, with what is written and not synced ([`disk`]) |
 //! | `raft::state_machine`, `raft::log_store`'s formats, openraft as `raft::node` sets it up | the network ([`links`], [`wire`]) and time ([`openraft_rt_sim`]) |
 //!
 //! What cannot be simulated is what is bound to sockets and to tokio's clock: `raft::Node` with its peers, journal,

@@ -14,7 +14,7 @@ use strongroom::domain::lookup;
 use strongroom::domain::records::{KeyringRecord, NodeRecord};
 
 use crate::clients::Clients;
-use crate::host::Base;
+use crate::host::DatabaseFate;
 use crate::sample;
 use crate::types::{Raft, Simulated};
 use crate::world::World;
@@ -116,7 +116,7 @@ impl Change {
         SimRuntime::sleep(Duration::from_millis(self.world.draw(ZOMBIE_MAX_MS))).await;
         self.world.retire(id);
         for host in self.world.hosts().iter().filter(|host| host.id == id) {
-            host.crash(&self.world, 0, Base::Kept);
+            host.crash(&self.world, 0, DatabaseFate::Kept);
         }
     }
 

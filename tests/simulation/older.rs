@@ -18,7 +18,7 @@ use strongroom::domain::ids::{NodeId, Role};
 use strongroom::domain::lookup;
 use strongroom::domain::records::Fingerprint;
 use strongroom::domain::state::Rows;
-use strongroom::raft::disk_loss::recovering::Trust;
+use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::digest::Digest;
 use strongroom::store::replaced::Replaced;
 
@@ -59,7 +59,7 @@ pub async fn whole(world: &Arc<World>, clients: &Arc<Clients>) {
         return;
     }
     for life in world.lives() {
-        let view = life.storage().expect("it runs").machine.view().expect("it is open");
+        let view = life.storage().expect("it runs").state_store.view().expect("it is open");
         check_all_are_in(world, &keys_in(&view), &format!("node {} lacks", life.host.id));
     }
 }
@@ -75,7 +75,7 @@ fn check_all_are_in(world: &World, kept: &BTreeSet<Fingerprint>, what: &str) {
 pub fn is_left_to_an_operator(world: &Arc<World>) -> bool {
     let lives = world.lives();
     let least = world.in_use().len() / 2 + 1;
-    let trusted = lives.iter().filter(|life| life.trust() == Trust::Full).count();
+    let trusted = lives.iter().filter(|life| life.voting_state() == VotingState::Full).count();
     let is_left = world.ledger().may_part() && (trusted < least || majority(&lives).is_none());
     if is_left {
         world.count(LEFT_TO_AN_OPERATOR);
@@ -95,7 +95,7 @@ pub async fn go_on(world: &Arc<World>, clients: &Clients) {
 pub fn heal_who_differs(world: &Arc<World>) {
     let lives = world.lives();
     let Some(majority) = majority(&lives).filter(|_| world.ledger().may_part()) else { return };
-    for life in lives.iter().filter(|life| life.trust() == Trust::Full) {
+    for life in lives.iter().filter(|life| life.voting_state() == VotingState::Full) {
         if state_of(life).is_some_and(|own| own.index == majority.index && own != majority) {
             world.count("replicas that differed");
             life.set_aside();
@@ -111,7 +111,7 @@ fn majority(lives: &[Arc<Life>]) -> Option<Digest> {
 }
 
 fn state_of(life: &Arc<Life>) -> Option<Digest> {
-    Some(life.storage().ok()?.machine.digest())
+    Some(life.storage().ok()?.state_store.digest())
 }
 
 async fn cause(world: &Arc<World>, until: Duration) {
@@ -133,7 +133,7 @@ async fn cause(world: &Arc<World>, until: Duration) {
 /// Of a node that is well, as it is after a power cut.
 fn take_image(world: &Arc<World>, images: &mut BTreeMap<NodeId, Image>) {
     let Some(host) = faults::victim(world) else { return };
-    if host.life(world).is_none_or(|life| life.trust() != Trust::Full) {
+    if host.life(world).is_none_or(|life| life.voting_state() != VotingState::Full) {
         return;
     }
     faults::crash(world, &host);
@@ -190,7 +190,7 @@ fn keys_on(world: &World, host: &Host, entries: Entries) -> BTreeSet<Fingerprint
         io::Result::Ok((data, storage))
     });
     let (data, storage) = opened.expect("it opens");
-    let mut keys = keys_in(&storage.machine.view().expect("it is open"));
+    let mut keys = keys_in(&storage.state_store.view().expect("it is open"));
     for state in Replaced::all(&data).expect("they are listed") {
         keys.extend(salvage::keys_of(&state).expect("it opens").iter().map(|key| key.fingerprint));
     }

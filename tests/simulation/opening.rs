@@ -15,8 +15,8 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::raft::types::TypeConfig;
 use strongroom::store::directory::DataDir;
 use strongroom::store::log::{Log, LogOptions};
-use strongroom::store::state_store::MachineOptions;
-use strongroom::store::watermark::{Mark, Promises};
+use strongroom::store::state_store::StateStoreOptions;
+use strongroom::store::watermark::{LogWatermark, WatermarkFile};
 
 use crate::disk::Content;
 
@@ -24,11 +24,11 @@ use crate::disk::Content;
 fn options() -> StorageOptions {
     let never = Duration::from_secs(3_600);
     StorageOptions {
-        machine: MachineOptions {
+        state_store: StateStoreOptions {
             cache_bytes: 1024 * 1024,
             drain_every: never,
             generation_max_bytes: usize::MAX,
-            ..MachineOptions::default()
+            ..StateStoreOptions::default()
         },
         ..StorageOptions::default()
     }
@@ -38,10 +38,14 @@ fn options() -> StorageOptions {
 ///
 /// # Errors
 /// As [`Storage::open`], and as the log.
-pub async fn open(dir: &Path, kept: Content, promised: Mark) -> io::Result<(DataDir, Storage, Content)> {
+pub async fn open(
+    dir: &Path,
+    kept: Content,
+    promised: LogWatermark,
+) -> io::Result<(DataDir, Storage, Content)> {
     let data = DataDir::open_or_create(dir)?;
     lay_down(&data.log(), kept).await?;
-    Promises::open(&data.promises())?.set(promised)?;
+    WatermarkFile::open(&data.watermark_file())?.set(promised)?;
     fork::set_aside(&data, &options()).await?;
     let storage = Storage::open(&data, options()).await?;
     let content = read_back(&mut storage.log_store()).await?;

@@ -1,5 +1,5 @@
 //! A node's side of what a disk has forgotten, as `raft::doubt` and `raft::fork` have it: those are bound to `raft::Node`. What decides
-//! is the product's: its marks and notes ([`Storage::open`]), [`Trust`], and [`contradicts`].
+//! is the product's: its marks and notes ([`Storage::open`]), [`VotingState`], and [`contradicts`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::NodeId;
 use strongroom::domain::records::LogPosition;
 use strongroom::raft::disk_loss::fork::{contradicts, follows_another, leads};
-use strongroom::raft::disk_loss::recovering::Trust;
+use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::raft::storage::log_store::{log_id, position};
 use strongroom::raft::types::{EncodedCommands, LogId, Vote};
-use strongroom::store::watermark::{Mark, Shortfall};
+use strongroom::store::watermark::{LogWatermark, Shortfall};
 
-use crate::host::{Base, ELECTION_MAX_MS, Life};
+use crate::host::{DatabaseFate, ELECTION_MAX_MS, Life};
 use crate::types::Simulated;
 use crate::world::World;
 
@@ -29,16 +29,20 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Life {
     /// Whether it takes `request` of a leader that knows it to have acknowledged `known`.
-    pub fn admits(self: &Arc<Self>, request: &AppendEntriesRequest<Simulated>, known: Option<Mark>) -> bool {
+    pub fn admits(
+        self: &Arc<Self>,
+        request: &AppendEntriesRequest<Simulated>,
+        known: Option<LogWatermark>,
+    ) -> bool {
         let term = request.vote.leader_id.term;
-        if !self.trust().follows(term) {
+        if !self.voting_state().follows(term) {
             return false;
         }
         self.begins_new_term();
-        let found = self.host.disk().written().mark();
-        let known = known.filter(|_| self.trust().votes());
+        let found = self.host.disk().written().watermark();
+        let known = known.filter(|_| self.voting_state().votes());
         if let Some(promised) = known.filter(|known| found < *known) {
-            self.fall_into_doubt(Shortfall { promised, found, has_followed: false, is_forked: false });
+            self.start_recovering(Shortfall { promised, found, has_followed: false, is_forked: false });
             return false;
         }
         let entries = request.entries.iter().map(|entry| &entry.log_id);
@@ -62,7 +66,7 @@ impl Life {
             let is_forked = contradicts(committed, named.into_iter().map(position), holds);
             let follows_another = log.vote.as_ref().is_some_and(|vote| follows_another(vote, leader))
                 && !self.raft().is_some_and(|raft| leads(&raft.metrics().borrow_watched(), ELECTION_MAX_MS));
-            (log.mark(), follows_another || is_forked.expect("it is in memory"))
+            (log.watermark(), follows_another || is_forked.expect("it is in memory"))
         };
         let term = leader.leader_id.term;
         if is_forked && found.term <= term {
@@ -74,23 +78,23 @@ impl Life {
 
     /// Sets its state aside, to follow the others and give back what they lack.
     pub fn set_aside(self: &Arc<Self>) {
-        let found = self.host.disk().written().mark();
-        self.fall_into_doubt(Shortfall { promised: found, found, has_followed: true, is_forked: true });
+        let found = self.host.disk().written().watermark();
+        self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true });
         // Its service starts it again.
         let (world, host) = (self.world.clone(), self.host.clone());
         SimRuntime::spawn(async move {
             let written = host.disk().unsynced();
-            host.crash(&world, written, Base::Kept);
+            host.crash(&world, written, DatabaseFate::Kept);
             host.start(&world).await;
         });
     }
 
-    fn fall_into_doubt(self: &Arc<Self>, shortfall: Shortfall) {
+    fn start_recovering(self: &Arc<Self>, shortfall: Shortfall) {
         let Ok(storage) = self.storage() else { return };
         self.world.event(|| format!("{} is in doubt: {shortfall}", self.host.id));
-        storage.doubt.set(shortfall).expect("it is noted");
+        storage.recovering.set(shortfall).expect("it is noted");
         drop(storage);
-        self.set_trust(Trust::None);
+        self.set_voting_state(VotingState::None);
         if !shortfall.is_forked {
             self.clone().come_back();
         }
@@ -99,21 +103,24 @@ impl Life {
     /// Sees to it that it comes back from a doubt.
     pub fn come_back(self: Arc<Self>) {
         SimRuntime::spawn(async move {
-            while self.is_on() && self.trust() != Trust::Full {
-                if self.trust() == Trust::None {
+            while self.is_on() && self.voting_state() != VotingState::Full {
+                if self.voting_state() == VotingState::None {
                     if let Some(entry) = self.ask_for_a_way_back().await.filter(|_| self.is_on()) {
                         let Ok(storage) = self.storage() else { return };
-                        let lack = storage.doubt.current().expect("it is in doubt");
-                        storage.doubt.set(Shortfall { has_followed: true, ..lack }).expect("it is noted");
-                        self.set_trust(Trust::Readmitted(entry));
+                        let lack = storage.recovering.current().expect("it is in doubt");
+                        storage
+                            .recovering
+                            .set(Shortfall { has_followed: true, ..lack })
+                            .expect("it is noted");
+                        self.set_voting_state(VotingState::Readmitted(entry));
                     }
                 } else {
                     let last = self.host.disk().durable().last();
-                    if last.is_some_and(|last| self.trust().is_made_good_by(position(&last))) {
+                    if last.is_some_and(|last| self.voting_state().is_made_good_by(position(&last))) {
                         let Ok(storage) = self.storage() else { return };
-                        storage.doubt.lift().expect("it is lifted");
+                        storage.recovering.lift().expect("it is lifted");
                         self.world.count("nodes filled again");
-                        self.set_trust(Trust::Full);
+                        self.set_voting_state(VotingState::Full);
                     }
                 }
                 SimRuntime::sleep(RETRY).await;
@@ -147,7 +154,7 @@ impl Life {
 impl World {
     /// Whether node `to` votes.
     pub fn votes(self: &Arc<Self>, to: NodeId) -> bool {
-        self.life_of(to).is_some_and(|life| life.trust().votes())
+        self.life_of(to).is_some_and(|life| life.voting_state().votes())
     }
 
     /// Whether every node has all that it ever acknowledged, as far as is known.

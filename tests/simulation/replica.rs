@@ -41,14 +41,14 @@ impl Replica {
         let storage = self.life.storage()?;
         let world = &self.life.world;
         let applied = if world.is_mutated(Mutation::ApplyByOwnClock) {
-            apply_entry(&storage.machine, &skewed::stamped(entry, self.life.host.now()))
+            apply_entry(&storage.state_store, &skewed::stamped(entry, self.life.host.now()))
         } else {
-            apply_entry(&storage.machine, entry)
+            apply_entry(&storage.state_store, entry)
         };
         let applied = applied.inspect_err(|error| {
             world.fail(format!("node {} cannot apply {}: {error}", self.life.host.id, entry.log_id));
         })?;
-        let digest = storage.machine.digest();
+        let digest = storage.state_store.digest();
         world.event(|| format!("{} applies {} -> {digest:?}", self.life.host.id, entry.log_id));
         world.ledger().applied(self.life.host.id, entry, &applied, digest);
         Ok(applied)
@@ -102,7 +102,7 @@ impl RaftStateMachine<Simulated> for Replica {
         }
         world.outside(RaftStateMachine::<TypeConfig>::install_snapshot(&mut real, meta, snapshot))?;
         world.count("snapshots installed");
-        world.ledger().stands(id, self.life.storage()?.machine.digest());
+        world.ledger().stands(id, self.life.storage()?.state_store.digest());
         Ok(())
     }
 

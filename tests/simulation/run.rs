@@ -170,7 +170,7 @@ fn members(world: &Arc<World>) -> Vec<NodeId> {
 fn are_level(world: &Arc<World>, members: &[NodeId]) -> bool {
     let lives: Vec<_> = members.iter().filter_map(|id| world.life_of(*id)).collect();
     let storages: Vec<_> = lives.iter().filter_map(|life| life.storage().ok()).collect();
-    let digests: Vec<_> = storages.iter().map(|storage| storage.machine.digest()).collect();
+    let digests: Vec<_> = storages.iter().map(|storage| storage.state_store.digest()).collect();
     let nothing_lies_there = lives.iter().all(|life| life.replaced().is_ok_and(|states| states.is_empty()));
     let is_last = digests.first().is_some_and(|digest| world.ledger().is_last(digest.index));
     digests.len() == members.len()

@@ -11,7 +11,7 @@ use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing, package_bytes};
 use strongroom::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom::domain::lookup;
 use strongroom::domain::records::KeyRecord;
-use strongroom::raft::disk_loss::recovering::Trust;
+use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::replaced::Replaced;
 
 use crate::host::Life;
@@ -26,7 +26,7 @@ impl Life {
             while self.is_on() {
                 SimRuntime::sleep(LOOK_EVERY).await;
                 let states = self.replaced().unwrap_or_default();
-                if let Some(state) = states.first().filter(|_| self.trust() == Trust::Full) {
+                if let Some(state) = states.first().filter(|_| self.voting_state() == VotingState::Full) {
                     self.give_back(state).await;
                 }
             }
@@ -61,7 +61,7 @@ impl Life {
     }
 
     fn lacking(&self, keys: Vec<KeyRecord>) -> io::Result<Vec<SalvagedKey>> {
-        let view = self.storage()?.machine.view().expect("it is open");
+        let view = self.storage()?.state_store.view().expect("it is open");
         let current = lookup::keyring(&view).expect("read").map_or(1, |keyring| keyring.current_key_version);
         let salvaged = keys.into_iter().filter_map(|mut key| {
             let package_bytes = package_bytes(&key.sealed_package);

@@ -14,7 +14,7 @@ use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::Member;
 
 use crate::faults;
-use crate::host::Base;
+use crate::host::DatabaseFate;
 use crate::links::Links;
 use crate::mutation::Mutation;
 use crate::run::{Outcome, Watched, run_as, settle};
@@ -56,7 +56,7 @@ fn lose_what_followers_committed(mutation: Option<Mutation>) -> Outcome {
             }
         }
         for host in world.hosts() {
-            host.crash(&world, 0, Base::Kept);
+            host.crash(&world, 0, DatabaseFate::Kept);
         }
         // The old leader is there first.
         host.start(&world).await;
@@ -212,7 +212,7 @@ fn who_lags_behind_a_log_that_is_purged_whole_catches_up_without_another_write()
         let (leader, raft) = world.leader().expect("it has formed");
         let lags = if leader == 3 { 2 } else { 3 };
         let host = world.hosts().into_iter().find(|host| host.id == lags).expect("one of three");
-        host.crash(&world, 0, Base::Kept);
+        host.crash(&world, 0, DatabaseFate::Kept);
         for _ in 0..5 {
             clients.escrow(leader).await;
         }
@@ -227,7 +227,7 @@ fn who_lags_behind_a_log_that_is_purged_whole_catches_up_without_another_write()
         for id in [lags, newcomer.id] {
             until(&world, "it has what the others have", || {
                 let storage = world.life_of(id).and_then(|life| life.storage().ok());
-                storage.is_some_and(|storage| storage.machine.applied_index() + 1 >= written)
+                storage.is_some_and(|storage| storage.state_store.applied_index() + 1 >= written)
             })
             .await;
         }
@@ -238,7 +238,7 @@ fn who_lags_behind_a_log_that_is_purged_whole_catches_up_without_another_write()
         purge_all(&world, &[1, 2, 3, 4]).await;
         for host in world.hosts() {
             let all = host.disk().unsynced();
-            host.crash(&world, all, Base::Lost);
+            host.crash(&world, all, DatabaseFate::Lost);
             if !host.disk().durable().entries.is_empty() {
                 world.fail(format!("node {} has a log", host.id));
             }

@@ -55,7 +55,7 @@ pub async fn receive(
     let life = world.life_of(to).ok_or("it has crashed")?;
     let storage = life.storage().map_err(|error| error.to_string())?;
     let mut receiver = world
-        .outside(storage.machine.snapshots().receive(sent.announced, sent.sha256))
+        .outside(storage.state_store.snapshots().receive(sent.announced, sent.sha256))
         .map_err(|error| error.to_string())?;
     // Not over the pauses: a crash must find the base free.
     drop(storage);
@@ -69,7 +69,7 @@ pub async fn receive(
         error.to_string()
     })?;
     let covered = file.position().map(log_id);
-    if !life.trust().follows(vote.leader_id.term) || !life.shares_history(&vote, covered.as_ref()) {
+    if !life.voting_state().follows(vote.leader_id.term) || !life.shares_history(&vote, covered.as_ref()) {
         return Err("it is in doubt".to_owned());
     }
     let snapshot = snapshot_of(file).map_err(|error| error.to_string())?;

@@ -218,7 +218,7 @@ impl RaftNetworkV2<Simulated> for Wire {
                 let (request, world) = (request.clone(), world.clone());
                 async move {
                     let life = world.life_of(to).ok_or("it has crashed")?;
-                    if !life.trust().votes() {
+                    if !life.voting_state().votes() {
                         return Err("it is in doubt".to_owned());
                     }
                     take_new_term(&life, &raft).await;

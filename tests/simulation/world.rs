@@ -14,7 +14,7 @@ use strongroom::domain::ids::NodeId;
 use strongroom::domain::records::LogPosition;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::LogId;
-use strongroom::store::watermark::Mark;
+use strongroom::store::watermark::LogWatermark;
 use tempfile::TempDir;
 
 use crate::host::{Host, Life};
@@ -48,7 +48,7 @@ pub struct World {
     retired: Mutex<BTreeSet<NodeId>>,
     slow_disks: Mutex<BTreeSet<NodeId>>,
     /// What leaders know others to have acknowledged: by who leads, and who follows.
-    known: Mutex<BTreeMap<(NodeId, NodeId), Mark>>,
+    known: Mutex<BTreeMap<(NodeId, NodeId), LogWatermark>>,
     /// How many requests nodes had of their own.
     own_requests: AtomicU64,
     trace: Mutex<Trace>,
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// What `leader` knows `follower` to have acknowledged.
-    pub fn known(&self, leader: NodeId, follower: NodeId) -> Option<Mark> {
+    pub fn known(&self, leader: NodeId, follower: NodeId) -> Option<LogWatermark> {
         self.known.lock().unwrap().get(&(leader, follower)).copied()
     }
 
@@ -229,7 +229,7 @@ impl World {
         if let Some(matched) = matched {
             let mut known = self.known.lock().unwrap();
             let known = known.entry((leader, follower)).or_default();
-            *known = Mark { term, index: matched.index }.max(*known);
+            *known = LogWatermark { term, index: matched.index }.max(*known);
         }
     }
 
@@ -297,8 +297,8 @@ impl World {
     pub fn look_at_replica(self: &Arc<Self>, life: &Life) {
         let Ok(storage) = life.storage() else { return };
         self.ledger().look_at(life.host.id, life.host.disk().written(), &storage);
-        let view = storage.machine.view().expect("it is open");
-        let index = storage.machine.applied_index();
+        let view = storage.state_store.view().expect("it is open");
+        let index = storage.state_store.applied_index();
         if let Some(missing) = self.oracle().missing_at(&view, index) {
             self.ledger().parted(format!("node {}: {missing}", life.host.id));
         }
@@ -317,9 +317,9 @@ impl World {
             let Some(raft) = life.raft() else { continue };
             self.look_at_core(life.host.id, &raft);
             if let Ok(storage) = life.storage()
-                && storage.machine.applied().position.is_some()
+                && storage.state_store.applied().position.is_some()
             {
-                self.ledger().stands(life.host.id, storage.machine.digest());
+                self.ledger().stands(life.host.id, storage.state_store.digest());
             }
         }
     }
@@ -327,7 +327,7 @@ impl World {
     /// Lets go of all nodes, which hold on to this.
     pub fn end(&self) {
         for host in self.hosts() {
-            host.crash(self, 0, crate::host::Base::Kept);
+            host.crash(self, 0, crate::host::DatabaseFate::Kept);
         }
         self.hosts.lock().unwrap().clear();
     }

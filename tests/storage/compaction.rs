@@ -6,9 +6,9 @@ use strongroom::domain::records::KeyRecord;
 use strongroom::domain::state::Rows;
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::compaction::CompactionLimits;
-use strongroom::store::state_store::MachineOptions;
+use strongroom::store::state_store::StateStoreOptions;
 
-use super::database::StoppedBase;
+use super::database::StoppedDatabase;
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
 
@@ -24,7 +24,7 @@ fn all_the_while() -> StorageOptions {
         slice_max_bytes: 1_000,
     };
     StorageOptions {
-        machine: MachineOptions { compaction_limits, generation_max_bytes: 1, ..undrained() },
+        state_store: StateStoreOptions { compaction_limits, generation_max_bytes: 1, ..undrained() },
         ..small()
     }
 }
@@ -42,7 +42,7 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
         let number = current(dir.path());
         node.escrow(20 * round, 20 * round + 10).await;
         // Goes on reading the base that is in use now.
-        let view = node.storage.machine.view().unwrap();
+        let view = node.storage.state_store.view().unwrap();
         wait_until(|| current(dir.path()) > number).await;
         for escrowed in 0..20 * round + 10 {
             let key = view.row::<KeyRecord>(&sample::key_id(escrowed).row_key()).unwrap();
@@ -52,9 +52,9 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
         node.escrow(20 * round + 10, 20 * round + 20).await;
         node.assert_state();
         if round % 2 == 1 {
-            node.storage.machine.snapshot().await.unwrap();
+            node.storage.state_store.snapshot().await.unwrap();
         }
-        node.storage.machine.scrub().await.unwrap();
+        node.storage.state_store.scrub().await.unwrap();
         // As after a kill: nothing is closed in order.
         let (expected, next) = (node.expected.clone(), node.next);
         drop(node);
@@ -67,19 +67,19 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
 #[tokio::test(flavor = "multi_thread")]
 async fn a_base_that_is_damaged_is_not_copied_and_the_node_goes_on_as_it_does_after_a_scrub() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::begin(dir.path(), StorageOptions { machine: undrained(), ..small() }).await;
+    let mut node = Node::begin(dir.path(), StorageOptions { state_store: undrained(), ..small() }).await;
     node.escrow(0, 40).await;
     node.storage.close().await.unwrap();
     drop(node);
     let number = current(dir.path());
-    StoppedBase::open(&dir.path().join(format!("base/{number}"))).damage();
+    StoppedDatabase::open(&dir.path().join(format!("base/{number}"))).damage();
     let node = Node::open(dir.path(), all_the_while()).await.unwrap();
-    wait_until(|| node.storage.machine.suspicion().is_some()).await;
+    wait_until(|| node.storage.state_store.suspicion().is_some()).await;
     let databases = || {
         let entries = std::fs::read_dir(dir.path().join("base")).unwrap();
         entries.filter(|entry| entry.as_ref().unwrap().path().is_dir()).count()
     };
     wait_until(|| databases() == 1).await;
     assert_eq!(current(dir.path()), number);
-    assert!(node.storage.machine.view().is_ok());
+    assert!(node.storage.state_store.view().is_ok());
 }

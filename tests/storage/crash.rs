@@ -12,16 +12,16 @@ use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;
 use strongroom::store::format::Payload;
 use strongroom::store::log::StoredVote;
-use strongroom::store::state_store::{Machine, MachineOptions};
+use strongroom::store::state_store::{StateStore, StateStoreOptions};
 
-use super::database::StoppedBase;
+use super::database::StoppedDatabase;
 use super::sample;
 use super::support::{
     Node, assert_same, copy_tree, crash_copy, files, payload, small, undrained, wait_until,
 };
 
 fn manual() -> StorageOptions {
-    StorageOptions { machine: undrained(), ..small() }
+    StorageOptions { state_store: undrained(), ..small() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,9 +39,9 @@ async fn closed_cleanly_the_base_stands_where_the_log_ends() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 50).await;
-    let digest = node.storage.machine.digest();
+    let digest = node.storage.state_store.digest();
     node.storage.close().await.unwrap();
-    assert!(matches!(node.storage.machine.view().err(), Some(StoreError::Closed)));
+    assert!(matches!(node.storage.state_store.view().err(), Some(StoreError::Closed)));
     let expected = node.expected.clone();
     drop(node);
     let witness = fs::read_to_string(dir.path().join("base/witness")).unwrap();
@@ -49,9 +49,9 @@ async fn closed_cleanly_the_base_stands_where_the_log_ends() {
     // Opened without openraft's start, which would apply the log again: the base alone has it all.
     let data = DataDir::open_or_create(dir.path()).unwrap();
     let storage = Storage::open(&data, manual()).await.unwrap();
-    assert_eq!(storage.machine.applied().position, storage.log.state().unwrap().last);
-    assert_eq!(storage.machine.applied_index(), 50);
-    assert_eq!(storage.machine.digest(), digest);
+    assert_eq!(storage.state_store.applied().position, storage.log.state().unwrap().last);
+    assert_eq!(storage.state_store.applied_index(), 50);
+    assert_eq!(storage.state_store.digest(), digest);
     assert_same(&storage, &expected);
 }
 
@@ -60,16 +60,16 @@ async fn a_crash_between_drain_and_snapshot_loses_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 30).await;
-    node.storage.machine.drain().await.unwrap();
+    node.storage.state_store.drain().await.unwrap();
     node.escrow(30, 60).await;
     node.storage.log.sync().await.unwrap();
     let drained = crash_copy(dir.path());
-    node.storage.machine.snapshot().await.unwrap();
+    node.storage.state_store.snapshot().await.unwrap();
     let snapshot = crash_copy(dir.path());
     for copy in [drained, snapshot] {
         let reopened = Node::open(copy.path(), manual()).await.unwrap();
         assert_same(&reopened.storage, &node.expected);
-        assert_eq!(reopened.storage.machine.digest(), node.storage.machine.digest());
+        assert_eq!(reopened.storage.state_store.digest(), node.storage.state_store.digest());
     }
 }
 
@@ -78,7 +78,7 @@ async fn a_damaged_base_is_moved_aside_and_rebuilt_from_snapshot_and_log() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 200).await;
-    let snapshot = node.storage.machine.snapshot().await.unwrap();
+    let snapshot = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(snapshot.position().unwrap()).await.unwrap();
     node.escrow(200, 250).await;
     node.storage.close().await.unwrap();
@@ -98,7 +98,7 @@ async fn a_damaged_base_is_moved_aside_and_rebuilt_from_snapshot_and_log() {
         damage(&copy.path().join("base"));
         let reopened = Node::open(copy.path(), manual()).await.unwrap();
         assert_same(&reopened.storage, &expected);
-        reopened.storage.machine.scrub().await.unwrap();
+        reopened.storage.state_store.scrub().await.unwrap();
         drop(reopened);
         if is_found {
             assert_eq!(set_aside(&copy.path().join("base")), 1, "{name}");
@@ -157,16 +157,16 @@ async fn what_was_applied_is_kept_where_the_log_has_lost_it() {
     for index in node.next..=last {
         let command = sample::escrow(index, index);
         let bytes = strongroom::store::format::encode(&command);
-        let machine = node.storage.machine.clone();
+        let state_store = node.storage.state_store.clone();
         let position = LogPosition { term: 1, index };
         tokio::task::spawn_blocking(move || {
-            machine.apply(position, Payload::Commands(vec![&bytes])).unwrap()
+            state_store.apply(position, Payload::Commands(vec![&bytes])).unwrap()
         })
         .await
         .unwrap();
         apply(&mut expected, position, &command).unwrap();
     }
-    node.storage.machine.drain().await.unwrap();
+    node.storage.state_store.drain().await.unwrap();
     node.storage.close().await.unwrap();
     drop(node);
     // Shorter, and then gone altogether: the last copy may be here.
@@ -174,7 +174,7 @@ async fn what_was_applied_is_kept_where_the_log_has_lost_it() {
         let node = Node::open(dir.path(), manual()).await.unwrap();
         let position = Some(LogPosition { term: 1, index: last });
         assert_eq!(node.storage.log.state().unwrap().last, position);
-        assert_eq!(node.storage.machine.snapshots().newest().unwrap().position(), position);
+        assert_eq!(node.storage.state_store.snapshots().newest().unwrap().position(), position);
         assert_same(&node.storage, &expected);
         node.storage.close().await.unwrap();
         drop(node);
@@ -191,7 +191,7 @@ async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_i
     node.escrow(0, 20).await;
     let reopened = async |dir: &Path| {
         let node = Node::open(dir, manual()).await.unwrap();
-        (node.storage.doubt.current().map(|lack| (lack.found.index, lack.promised.index)), node)
+        (node.storage.recovering.current().map(|lack| (lack.found.index, lack.promised.index)), node)
     };
     // Truncated by a leader of a later term, and purged for a snapshot.
     node.storage.log.save_vote(vote(2)).await.unwrap();
@@ -202,14 +202,14 @@ async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_i
         .unwrap();
     node.storage.log.truncate_after(Some(LogPosition { term: 1, index: node.next - 1 })).await.unwrap();
     drop(node);
-    let (doubt, node) = reopened(dir.path()).await;
-    assert_eq!(doubt, None);
-    let snapshot = node.storage.machine.snapshot().await.unwrap().position().unwrap();
+    let (shortfall, node) = reopened(dir.path()).await;
+    assert_eq!(shortfall, None);
+    let snapshot = node.storage.state_store.snapshot().await.unwrap().position().unwrap();
     node.storage.log.purge(LogPosition { index: snapshot.index - 5, ..snapshot }).await.unwrap();
     node.storage.log.sync().await.unwrap();
     drop(node);
-    let (doubt, node) = reopened(dir.path()).await;
-    assert_eq!(doubt, None);
+    let (shortfall, node) = reopened(dir.path()).await;
+    assert_eq!(shortfall, None);
     let older = crash_copy(dir.path());
     let position = LogPosition { term: 2, index: snapshot.index + 1 };
     node.storage.log.append(vec![(position, Payload::Blank.encode())], drop).await.unwrap();
@@ -222,10 +222,10 @@ async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_i
     fs::create_dir(&log).unwrap();
     copy_tree(&older.path().join("log"), &log);
     let copy = crash_copy(dir.path());
-    let (doubt, node) = reopened(dir.path()).await;
-    assert_eq!(doubt, Some((snapshot.index, snapshot.index + 1)));
+    let (shortfall, node) = reopened(dir.path()).await;
+    assert_eq!(shortfall, Some((snapshot.index, snapshot.index + 1)));
     drop(node);
-    assert_eq!(reopened(dir.path()).await.0, doubt, "until it is lifted");
+    assert_eq!(reopened(dir.path()).await.0, shortfall, "until it is lifted");
     // All of it is a copy: who knows when its files were copied.
     assert_eq!(reopened(copy.path()).await.0, None);
 }
@@ -235,7 +235,7 @@ async fn without_base_and_snapshot_a_purged_log_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    let snapshot = node.storage.machine.snapshot().await.unwrap();
+    let snapshot = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(snapshot.position().unwrap()).await.unwrap();
     node.storage.close().await.unwrap();
     drop(node);
@@ -250,7 +250,7 @@ async fn a_base_that_nothing_could_replace_is_not_moved_aside() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    let snapshot = node.storage.machine.snapshot().await.unwrap();
+    let snapshot = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(snapshot.position().unwrap()).await.unwrap();
     node.storage.close().await.unwrap();
     drop(node);
@@ -278,7 +278,7 @@ async fn a_base_that_is_only_out_of_reach_stays_and_is_used_again() {
     // What sled meets is neither a missing nor a damaged file: opening a folder to write is an error of its own.
     fs::create_dir(&database).unwrap();
     let error = Node::open(dir.path(), manual()).await.err().unwrap();
-    assert!(matches!(error, StoreError::Base(_)), "{error}");
+    assert!(matches!(error, StoreError::Database(_)), "{error}");
     assert_eq!(set_aside(&base), 0);
     fs::remove_dir(&database).unwrap();
     fs::rename(&hidden, &database).unwrap();
@@ -291,10 +291,10 @@ async fn an_entry_that_does_not_follow_the_last_one_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 5).await;
-    let (machine, next) = (node.storage.machine.clone(), node.next);
+    let (state_store, next) = (node.storage.state_store.clone(), node.next);
     for (term, index) in [(1, next + 1), (1, next - 1), (0, next), (2, next - 1)] {
-        let machine = machine.clone();
-        let apply = move || machine.apply(LogPosition { term, index }, Payload::Blank);
+        let state_store = state_store.clone();
+        let apply = move || state_store.apply(LogPosition { term, index }, Payload::Blank);
         let error = tokio::task::spawn_blocking(apply).await.unwrap().unwrap_err();
         assert!(matches!(error, StoreError::Entry { .. }), "{error}");
     }
@@ -308,27 +308,27 @@ async fn rows_changed_behind_our_back_are_found_by_a_scrub_and_healed_by_reopeni
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
     node.storage.close().await.unwrap();
     let expected = node.expected.clone();
     drop(node);
     {
         let database = databases(&dir.path().join("base"))[0].parent().unwrap().to_owned();
-        let base = StoppedBase::open(&database);
-        let (last, _) = base.rows().pop_last().unwrap();
-        base.change(|rows| {
+        let stopped = StoppedDatabase::open(&database);
+        let (last, _) = stopped.rows().pop_last().unwrap();
+        stopped.change(|rows| {
             if let Some(value) = rows.get_mut(&last) {
                 *value.last_mut().unwrap() ^= 1;
             }
         });
     }
     let node = Node::open(dir.path(), manual()).await.unwrap();
-    assert!(matches!(node.storage.machine.scrub().await.err(), Some(StoreError::Damaged(_))));
+    assert!(matches!(node.storage.state_store.scrub().await.err(), Some(StoreError::Damaged(_))));
     // Nothing is built on it any more, and no snapshot spreads it.
-    assert!(node.storage.machine.snapshot().await.is_err());
-    let machine = node.storage.machine.clone();
+    assert!(node.storage.state_store.snapshot().await.is_err());
+    let state_store = node.storage.state_store.clone();
     let applied = tokio::task::spawn_blocking(move || {
-        machine.apply(LogPosition { term: 1, index: 1_000 }, Payload::Blank).err()
+        state_store.apply(LogPosition { term: 1, index: 1_000 }, Payload::Blank).err()
     });
     assert!(matches!(applied.await.unwrap(), Some(StoreError::Stopped(_))));
     // Nor does an orderly stop vouch for it.
@@ -336,7 +336,7 @@ async fn rows_changed_behind_our_back_are_found_by_a_scrub_and_healed_by_reopeni
     drop(node);
     let node = Node::open(dir.path(), manual()).await.unwrap();
     assert_same(&node.storage, &expected);
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -349,18 +349,20 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
     drop(node);
     {
         let database = databases(&dir.path().join("base"))[0].parent().unwrap().to_owned();
-        StoppedBase::open(&database)
+        StoppedDatabase::open(&database)
             .change(|rows| rows.values_mut().for_each(|value| *value = b"\xff".to_vec()));
     }
     let node = Node::open(dir.path(), manual()).await.unwrap();
-    let apply = |machine: Machine| {
+    let apply = |state_store: StateStore| {
         let bytes = strongroom::store::format::encode(&sample::escrow(next, next));
         let position = LogPosition { term: 1, index: next };
-        tokio::task::spawn_blocking(move || machine.apply(position, Payload::Commands(vec![&bytes])).err())
+        tokio::task::spawn_blocking(move || {
+            state_store.apply(position, Payload::Commands(vec![&bytes])).err()
+        })
     };
-    let error = apply(node.storage.machine.clone()).await.unwrap();
+    let error = apply(node.storage.state_store.clone()).await.unwrap();
     assert!(matches!(error, Some(StoreError::State(_))), "{error:?}");
-    let error = apply(node.storage.machine.clone()).await.unwrap();
+    let error = apply(node.storage.state_store.clone()).await.unwrap();
     assert!(matches!(error, Some(StoreError::Stopped(_))), "{error:?}");
     assert!(matches!(node.storage.close().await, Err(StoreError::Stopped(_))));
     drop(node);
@@ -370,25 +372,25 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
 #[tokio::test(flavor = "multi_thread")]
 async fn applying_waits_while_the_overlay_is_full() {
     let dir = tempfile::tempdir().unwrap();
-    let machine =
-        MachineOptions { overlay_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { machine, ..small() }).await;
+    let state_store =
+        StateStoreOptions { memtable_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };
+    let mut node = Node::begin(dir.path(), StorageOptions { state_store, ..small() }).await;
     // A reader that holds on to an old state keeps the base from being written, so the overlay fills.
-    let reader = node.storage.machine.view().unwrap();
+    let reader = node.storage.state_store.view().unwrap();
     let storage = node.storage.clone();
     let writer = tokio::spawn(async move {
         node.escrow(0, 300).await;
         node
     });
-    let full = || storage.machine.stats().unwrap().overlay_bytes >= 64 * 1024;
+    let full = || storage.state_store.stats().unwrap().memtable_bytes >= 64 * 1024;
     wait_until(full).await;
     let bound = 64 * 1024 + 16 * 1024;
-    assert!(storage.machine.stats().unwrap().overlay_bytes < bound);
-    let stuck_at = storage.machine.applied_index();
+    assert!(storage.state_store.stats().unwrap().memtable_bytes < bound);
+    let stuck_at = storage.state_store.applied_index();
     assert!(stuck_at < 300);
     drop(reader);
     let node = tokio::time::timeout(Duration::from_secs(60), writer).await.unwrap().unwrap();
-    assert!(storage.machine.stats().unwrap().overlay_bytes < bound);
+    assert!(storage.state_store.stats().unwrap().memtable_bytes < bound);
     node.assert_state();
 }
 
@@ -406,8 +408,9 @@ async fn an_entry_takes_effect_as_a_whole_or_not_at_all() {
     node.assert_state();
 
     let entry = [strongroom::store::format::encode(&sample::escrow(3, 3)), b"\x01\xff newer".to_vec()];
-    let (machine, position) = (node.storage.machine.clone(), LogPosition { term: 1, index: node.next });
-    let applied = tokio::task::spawn_blocking(move || machine.apply(position, payload(&entry)));
+    let (state_store, position) =
+        (node.storage.state_store.clone(), LogPosition { term: 1, index: node.next });
+    let applied = tokio::task::spawn_blocking(move || state_store.apply(position, payload(&entry)));
     let error = applied.await.unwrap().unwrap_err();
     assert!(matches!(error, StoreError::Entry { .. }), "{error}");
     node.assert_state();

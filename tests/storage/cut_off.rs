@@ -58,11 +58,12 @@ async fn keys_are_kept_before_a_snapshot_replaces_their_log() {
     let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut leader = Node::begin(dirs.0.path(), small()).await;
     leader.escrow(0, 9).await;
-    let file = leader.storage.machine.snapshot().await.unwrap();
+    let file = leader.storage.state_store.snapshot().await.unwrap();
     let mut node = Node::begin(dirs.1.path(), small()).await;
     node.escrow(0, 3).await;
     append(&node, 1, 77).await;
-    let mut receiver = node.storage.machine.snapshots().receive(file.bytes(), file.sha256()).await.unwrap();
+    let mut receiver =
+        node.storage.state_store.snapshots().receive(file.bytes(), file.sha256()).await.unwrap();
     receiver.write(&file.chunk(0, usize::MAX).await.unwrap()).await.unwrap();
     let snapshot = snapshot_of(receiver.finish().await.unwrap()).unwrap();
     node.storage.state_machine().install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();

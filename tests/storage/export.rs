@@ -17,7 +17,7 @@ use strongroom::store::format::{self, Payload};
 use strongroom::store::scan::ScanLimits;
 use strongroom::store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom::store::spool::{SpoolLimits, Spools};
-use strongroom::store::state_store::{Machine, MachineOptions};
+use strongroom::store::state_store::{StateStore, StateStoreOptions};
 
 use super::sample;
 use super::support::{Node, small, undrained, wait_until};
@@ -27,7 +27,7 @@ const KEYS_AND_AUDIT: &[Table] = &[Table::Key, Table::Audit];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn manual() -> StorageOptions {
-    StorageOptions { machine: undrained(), ..small() }
+    StorageOptions { state_store: undrained(), ..small() }
 }
 
 /// Counts rows, and waits at the first of them until it is told to go on.
@@ -62,11 +62,11 @@ impl RowSink for Gate {
 }
 
 /// An export that stands at its first row.
-async fn begun(machine: &Machine) -> (tokio::task::JoinHandle<Exported>, Sender<()>) {
+async fn begun(state_store: &StateStore) -> (tokio::task::JoinHandle<Exported>, Sender<()>) {
     let (gate, has_begun, release) = Gate::new();
-    let machine = machine.clone();
+    let state_store = state_store.clone();
     let export = tokio::spawn(async move {
-        machine.export(KEYS_AND_AUDIT, gate).await.map(|(gate, upto)| (gate, upto.index()))
+        state_store.export(KEYS_AND_AUDIT, gate).await.map(|(gate, upto)| (gate, upto.index()))
     });
     tokio::task::spawn_blocking(move || has_begun.recv_timeout(PATIENCE).unwrap()).await.unwrap();
     (export, release)
@@ -81,9 +81,9 @@ async fn an_export_is_of_one_index_and_writes_go_on_during_it() {
     node.escrow(0, 50).await;
     let next = node.next;
     node.apply(&sample::reveal(next, 7)).await;
-    let machine = node.storage.machine.clone();
-    let at = machine.applied_index();
-    let (export, release) = begun(&machine).await;
+    let state_store = node.storage.state_store.clone();
+    let at = state_store.applied_index();
+    let (export, release) = begun(&state_store).await;
     // Applied, read and answered while the export stands still.
     node.escrow(50, 90).await;
     node.assert_state();
@@ -98,9 +98,9 @@ async fn an_export_is_of_one_index_and_writes_go_on_during_it() {
         "in the order of keys, and no later one"
     );
     assert!(gate.others > 0, "the second table follows the first");
-    machine.drain().await.unwrap();
+    state_store.drain().await.unwrap();
     node.assert_state();
-    machine.scrub().await.unwrap();
+    state_store.scrub().await.unwrap();
 }
 
 struct Failing(usize);
@@ -117,13 +117,13 @@ async fn a_sink_that_fails_ends_its_export_and_nothing_else() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    let machine = node.storage.machine.clone();
-    let failed = machine.export(KEYS_AND_AUDIT, Failing(5)).await.err().unwrap();
+    let state_store = node.storage.state_store.clone();
+    let failed = state_store.export(KEYS_AND_AUDIT, Failing(5)).await.err().unwrap();
     assert!(matches!(failed, StoreError::SpoolFull(_)), "{failed}");
     node.escrow(20, 30).await;
     node.assert_state();
-    machine.snapshot().await.unwrap();
-    assert!(machine.export(KEYS_AND_AUDIT, Failing(10_000)).await.is_ok());
+    state_store.snapshot().await.unwrap();
+    assert!(state_store.export(KEYS_AND_AUDIT, Failing(10_000)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,13 +131,13 @@ async fn an_export_ends_when_nobody_waits_for_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    let machine = node.storage.machine.clone();
-    let (export, release) = begun(&machine).await;
+    let state_store = node.storage.state_store.clone();
+    let (export, release) = begun(&state_store).await;
     export.abort();
     assert!(export.await.err().unwrap().is_cancelled());
     release.send(()).unwrap();
     // The base writer is free again, and did not do it all first.
-    machine.drain().await.unwrap();
+    state_store.drain().await.unwrap();
     node.escrow(20, 25).await;
     node.assert_state();
 }
@@ -147,43 +147,43 @@ async fn a_node_that_closes_does_not_wait_for_an_export() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), manual()).await;
     node.escrow(0, 20).await;
-    let machine = node.storage.machine.clone();
-    let (export, release) = begun(&machine).await;
+    let state_store = node.storage.state_store.clone();
+    let (export, release) = begun(&state_store).await;
     let closing = tokio::spawn({
-        let machine = machine.clone();
-        async move { machine.close().await }
+        let state_store = state_store.clone();
+        async move { state_store.close().await }
     });
-    wait_until(|| machine.is_closing()).await;
+    wait_until(|| state_store.is_closing()).await;
     release.send(()).unwrap();
     assert!(matches!(export.await.unwrap(), Err(StoreError::Closed)));
     closing.await.unwrap().unwrap();
-    assert!(matches!(machine.export(KEYS_AND_AUDIT, Failing(9)).await, Err(StoreError::Closed)));
+    assert!(matches!(state_store.export(KEYS_AND_AUDIT, Failing(9)).await, Err(StoreError::Closed)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_do_not_wait_for_an_export() {
     let dir = tempfile::tempdir().unwrap();
-    let options = MachineOptions { overlay_max_bytes: 100_000, ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { machine: options, ..small() }).await;
+    let options = StateStoreOptions { memtable_max_bytes: 100_000, ..undrained() };
+    let mut node = Node::begin(dir.path(), StorageOptions { state_store: options, ..small() }).await;
     node.escrow(0, 20).await;
-    let machine = node.storage.machine.clone();
-    let (export, release) = begun(&machine).await;
+    let state_store = node.storage.state_store.clone();
+    let (export, release) = begun(&state_store).await;
     let mut number = 20;
-    while machine.stats().unwrap().overlay_bytes <= 80_000 {
+    while state_store.stats().unwrap().memtable_bytes <= 80_000 {
         node.escrow(number, number + 1).await;
         number += 1;
     }
     release.send(()).unwrap();
     assert!(matches!(export.await.unwrap(), Err(StoreError::Crowded)), "it gives way");
     // Nothing else drains it here.
-    machine.drain().await.unwrap();
+    state_store.drain().await.unwrap();
     node.escrow(number, number + 10).await;
     node.assert_state();
 }
 
 /// Applies an entry at every row it takes, from within the pass: there is no other time between two rows.
 struct Writing {
-    machine: Machine,
+    state_store: StateStore,
     next: u64,
     keys: Vec<KeyId>,
     generations: usize,
@@ -198,9 +198,9 @@ impl RowSink for Writing {
         let number = self.next * 37 % 1_000;
         let command = format::encode(&sample::escrow(self.next, number));
         let position = LogPosition { term: 1, index: self.next };
-        self.machine.apply(position, Payload::Commands(vec![&command]))?;
+        self.state_store.apply(position, Payload::Commands(vec![&command]))?;
         self.next += 1;
-        self.generations = self.machine.stats()?.overlay_generations;
+        self.generations = self.state_store.stats()?.memtable_generations;
         Ok(())
     }
 }
@@ -211,14 +211,15 @@ async fn the_base_is_written_on_during_an_export_which_does_not_see_it() {
     for undo_max_bytes in [1, 4_000, usize::MAX] {
         let dir = tempfile::tempdir().unwrap();
         let scan_limits = ScanLimits { slice_max_rows: 5, undo_max_bytes, ..ScanLimits::default() };
-        let options = MachineOptions { generation_max_bytes: 1, scan_limits, ..undrained() };
-        let mut node = Node::begin(dir.path(), StorageOptions { machine: options, ..small() }).await;
+        let options = StateStoreOptions { generation_max_bytes: 1, scan_limits, ..undrained() };
+        let mut node = Node::begin(dir.path(), StorageOptions { state_store: options, ..small() }).await;
         for number in (0..1_000).step_by(10) {
             node.escrow(number, number + 1).await;
         }
-        let machine = node.storage.machine.clone();
-        let sink = Writing { machine: machine.clone(), next: node.next, keys: Vec::new(), generations: 0 };
-        let (sink, upto) = machine.export(&[Table::Key], sink).await.unwrap();
+        let state_store = node.storage.state_store.clone();
+        let sink =
+            Writing { state_store: state_store.clone(), next: node.next, keys: Vec::new(), generations: 0 };
+        let (sink, upto) = state_store.export(&[Table::Key], sink).await.unwrap();
         assert_eq!(upto.index(), node.next - 1);
         let expected: Vec<_> = (0..1_000).step_by(10).map(sample::key_id).collect();
         assert_eq!(sink.keys, expected, "{undo_max_bytes}");
@@ -227,8 +228,8 @@ async fn the_base_is_written_on_during_an_export_which_does_not_see_it() {
         if undo_max_bytes == usize::MAX {
             assert!(sink.generations <= 2 * 5, "{} of {written} wait for the base", sink.generations);
         }
-        machine.drain().await.unwrap();
-        machine.scrub().await.unwrap();
+        state_store.drain().await.unwrap();
+        state_store.scrub().await.unwrap();
     }
 }
 
@@ -260,13 +261,13 @@ async fn what_is_spooled_of_each_machine_is_what_is_kept_of_it_but_for_secrets()
     }
     let next = node.next;
     node.apply(&sample::reveal(next, 42)).await;
-    let machine = node.storage.machine.clone();
+    let state_store = node.storage.state_store.clone();
 
     let folder = tempfile::tempdir().unwrap();
     // So little that keys are sorted on the disk.
     let limits = SpoolLimits { sort_memory_bytes: 4_096, ..SpoolLimits::default() };
     let spools = Spools::open(folder.path(), limits).unwrap();
-    let view = machine.view().unwrap();
+    let view = state_store.view().unwrap();
     let machines: Vec<MachineRecord> = view.rows(&[], None, usize::MAX).unwrap();
     let kept: Vec<Bundle> = machines.into_iter().map(|known| Bundle::read(&view, known).unwrap()).collect();
     assert_eq!(kept[0].changes.len(), 3);
@@ -277,8 +278,8 @@ async fn what_is_spooled_of_each_machine_is_what_is_kept_of_it_but_for_secrets()
     for (at, taken) in [(1_699_999_999_999, 2), (1_700_000_001_500, 2), (1_700_000_002_000, 1)] {
         let as_of = Timestamp(at);
         let sink = MachineSink::new(spools.begin(), Some(as_of)).unwrap();
-        let (sink, upto) = machine.export(TABLES_WITH_CHANGES, sink).await.unwrap();
-        assert_eq!(upto.index(), machine.applied_index());
+        let (sink, upto) = state_store.export(TABLES_WITH_CHANGES, sink).await.unwrap();
+        assert_eq!(upto.index(), state_store.applied_index());
         spooled = sink.bundles().unwrap().map(Result::unwrap).collect();
         let around = |bundle: &Bundle| {
             let changes = history::around(&bundle.changes, as_of).to_vec();
@@ -296,7 +297,7 @@ async fn what_is_spooled_of_each_machine_is_what_is_kept_of_it_but_for_secrets()
     assert_eq!(keys.filter(|known| known.history.disclosed_at.is_some()).count(), 1);
 
     let sink = MachineSink::new(spools.begin(), None).unwrap();
-    let (sink, _) = machine.export(TABLES, sink).await.unwrap();
+    let (sink, _) = state_store.export(TABLES, sink).await.unwrap();
     assert!(
         sink.bundles().unwrap().all(|bundle| bundle.unwrap().changes.is_empty()),
         "no past unless asked for"
@@ -312,7 +313,7 @@ async fn a_spool_past_its_bytes_ends_the_report_and_leaves_nothing() {
     let limits = SpoolLimits { max_bytes: 1_000, ..SpoolLimits::default() };
     let spools = Spools::open(folder.path(), limits).unwrap();
     let sink = MachineSink::new(spools.begin(), None).unwrap();
-    let failed = node.storage.machine.export(TABLES, sink).await.err().unwrap();
+    let failed = node.storage.state_store.export(TABLES, sink).await.err().unwrap();
     assert!(matches!(failed, StoreError::SpoolFull(_)), "{failed}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     node.escrow(50, 60).await;

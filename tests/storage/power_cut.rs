@@ -100,10 +100,10 @@ fn reveal() -> DegradedReveal {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
-    let options = || StorageOptions { machine: undrained(), ..small() };
+    let options = || StorageOptions { state_store: undrained(), ..small() };
     let mut node = Node::begin(&root, options()).await;
     node.escrow(0, 60).await;
-    let snapshot = node.storage.machine.snapshot().await.unwrap();
+    let snapshot = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(snapshot.position().unwrap()).await.unwrap();
     node.escrow(60, 80).await;
     node.storage.log.sync().await.unwrap();
@@ -114,7 +114,7 @@ async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
     forget_boot(&root);
     let node = Node::open(&root, options()).await.unwrap();
     assert_same(&node.storage, &expected);
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
 }
 
 /// A full disk stops the run halfway. The kernel may have written sled's file by then, or not.
@@ -124,10 +124,10 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
     const KEYS: u64 = 1_500;
     for is_written in [false, true] {
         let Some((_dir, disk, root)) = disk() else { return };
-        let options = || StorageOptions { machine: undrained(), log: LogOptions::default(), ..small() };
+        let options = || StorageOptions { state_store: undrained(), log: LogOptions::default(), ..small() };
         let mut node = Node::begin(&root, options()).await;
         node.escrow(0, 20).await;
-        node.storage.machine.snapshot().await.unwrap();
+        node.storage.state_store.snapshot().await.unwrap();
         for first in (100..100 + KEYS).step_by(50) {
             let group: Vec<_> = (first..first + 50).map(|number| incompressible(number, ROW_BYTES)).collect();
             node.apply_group(&group.iter().collect::<Vec<_>>()).await;
@@ -135,7 +135,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
         node.storage.log.sync().await.unwrap();
         // Room for the file of the run, and for half of its blocks.
         disk.fill_but(KEYS * ROW_BYTES * 7 / 4);
-        node.storage.machine.drain().await.unwrap_err();
+        node.storage.state_store.drain().await.unwrap_err();
         let run = files(&root, |name| name == "run").pop().expect("the run has begun");
         assert!(fs::metadata(&run).unwrap().len() > KEYS * ROW_BYTES, "its file is whole");
         if is_written {
@@ -145,7 +145,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
         let expected = node.expected.clone();
         drop(node);
         disk.put_copy_in_place();
-        disk.make_room();
+        disk.free_space();
         forget_boot(&root);
         if is_written {
             let data = DataDir::open_or_create(&root).unwrap();
@@ -155,7 +155,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
         }
         let node = Node::open(&root, options()).await.unwrap();
         assert_same(&node.storage, &expected);
-        node.storage.machine.scrub().await.unwrap();
+        node.storage.state_store.scrub().await.unwrap();
     }
 }
 

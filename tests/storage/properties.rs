@@ -64,9 +64,9 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
-    let mut machine = undrained();
-    machine.generation_max_bytes = generation_max_bytes;
-    let options = StorageOptions { machine, ..small() };
+    let mut state_store = undrained();
+    state_store.generation_max_bytes = generation_max_bytes;
+    let options = StorageOptions { state_store, ..small() };
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), options.clone()).await;
     for step in steps {
@@ -77,17 +77,17 @@ async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
                 node.storage.log.sync().await.unwrap();
                 let copy = crash_copy(dir.path());
                 let reopened = Node::open(copy.path(), options.clone()).await.unwrap();
-                assert_eq!(reopened.storage.machine.applied(), node.storage.machine.applied());
+                assert_eq!(reopened.storage.state_store.applied(), node.storage.state_store.applied());
                 assert_same(&reopened.storage, &node.expected);
-                reopened.storage.machine.scrub().await.unwrap();
+                reopened.storage.state_store.scrub().await.unwrap();
             }
-            Step::Drain => node.storage.machine.drain().await.unwrap(),
+            Step::Drain => node.storage.state_store.drain().await.unwrap(),
             Step::Entry(given) => {
                 let commands = commands(node.next, &given);
                 node.apply_group(&commands.iter().collect::<Vec<_>>()).await;
             }
             Step::Snapshot { purge } => {
-                let file = node.storage.machine.snapshot().await.unwrap();
+                let file = node.storage.state_store.snapshot().await.unwrap();
                 if purge {
                     node.storage.log.purge(file.position().unwrap()).await.unwrap();
                 }
@@ -95,7 +95,7 @@ async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
         }
     }
     node.assert_state();
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
     pages_are_those_of_memory(&node, &node.expected);
     let expected = node.expected.clone();
     node.storage.log.sync().await.unwrap();
@@ -105,7 +105,7 @@ async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
 
 /// Lookups by prefix, page by page, over overlay and base.
 fn pages_are_those_of_memory(node: &Node, expected: &Memory) {
-    let view = node.storage.machine.view().unwrap();
+    let view = node.storage.state_store.view().unwrap();
     for machine in 0..100 {
         let prefix = MachineKey::prefix(&format!("PC-{machine:04}").parse().unwrap());
         let mut after: Option<Vec<u8>> = None;

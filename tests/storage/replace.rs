@@ -13,7 +13,7 @@ use super::sample;
 use super::support::{Node, assert_same, crash_copy, small, undrained};
 
 fn manual() -> StorageOptions {
-    StorageOptions { machine: undrained(), ..small() }
+    StorageOptions { state_store: undrained(), ..small() }
 }
 
 /// A node with `keys` keys and a peer's snapshot from after the first 60 of them, received and not put to use.
@@ -21,52 +21,56 @@ async fn node_and_file(keys: u64) -> (tempfile::TempDir, Node, SnapshotFile) {
     let (own, peers) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut peer = Node::begin(peers.path(), manual()).await;
     peer.escrow(0, 60).await;
-    let theirs = peer.storage.machine.snapshot().await.unwrap();
+    let theirs = peer.storage.state_store.snapshot().await.unwrap();
     let mut node = Node::begin(own.path(), manual()).await;
     node.escrow(0, keys).await;
     let mut receiver =
-        node.storage.machine.snapshots().receive(theirs.bytes(), theirs.sha256()).await.unwrap();
+        node.storage.state_store.snapshots().receive(theirs.bytes(), theirs.sha256()).await.unwrap();
     let all = theirs.chunk(0, usize::try_from(theirs.bytes()).unwrap()).await.unwrap();
     receiver.write(&all).await.unwrap();
     (own, node, receiver.finish().await.unwrap())
 }
 
 async fn replace(node: &Node, file: SnapshotFile) -> Result<(), StoreError> {
-    let (machine, log) = (node.storage.machine.clone(), node.storage.log.clone());
-    tokio::task::spawn_blocking(move || machine.replace(file, &log)).await.unwrap().map(drop)
+    let (state_store, log) = (node.storage.state_store.clone(), node.storage.log.clone());
+    tokio::task::spawn_blocking(move || state_store.replace(file, &log)).await.unwrap().map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_state_stands_where_the_old_one_stood_and_goes_on_from_there() {
     let (dir, mut node, file) = node_and_file(100).await;
     // An own snapshot of the wrong state, newer than the peer's: it must not be taken again.
-    let own = node.storage.machine.snapshot().await.unwrap();
-    let (before, old) = (node.storage.machine.applied(), own.path().to_owned());
+    let own = node.storage.state_store.snapshot().await.unwrap();
+    let (before, old) = (node.storage.state_store.applied(), own.path().to_owned());
     let sha256 = file.sha256();
     replace(&node, file).await.unwrap();
-    assert_eq!(node.storage.machine.applied(), before, "position, membership, digest and milestones");
-    assert_eq!(node.storage.machine.snapshots().newest().unwrap().sha256(), sha256);
+    assert_eq!(node.storage.state_store.applied(), before, "position, membership, digest and milestones");
+    assert_eq!(node.storage.state_store.snapshots().newest().unwrap().sha256(), sha256);
     assert!(!old.exists());
     node.storage.log.sync().await.unwrap();
     let crashed = crash_copy(dir.path());
     node.escrow(100, 120).await;
     node.assert_state();
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
     let reopened = Node::open(crashed.path(), manual()).await.unwrap();
-    assert_eq!(reopened.storage.machine.applied(), before, "after a crash the log is applied over it again");
+    assert_eq!(
+        reopened.storage.state_store.applied(),
+        before,
+        "after a crash the log is applied over it again"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_is_damaged_leaves_the_old_state() {
     let (_dir, mut node, file) = node_and_file(100).await;
-    let before = node.storage.machine.applied();
+    let before = node.storage.state_store.applied();
     let mut bytes = fs::read(file.path()).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(file.path(), bytes).unwrap();
     assert!(matches!(replace(&node, file).await, Err(StoreError::Snapshot { .. })));
-    assert_eq!(node.storage.machine.applied(), before);
-    assert!(node.storage.machine.snapshots().newest().is_none());
+    assert_eq!(node.storage.state_store.applied(), before);
+    assert!(node.storage.state_store.snapshots().newest().is_none());
     node.escrow(100, 101).await;
     node.assert_state();
 }
@@ -79,7 +83,7 @@ async fn a_snapshot_ahead_of_the_state_or_behind_the_log_is_refused() {
     assert_same(&node.storage, &expected);
 
     let (_dir, node, behind) = node_and_file(100).await;
-    let own = node.storage.machine.snapshot().await.unwrap();
+    let own = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(own.position().unwrap()).await.unwrap();
     assert!(matches!(replace(&node, behind).await, Err(StoreError::Snapshot { .. })));
     let expected = node.expected.clone();
@@ -96,8 +100,8 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let record = Payload::Commands(vec![&bytes]).encode();
     node.storage.log.append(vec![(position, record)], drop).await.unwrap();
     let applying = {
-        let (machine, bytes) = (node.storage.machine.clone(), bytes.clone());
-        tokio::task::spawn_blocking(move || machine.apply(position, Payload::Commands(vec![&bytes])))
+        let (state_store, bytes) = (node.storage.state_store.clone(), bytes.clone());
+        tokio::task::spawn_blocking(move || state_store.apply(position, Payload::Commands(vec![&bytes])))
     };
     replace(&node, file).await.unwrap();
     applying.await.unwrap().unwrap();
@@ -111,8 +115,8 @@ async fn in_quarantine_only_a_peers_snapshot_stands_in_for_one_of_the_own_rows()
     let (_dir, node, file) = node_and_file(100).await;
     let quarantine = Quarantine { cause: Cause::Differs, index: 100, since_ms: 1, stage: Stage::Waiting };
     node.storage.quarantine.set(quarantine).unwrap();
-    let mut machine = node.storage.state_machine();
-    let mut builder = machine.get_snapshot_builder().await;
+    let mut state_machine = node.storage.state_machine();
+    let mut builder = state_machine.get_snapshot_builder().await;
     let building = tokio::spawn(async move { builder.build_snapshot().await });
     let (position, sha256) = (file.position(), file.sha256());
     replace(&node, file).await.unwrap();
@@ -120,15 +124,16 @@ async fn in_quarantine_only_a_peers_snapshot_stands_in_for_one_of_the_own_rows()
     assert_eq!((built.snapshot.position(), built.snapshot.sha256()), (position, sha256));
 
     // It was told once; the next is one of the own rows, when the node is well again.
-    let mut builder = machine.get_snapshot_builder().await;
+    let mut builder = state_machine.get_snapshot_builder().await;
     let building = tokio::spawn(async move { builder.build_snapshot().await });
-    node.storage.machine.drain().await.unwrap();
+    node.storage.state_store.drain().await.unwrap();
     assert!(
-        !building.is_finished() && node.storage.machine.snapshots().newest().unwrap().position() == position
+        !building.is_finished()
+            && node.storage.state_store.snapshots().newest().unwrap().position() == position
     );
     node.storage.quarantine.lift().unwrap();
     let built = building.await.unwrap().unwrap();
-    assert_eq!(built.snapshot.position(), node.storage.machine.applied().position);
+    assert_eq!(built.snapshot.position(), node.storage.state_store.applied().position);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,7 +16,7 @@ use strongroom::store::directory::DataDir;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::LogOptions;
 use strongroom::store::policy::SnapshotPolicy;
-use strongroom::store::state_store::MachineOptions;
+use strongroom::store::state_store::StateStoreOptions;
 use tempfile::TempDir;
 
 use super::{rows, sample};
@@ -25,7 +25,7 @@ use super::{rows, sample};
 pub fn small() -> StorageOptions {
     StorageOptions {
         log: LogOptions { cache_max_bytes: 4_096, chunk_max_bytes: 8_192, ..LogOptions::default() },
-        machine: MachineOptions {
+        state_store: StateStoreOptions {
             cache_bytes: 8 * 1024 * 1024,
             generation_max_bytes: 16 * 1024,
             ..undrained()
@@ -35,11 +35,11 @@ pub fn small() -> StorageOptions {
 }
 
 /// Drains only when told to.
-pub fn undrained() -> MachineOptions {
-    MachineOptions {
+pub fn undrained() -> StateStoreOptions {
+    StateStoreOptions {
         drain_every: Duration::from_secs(3_600),
         generation_max_bytes: usize::MAX,
-        ..MachineOptions::default()
+        ..StateStoreOptions::default()
     }
 }
 
@@ -63,8 +63,8 @@ impl Node {
     pub async fn open(dir: &Path, options: StorageOptions) -> Result<Self, StoreError> {
         let data = DataDir::open_or_create(dir)?;
         let storage = Storage::open(&data, options).await?;
-        let (mut log, mut machine) = (storage.log_store(), storage.state_machine());
-        StorageHelper::<TypeConfig, _, _>::new(&mut log, &mut machine)
+        let (mut log, mut state_machine) = (storage.log_store(), storage.state_machine());
+        StorageHelper::<TypeConfig, _, _>::new(&mut log, &mut state_machine)
             .with_id(1)
             .get_initial_state()
             .await
@@ -100,8 +100,11 @@ impl Node {
         let bytes: Vec<_> = commands.iter().map(format::encode).collect();
         self.append(position, &bytes).await;
         self.storage.log.save_committed(position).await.unwrap();
-        let machine = self.storage.machine.clone();
-        tokio::task::spawn_blocking(move || machine.apply(position, payload(&bytes))).await.unwrap().unwrap()
+        let state_store = self.storage.state_store.clone();
+        tokio::task::spawn_blocking(move || state_store.apply(position, payload(&bytes)))
+            .await
+            .unwrap()
+            .unwrap()
     }
 
     /// Escrows keys `from` up to `to`, each by a request of its own.
@@ -126,8 +129,8 @@ pub fn payload(commands: &[Vec<u8>]) -> Payload<'_> {
 /// Every row of every table is the same, none is missing and none too many.
 #[track_caller]
 pub fn assert_same(storage: &Storage, expected: &Memory) {
-    let view = storage.machine.view().unwrap();
-    assert_eq!(rows::differ(&view, expected, storage.machine.applied().rows), None);
+    let view = storage.state_store.view().unwrap();
+    assert_eq!(rows::differ(&view, expected, storage.state_store.applied().rows), None);
 }
 
 /// What a crash at this moment would leave on the disk. How far entries are committed is written behind them: sync the

@@ -77,7 +77,7 @@ impl VolumeWork<'_> {
         let key = self.escrow_next(FIRST_SLOT).await.map_err(not_started)?;
         // Again, because the escrow may have waited for a node.
         self.check_device().await?;
-        self.order().content.make_room(&device).map_err(at(&device))?;
+        self.order().content.make_space(&device).map_err(at(&device))?;
         self.order().head = Some(head_digest(&device)?);
         self.finish(KeyStep::Prepared)?;
         self.cryptsetup.start_encryption(volume, &key, (self.next().id, FIRST_SLOT)).await
@@ -92,7 +92,7 @@ impl VolumeWork<'_> {
             ));
         }
         check_is_unused(&device)?;
-        content.check_has_room(&device)
+        content.check_has_space(&device)
     }
 
     /// Copies the header again if `cryptsetup` was killed while it did that. Starting anew would be fatal: the

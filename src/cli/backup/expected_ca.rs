@@ -19,7 +19,7 @@ const FINGERPRINT_DIGITS: usize = 64;
 
 /// The CA that a backup must be signed under.
 #[derive(Debug, Args)]
-pub(super) struct Origin {
+pub(super) struct ExpectedCa {
     /// The certificate of the CA at the time of the backup, if it has changed since.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -28,7 +28,7 @@ pub(super) struct Origin {
     fingerprint: Option<String>,
 }
 
-impl Origin {
+impl ExpectedCa {
     /// Opens a backup that is signed under the CA of the flags, or else under that of the profile.
     pub(super) fn open(&self, path: &Path, global: &Global) -> Result<Backup, Failure> {
         let Some(expected) = &self.fingerprint else {
@@ -43,7 +43,8 @@ impl Origin {
         Ok(backup)
     }
 
-    /// As [`Origin::open`], with the CA of the `node`. If that has not signed the backup, a person may accept its own.
+    /// As [`ExpectedCa::open`], with the CA of the `node`. If that has not signed the backup, a person may
+    /// accept its own.
     pub(super) fn open_or_ask(
         &self,
         path: &Path,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
-use super::expected_ca::Origin;
+use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::backup::BackupContents;
 use crate::cli::node_config::NodeConfig;
@@ -42,7 +42,7 @@ pub(in crate::cli) struct RestoreCommand {
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
     #[command(flatten)]
-    origin: Origin,
+    expected_ca: ExpectedCa,
 }
 
 /// A restore for output. Scripts rely on the names.
@@ -68,8 +68,12 @@ impl RestoreCommand {
                 crate::server::identity::existing(&config).map_err(super::wrong_identity)?.map(Into::into)
             }
         };
-        let contents =
-            BackupContents::verify(self.origin.open_or_ask(&self.file, &config.tls.ca, global, printer)?)?;
+        let contents = BackupContents::verify(self.expected_ca.open_or_ask(
+            &self.file,
+            &config.tls.ca,
+            global,
+            printer,
+        )?)?;
         let mut report =
             RestoreReport::new(&config, &contents, restore::plan_as(&config, &contents, self.copy).await?);
         if printer.format() == OutputFormat::Table {

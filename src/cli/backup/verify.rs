@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::expected_ca::Origin;
+use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::backup::BackupContents;
 use crate::cli::output::facts;
@@ -27,7 +27,7 @@ pub(in crate::cli) struct VerifyBackupCommand {
     #[arg(long, value_name = "FILE", required_if_eq_any = [("depth", "keys"), ("depth", "3")])]
     identity: Option<PathBuf>,
     #[command(flatten)]
-    origin: Origin,
+    expected_ca: ExpectedCa,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -55,7 +55,7 @@ impl VerifyBackupCommand {
     pub(super) fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let identity = self.identity.filter(|_| self.depth.is_none_or(|depth| depth == VerifyDepth::Keys));
         let identity = identity.as_deref().map(load_identity).transpose()?;
-        let backup = self.origin.open(&self.file, global)?;
+        let backup = self.expected_ca.open(&self.file, global)?;
         let mut passed = vec!["the file is whole and signed"];
         let report = if self.depth == Some(VerifyDepth::File) {
             backup.verify_hash()?;

@@ -3,10 +3,11 @@
 //! Limits and approvals are judged by the timestamps of commands, and timestamps never go back. After one
 //! timestamp from a clock that runs ahead, cluster time would stand still until the other clocks reach it.
 //!
-//! So nodes exchange the time whenever they compare digests ([`divergence`](crate::raft::upkeep::divergence)). A node
-//! stamps no commands if its clock is more than [`CLOCK_BOUND`] away from those of a majority of the voters,
-//! all on the same side. It sends its clients to other nodes and hands over the leadership, but still votes
-//! and answers lookups. One voter always has the median clock, so this never stops all of them.
+//! So nodes exchange the time whenever they compare digests
+//! ([`divergence`](crate::raft::maintenance::divergence)). A node stamps no commands if its clock is more
+//! than [`CLOCK_BOUND`] away from those of a majority of the voters, all on the same side. It sends its
+//! clients to other nodes and hands over the leadership, but still votes and answers lookups. One voter
+//! always has the median clock, so this never stops all of them.
 //!
 //! A leader also replaces a forwarded timestamp that is more than that bound ahead of its own clock with its
 //! own time. Refusing the command instead would let a leader whose clock is behind stop every write.

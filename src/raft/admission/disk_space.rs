@@ -1,4 +1,4 @@
-//! Refuses routine writes while no majority of the voters has room on its disk.
+//! Refuses routine writes while no majority of the voters has space on its disk.
 //!
 //! A node that cannot write its log stops: openraft treats that as fatal, because nobody knows what is on
 //! the disk then. The others continue, but disks of the same size fill up at the same time. All nodes would
@@ -6,10 +6,10 @@
 //!
 //! So once no majority has more than [`RESERVE_BYTES`] free, every node refuses the escrows, imports and
 //! reports that machines send all day, and says why. The rest of the disk is kept for what people do, above
-//! all reveals, and for the log's own records. When there is room again, the next comparison
-//! ([`divergence`](crate::raft::upkeep::divergence)) finds it and writes resume.
+//! all reveals, and for the log's own records. When there is space again, the next comparison
+//! ([`divergence`](crate::raft::maintenance::divergence)) finds it and writes resume.
 //!
-//! A minority without room changes nothing: it costs no more than nodes that are down, while
+//! A minority without space changes nothing: it costs no more than nodes that are down, while
 //! refusing writes would cost everybody.
 
 use std::sync::{Mutex, PoisonError};
@@ -31,20 +31,20 @@ impl DiskSpace {
     /// Stores which of `voters` voters have `full` disks. Returns whether that starts or ends the
     /// refusal of writes.
     pub(in crate::raft) fn update(&self, full: &[NodeId], voters: usize) -> bool {
-        let full = if has_majority_with_room(full.len(), voters) { Vec::new() } else { full.to_vec() };
+        let full = if has_majority_with_space(full.len(), voters) { Vec::new() } else { full.to_vec() };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_changed = known.is_empty() != full.is_empty();
         *known = full;
         is_changed
     }
 
-    /// Refuses routine actions while no majority has room.
+    /// Refuses routine actions while no majority has space.
     ///
     /// # Errors
-    /// [`NodeError::NoRoom`].
+    /// [`NodeError::DiskFull`].
     pub(in crate::raft) fn check(&self, action: &Action) -> Result<(), NodeError> {
         let full = self.full();
-        if full.is_empty() || !action.is_routine() { Ok(()) } else { Err(NodeError::NoRoom(full)) }
+        if full.is_empty() || !action.is_routine() { Ok(()) } else { Err(NodeError::DiskFull(full)) }
     }
 
     /// The voters with full disks, if routine writes are refused because of them.
@@ -53,9 +53,9 @@ impl DiskSpace {
     }
 }
 
-/// Whether the voters without full disks are a majority. A voter that did not answer counts as having room:
+/// Whether the voters without full disks are a majority. A voter that did not answer counts as having space:
 /// it takes no part in a majority anyway.
-fn has_majority_with_room(full: usize, voters: usize) -> bool {
+fn has_majority_with_space(full: usize, voters: usize) -> bool {
     voters.saturating_sub(full) > voters / 2
 }
 
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn routine_writes_are_refused_while_no_majority_has_room() {
+    fn routine_writes_are_refused_while_no_majority_has_space() {
         let space = DiskSpace::default();
         assert!(!space.update(&[2], 3), "two of three have room");
         assert!(space.full().is_empty());

@@ -5,7 +5,7 @@
 //! it is enough that one of them can call the other.
 //!
 //! A node that yields writes a note, and from then on serves no client and takes no part in Raft. What it has goes to the
-//! successor: see `upkeep::handover`.
+//! successor: see `maintenance::handover`.
 //!
 //! This could switch a cluster off, so a node believes only what it hears first-hand, from a node that has opened the
 //! keyring and was not removed. A descendant must also prove that it has this cluster's state.

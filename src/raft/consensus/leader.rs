@@ -89,7 +89,7 @@ impl Consensus {
     /// # Errors
     /// - Nothing was written: [`NodeError::NoQuorum`] after [`PROPOSE_TIMEOUT`],
     ///   [`NodeError::Declined`] if the leader refuses, [`NodeError::Refused`] if the domain refuses,
-    ///   [`NodeError::Overloaded`], [`NodeError::NoRoom`], and [`NodeError::Clock`] if this node's
+    ///   [`NodeError::Overloaded`], [`NodeError::DiskFull`], and [`NodeError::Clock`] if this node's
     ///   clock, which stamped the command, is wrong.
     /// - [`NodeError::Unconfirmed`]: the command may still take effect. Repeating it
     ///   with the same request id is safe.

@@ -135,13 +135,13 @@ impl Consensus {
         tls: Tls,
         key: NodeKey,
     ) -> Result<Self, NodeError> {
-        let disk_loss = DiskLoss::at_start(storage.doubt.current());
+        let disk_loss = DiskLoss::at_start(storage.recovering.current());
         let succession = Succession::load(&directory)?;
         let config = openraft::Config {
             enable_tick: !succession.has_ended(),
-            // A node in doubt or in quarantine must not stand for election as soon as it starts.
-            enable_elect: disk_loss.trust().votes() && storage.quarantine.current().is_none(),
-            // The log is purged in small steps instead: see `upkeep::log_trimming`.
+            // A recovering or quarantined node must not stand for election as soon as it starts.
+            enable_elect: disk_loss.voting_state().votes() && storage.quarantine.current().is_none(),
+            // The log is purged in small steps instead: see `maintenance::log_trimming`.
             max_in_snapshot_log_to_keep: u64::MAX,
             ..options.consensus(&tls.identity().cluster)?
         };
@@ -158,13 +158,14 @@ impl Consensus {
             storage.quarantine.clone(),
             disk_loss.new_term.clone(),
         );
-        let (log, machine) = (storage.log_store(), storage.state_machine());
-        let raft = Raft::new(options.id, Arc::new(config), network, log, machine).await.map_err(fatal)?;
-        // openraft has now applied all entries known to be committed, which may be more than the base
+        let (log, state_machine) = (storage.log_store(), storage.state_machine());
+        let raft =
+            Raft::new(options.id, Arc::new(config), network, log, state_machine).await.map_err(fatal)?;
+        // openraft has now applied all entries known to be committed, which may be more than the database
         // contained, so the feature level is checked again. Nothing may fail after this point: a failed start
         // must not leave a task that holds the storage.
         let checked = check_feature_level(&storage, &options)
-            .and_then(|()| replica::bind(&storage.machine.view()?, &options, &cluster));
+            .and_then(|()| replica::bind(&storage.state_store.view()?, &options, &cluster));
         if let Err(error) = checked {
             // The node has not taken part yet. If openraft does not stop by itself,
             // the end of the process stops it.
@@ -382,7 +383,7 @@ pub(super) fn check_start(storage: &Storage, options: &NodeOptions) -> Result<()
 
 /// Checks that this node supports the feature level of its replica.
 fn check_feature_level(storage: &Storage, options: &NodeOptions) -> Result<(), NodeError> {
-    feature_level::check(lookup::feature_level(&storage.machine.view()?)?, options.feature_level)
+    feature_level::check(lookup::feature_level(&storage.state_store.view()?)?, options.feature_level)
 }
 
 /// The error for a failure of openraft.

@@ -48,7 +48,7 @@ impl NodeOptions {
             // nobody could tell the two apart.
             enable_leader_restore: Some(false),
             max_in_snapshot_log_to_keep: self.keep_entries,
-            // Snapshots are triggered by size, not by number of entries: see `upkeep::log_trimming`.
+            // Snapshots are triggered by size, not by number of entries: see `maintenance::log_trimming`.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             ..Default::default()
         };

@@ -15,7 +15,7 @@ use crate::domain::ids::NodeId;
 use crate::mutation::Mutation;
 use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use crate::store::format;
-use crate::store::watermark::Mark;
+use crate::store::watermark::LogWatermark;
 
 use super::{Consensus, fatal};
 use crate::raft::admission::succession;
@@ -78,8 +78,9 @@ impl Consensus {
                 if let Some(core) = weak.upgrade() {
                     let consensus = Self { core };
                     consensus.check_takes_part()?;
-                    let acknowledged =
-                        frame.acknowledged.map(|mark| Mark { term: mark.term, index: mark.index });
+                    let acknowledged = frame
+                        .acknowledged
+                        .map(|watermark| LogWatermark { term: watermark.term, index: watermark.index });
                     consensus.check_append(&request, acknowledged)?;
                 }
                 sent_ages.lock().unwrap_or_else(PoisonError::into_inner).push_back(frame.quorum_age_ms);
@@ -163,7 +164,8 @@ impl Consensus {
         let header: SnapshotHeader = format::decode(&header)?;
         check_sender(caller, &header.vote)?;
         self.check_follows(header.vote.leader_id.term)?;
-        let mut receiver = self.core.storage.machine.snapshots().receive(header.bytes, header.sha256).await?;
+        let mut receiver =
+            self.core.storage.state_store.snapshots().receive(header.bytes, header.sha256).await?;
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| transfer_error(&error.to_string()))?;
             let Some(snapshot_chunk::Part::Data(data)) = chunk.part else {

@@ -78,7 +78,7 @@ impl Consensus {
                 let node = node?;
                 let index = node.ask_leader(READ_TIMEOUT, |leader| node.read_index_at(leader)).await;
                 index.map_err(|error| match error {
-                    // A read changes nothing, so its outcome is never in doubt.
+                    // A read changes nothing, so its outcome is never uncertain.
                     NodeError::Unconfirmed(waited) => NodeError::NoQuorum(waited),
                     error => error,
                 })

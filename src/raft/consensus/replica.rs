@@ -22,7 +22,7 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::Store`] if it cannot be read.
     pub fn view(&self) -> Result<View, NodeError> {
-        Ok(self.core.storage.machine.view()?)
+        Ok(self.core.storage.state_store.view()?)
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the
@@ -36,7 +36,7 @@ impl Consensus {
     ) -> Result<T, NodeError> {
         let (consensus, storage) = (self.clone(), &self.core.storage);
         let read = move || read(&consensus);
-        let read = if storage.machine.reads_at_once() {
+        let read = if storage.state_store.reads_at_once() {
             storage.blocking.run(read).await
         } else {
             run_blocking(read).await
@@ -59,12 +59,12 @@ impl Consensus {
 
     /// Index of the last applied entry; 0 before the first.
     pub fn applied(&self) -> u64 {
-        self.core.storage.machine.applied_index()
+        self.core.storage.state_store.applied_index()
     }
 
     /// Position of the last applied entry.
     pub fn applied_position(&self) -> LogPosition {
-        self.core.storage.machine.applied().position.unwrap_or_default()
+        self.core.storage.state_store.applied().position.unwrap_or_default()
     }
 
     /// The cluster in this node's replica; `None` if there is none yet.

@@ -7,8 +7,8 @@
 //!
 //! So the node checks every entry that a leader names before openraft does. If the leader has another
 //! history, the node notes that and stops. The process starts it again by itself. The node then sets its
-//! state aside and starts with an empty one, like a node in [`doubt`](super::doubt). From the old state it
-//! returns what the cluster lacks ([`salvage`](super::salvage)).
+//! state aside and starts with an empty one, like a [`recovering`](super::recovering) node. From the old
+//! state it returns what the cluster lacks ([`salvage`](super::salvage)).
 //!
 //! Before the state is set aside, all entries of the log are applied to it, even those that are not known to
 //! be committed. A caller may have been told that they are, and a key too many does no harm.
@@ -26,7 +26,7 @@ use crate::store::StoreError;
 use crate::store::directory::DataDir;
 use crate::store::log::LogState;
 use crate::store::replaced;
-use crate::store::watermark::{DoubtNote, Mark, Shortfall};
+use crate::store::watermark::{LogWatermark, RecoveringNote, Shortfall};
 
 use crate::raft::StopReason;
 use crate::raft::consensus::Consensus;
@@ -40,20 +40,21 @@ impl Consensus {
     /// has acknowledged to that leader.
     ///
     /// # Errors
-    /// [`PeerError::InDoubt`](crate::raft::network::PeerError::InDoubt) if this node is in doubt,
-    /// or falls into doubt now.
+    /// [`PeerError::Recovering`](crate::raft::network::PeerError::Recovering) if this node is recovering,
+    /// or starts recovering now.
     pub(in crate::raft) fn check_append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
-        known: Option<Mark>,
+        known: Option<LogWatermark>,
     ) -> Result<(), NodeError> {
         self.check_follows(request.vote.leader_id.term)?;
         self.disk_loss().new_term.heard_of_a_leader();
-        let found = self.storage().log.mark().map_err(StoreError::Log)?;
-        // A node that is in doubt already knows that its log is short.
-        let known = known.filter(|_| self.trust().votes() && !Mutation::ForgetAcknowledged.is_active());
+        let found = self.storage().log.watermark().map_err(StoreError::Log)?;
+        // A recovering node already knows that its log is short.
+        let known =
+            known.filter(|_| self.voting_state().votes() && !Mutation::ForgetAcknowledged.is_active());
         if let Some(promised) = known.filter(|known| found < *known) {
-            return Err(self.fall_into_doubt(Shortfall {
+            return Err(self.start_recovering(Shortfall {
                 promised,
                 found,
                 has_followed: false,
@@ -89,17 +90,20 @@ impl Consensus {
         {
             return Ok(());
         }
-        let found = log.mark().map_err(StoreError::Log)?;
+        let found = log.watermark().map_err(StoreError::Log)?;
         if found.term > leader.leader_id.term {
             // The leader is an old one. openraft rejects it.
             return Ok(());
         }
-        Err(self.fall_into_doubt(Shortfall { promised: found, found, has_followed: true, is_forked: true }))
+        Err(self.start_recovering(Shortfall { promised: found, found, has_followed: true, is_forked: true }))
     }
 
     /// Resolves once this node has found that the cluster continued without its entries.
     pub(in crate::raft) async fn forked(&self) -> NodeError {
-        self.storage().doubt.until(|doubt| doubt.is_some_and(|doubt| doubt.is_forked)).await;
+        self.storage()
+            .recovering
+            .until(|shortfall| shortfall.is_some_and(|shortfall| shortfall.is_forked))
+            .await;
         StopReason::Forked.into()
     }
 }
@@ -151,8 +155,8 @@ pub fn contradicts(
 /// # Errors
 /// As [`Storage::open`]; [`StoreError::Io`].
 pub async fn set_aside(directory: &DataDir, options: &StorageOptions) -> Result<(), StoreError> {
-    let note = DoubtNote::open(&directory.doubt())?;
-    let Some(forked) = note.current().filter(|doubt| doubt.is_forked) else { return Ok(()) };
+    let note = RecoveringNote::open(&directory.recovering_note())?;
+    let Some(forked) = note.current().filter(|shortfall| shortfall.is_forked) else { return Ok(()) };
     let storage = Storage::open(directory, options.clone()).await?;
     // If this fails, the log stays: it may have entries that no other node has.
     let replayed = storage.replay_all().await;

@@ -1,8 +1,8 @@
 //! Stops a node from voting while its log lacks entries that it had acknowledged.
 //!
 //! Raft relies on voters that forget nothing. A voter that forgets can elect a leader that lacks an
-//! acknowledged key, or give its vote to two candidates in the same term. So a node is *in doubt* if its log
-//! lacks something that it promised ([`store::promises`](crate::store::promises)):
+//! acknowledged key, or give its vote to two candidates in the same term. So a node is *recovering* if its
+//! log falls short of its watermark ([`store::watermark`](crate::store::watermark)):
 //!
 //! 1. It refuses votes, appends and snapshots, does not stand for election, and asks the leader
 //!    to readmit it.
@@ -12,13 +12,17 @@
 //!    than that of *b*.
 //! 4. Once its log has reached *b*, the node votes and stands for election again.
 //!
-//! The node remains a voter all the time, so the membership does not change. The note of its doubt stays on
-//! the disk until the end, and a restart begins at step 1. Each answer comes over the connection that asked,
-//! so an answer to an earlier process is never used.
+//! The node remains a voter all the time, so the membership does not change. The note that it is recovering
+//! stays on the disk until the end, and a restart begins at step 1. Each answer comes over the connection
+//! that asked, so an answer to an earlier process is never used.
 //!
 //! If the others cannot elect a leader without this node, nothing is written until one more of them returns.
-//! If none ever does, `recover-cluster` helps. The doubt also ends if a later start finds the complete log,
-//! for example because a missing disk is mounted again, and the node has followed no leader in between.
+//! If none ever does, `recover-cluster` helps. A node also stops recovering if a later start finds the
+//! complete log, for example because a missing disk is mounted again, and the node has followed no leader in
+//! between.
+//!
+//! Messages, the status and the metrics call a recovering node "in doubt". It has nothing to do with
+//! [`recovery`](crate::raft::recovery), which starts a new cluster.
 //!
 //! # Why this is enough
 //!
@@ -37,9 +41,9 @@
 //!
 //! # Disks that were put back to an older copy
 //!
-//! If a whole data directory is put back, from a backup or a machine image, the promises in it are as old as
+//! If a whole data directory is put back, from a backup or a machine image, the watermark in it is as old as
 //! the log. So each leader remembers how far every node has acknowledged its entries, and says so at the
-//! start of each stream of appends. A node that has less is in doubt from then on.
+//! start of each stream of appends. A node that has less is recovering from then on.
 //!
 //! This fails if every node that led since then has been restarted. A majority may then have forgotten an
 //! entry, and elect a leader without it. Raft cannot undo that. But no key is lost as long as one node knows
@@ -73,7 +77,7 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// How far a node may take part after its disk may have lost data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trust {
+pub enum VotingState {
     /// The node takes part in everything.
     Full,
     /// The node takes part in nothing until a leader has committed an entry to readmit it.
@@ -83,10 +87,10 @@ pub enum Trust {
     Readmitted(LogPosition),
 }
 
-impl Trust {
+impl VotingState {
     /// For a node that starts with this note of a loss.
-    pub(in crate::raft) fn at_start(doubt: Option<Shortfall>) -> Self {
-        if doubt.is_some() && !Mutation::ForgetDoubt.is_active() { Self::None } else { Self::Full }
+    pub(in crate::raft) fn at_start(shortfall: Option<Shortfall>) -> Self {
+        if shortfall.is_some() && !Mutation::ForgetDoubt.is_active() { Self::None } else { Self::Full }
     }
 
     /// Whether the node votes, stands for election, and confirms to a leader that it still leads.
@@ -113,70 +117,83 @@ impl Trust {
     }
 }
 
-/// What the operator of a node in doubt has to do.
+/// What the operator of a recovering node has to do.
 const ADVICE: &str = "if it was started from an image of the past, leave it running: it catches up; if it still \
                       does not vote after that, keep its disk and use `member replace`";
 
 impl Consensus {
     /// How far this node may take part.
-    pub fn trust(&self) -> Trust {
-        self.disk_loss().trust()
+    pub fn voting_state(&self) -> VotingState {
+        self.disk_loss().voting_state()
     }
 
-    /// What the log of this node lacks; `None` unless the node is in doubt.
+    #[deprecated(note = "use `voting_state`")]
+    #[doc(hidden)]
+    pub fn trust(&self) -> VotingState {
+        self.voting_state()
+    }
+
+    /// What the log of this node lacks; `None` unless the node is recovering.
+    pub fn shortfall(&self) -> Option<Shortfall> {
+        self.storage().recovering.current()
+    }
+
+    #[deprecated(note = "use `shortfall`")]
+    #[doc(hidden)]
     pub fn doubt(&self) -> Option<Shortfall> {
-        self.storage().doubt.current()
+        self.shortfall()
     }
 
     /// Checks that this node votes.
     ///
     /// # Errors
-    /// [`PeerError::InDoubt`].
+    /// [`PeerError::Recovering`].
     pub(in crate::raft) fn check_votes(&self) -> Result<(), NodeError> {
-        self.check_trust(Trust::votes)
+        self.check_voting_state(VotingState::votes)
     }
 
     /// Checks that this node follows leaders of `term`.
     ///
     /// # Errors
-    /// [`PeerError::InDoubt`].
+    /// [`PeerError::Recovering`].
     pub(in crate::raft) fn check_follows(&self, term: u64) -> Result<(), NodeError> {
-        self.check_trust(|trust| trust.follows(term))
+        self.check_voting_state(|voting_state| voting_state.follows(term))
     }
 
-    fn check_trust(&self, is_enough: impl FnOnce(Trust) -> bool) -> Result<(), NodeError> {
-        if is_enough(self.trust()) { Ok(()) } else { Err(PeerError::InDoubt.into()) }
+    fn check_voting_state(&self, is_enough: impl FnOnce(VotingState) -> bool) -> Result<(), NodeError> {
+        if is_enough(self.voting_state()) { Ok(()) } else { Err(PeerError::Recovering.into()) }
     }
 
-    /// Sets whether this node stands for election: only if `is_allowed` says so and the node is not in doubt.
+    /// Sets whether this node stands for election: only if `is_allowed` says so and the node is not
+    /// recovering.
     pub(in crate::raft) fn allow_election(&self, is_allowed: impl FnOnce() -> bool) {
         // Both conditions are read under one lock. So if two calls overlap, the later one decides
         // and has read the latest values.
-        self.disk_loss().trust.send_if_modified(|trust| {
-            self.raft().runtime_config().elect(trust.votes() && is_allowed());
+        self.disk_loss().voting_state.send_if_modified(|voting_state| {
+            self.raft().runtime_config().elect(voting_state.votes() && is_allowed());
             false
         });
     }
 
-    /// Puts this node in doubt: its log lacks something, or has entries that the cluster does not have.
+    /// Marks this node as recovering: its log lacks something, or has entries that the cluster does not have.
     /// Returns the error for the request that showed it.
-    pub(in crate::raft) fn fall_into_doubt(&self, shortfall: Shortfall) -> NodeError {
+    pub(in crate::raft) fn start_recovering(&self, shortfall: Shortfall) -> NodeError {
         tracing::error!(why = %shortfall, advice = ADVICE, "this node takes no part until that is mended");
-        // A doubt also ends under this lock, so a new one cannot be overwritten.
-        self.disk_loss().trust.send_modify(|trust| {
-            if let Err(error) = self.storage().doubt.set(shortfall) {
+        // The note is also lifted under this lock, so a new one cannot be overwritten.
+        self.disk_loss().voting_state.send_modify(|voting_state| {
+            if let Err(error) = self.storage().recovering.set(shortfall) {
                 tracing::error!(%error, "the doubt cannot be written to the disk: a restart would end it");
             }
-            *trust = Trust::None;
+            *voting_state = VotingState::None;
         });
         self.allow_election(|| false);
-        PeerError::InDoubt.into()
+        PeerError::Recovering.into()
     }
 
-    /// Has this node readmitted whenever it is in doubt.
-    pub(in crate::raft) async fn regain_trust(self) {
-        let mut trust = self.disk_loss().trust.subscribe();
-        while trust.wait_for(|trust| !trust.votes()).await.is_ok() {
+    /// Has this node readmitted whenever it is recovering.
+    pub(in crate::raft) async fn regain_vote(self) {
+        let mut voting_state = self.disk_loss().voting_state.subscribe();
+        while voting_state.wait_for(|voting_state| !voting_state.votes()).await.is_ok() {
             if let Err(error) = self.advance_readmission().await {
                 tracing::warn!(%error, "this node is still in doubt");
             }
@@ -186,38 +203,38 @@ impl Consensus {
 
     /// Does the next of the steps in the module documentation, if it is possible now.
     async fn advance_readmission(&self) -> Result<(), NodeError> {
-        let trust = self.trust();
-        if self.doubt().is_some_and(|doubt| doubt.is_forked) {
+        let voting_state = self.voting_state();
+        if self.shortfall().is_some_and(|shortfall| shortfall.is_forked) {
             // This node is about to stop. Its next start sets the state aside: see `fork`.
             return Ok(());
         }
-        if trust == Trust::None {
-            if let Some((entry, shortfall)) = self.request_readmission().await.zip(self.doubt()) {
+        if voting_state == VotingState::None {
+            if let Some((entry, shortfall)) = self.request_readmission().await.zip(self.shortfall()) {
                 // Written before this node acknowledges anything. If the missing disk is mounted later, its
-                // log lacks what was acknowledged meanwhile, and must not end the doubt.
-                self.storage().doubt.set(Shortfall { has_followed: true, ..shortfall })?;
+                // log lacks what was acknowledged meanwhile, and must not lift the note.
+                self.storage().recovering.set(Shortfall { has_followed: true, ..shortfall })?;
                 tracing::info!(
                     index = entry.index,
                     "this node follows the leader again; it votes once its log has reached this index"
                 );
-                self.disk_loss().trust.send_replace(Trust::Readmitted(entry));
+                self.disk_loss().voting_state.send_replace(VotingState::Readmitted(entry));
             }
             return Ok(());
         }
         let storage = self.storage();
         let last = storage.log.state().map_err(StoreError::Log)?.last;
-        if last.is_some_and(|last| trust.is_made_good_by(last)) {
-            // This syncs the log that was just checked, and makes its end the new promise.
-            storage.log.promise_no_more().await.map_err(StoreError::Log)?;
+        if last.is_some_and(|last| voting_state.is_made_good_by(last)) {
+            // This syncs the log that was just checked, and makes its end the new watermark.
+            storage.log.reset_watermark().await.map_err(StoreError::Log)?;
             let mut lifted = Ok(());
-            let is_lifted = self.disk_loss().trust.send_if_modified(|current| {
-                // The node may have fallen into another doubt meanwhile.
-                if *current != trust {
+            let is_lifted = self.disk_loss().voting_state.send_if_modified(|current| {
+                // The node may have found another shortfall meanwhile.
+                if *current != voting_state {
                     return false;
                 }
-                lifted = storage.doubt.lift();
+                lifted = storage.recovering.lift();
                 if lifted.is_ok() {
-                    *current = Trust::Full;
+                    *current = VotingState::Full;
                 }
                 lifted.is_ok()
             });
@@ -259,7 +276,7 @@ impl Consensus {
         None
     }
 
-    /// As the leader: commits an entry to readmit `member`, which is in doubt, and prepares to
+    /// As the leader: commits an entry to readmit `member`, which is recovering, and prepares to
     /// send it the log again.
     ///
     /// # Errors
@@ -294,14 +311,14 @@ mod tests {
     const ENTRY: LogPosition = LogPosition { term: 5, index: 90 };
 
     #[test]
-    fn a_node_in_doubt_first_follows_again_and_then_votes_again() {
+    fn a_recovering_node_first_follows_again_and_then_votes_again() {
         let last = |term, index| LogPosition { term, index };
-        let back = Trust::Readmitted(ENTRY);
-        assert!(!Trust::None.votes() && !Trust::None.follows(u64::MAX));
-        assert!(!Trust::None.is_made_good_by(last(9, 900)));
+        let back = VotingState::Readmitted(ENTRY);
+        assert!(!VotingState::None.votes() && !VotingState::None.follows(u64::MAX));
+        assert!(!VotingState::None.is_made_good_by(last(9, 900)));
         assert!(!back.votes() && !back.follows(4) && back.follows(5) && back.follows(6));
         assert!(!back.is_made_good_by(last(5, 89)) && !back.is_made_good_by(last(4, 900)));
         assert!(back.is_made_good_by(last(5, 90)) && back.is_made_good_by(last(6, 91)));
-        assert!(Trust::Full.votes() && Trust::Full.follows(0));
+        assert!(VotingState::Full.votes() && VotingState::Full.follows(0));
     }
 }

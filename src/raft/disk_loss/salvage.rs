@@ -148,7 +148,7 @@ impl Salvager {
         let states = on_own_thread(move || Ok(Replaced::all(consensus.directory())?)).await?;
         let now = Instant::now();
         let Some(state) = self.progress().next_due(states, now) else { return Ok(()) };
-        let is_healthy = self.consensus.trust().votes() && self.consensus.quarantine().is_none();
+        let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
         if !is_healthy || lookup::feature_level(&self.consensus.view()?)? < FeatureLevel::SALVAGE {
             return Ok(());
         }

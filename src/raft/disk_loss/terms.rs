@@ -45,7 +45,7 @@ impl NewTerm {
     }
 
     /// Cancels the new term, because a leader is in contact. Either its term is newer than what this node may
-    /// have forgotten, or the leader puts this node in doubt.
+    /// have forgotten, or the leader makes this node start recovering.
     pub fn heard_of_a_leader(&self) {
         self.0.is_done.store(true, Ordering::Relaxed);
     }

@@ -14,7 +14,7 @@ use crate::raft::every;
 use crate::raft::storage::Storage;
 use crate::store::StoreError;
 use crate::store::directory::Space;
-use crate::store::state_store::MachineStats;
+use crate::store::state_store::StateStoreStats;
 use crate::task::spawn_blocking;
 
 /// Between two measurements.
@@ -30,7 +30,7 @@ pub struct Usage {
     /// Size of the newest snapshot.
     pub snapshot_bytes: u64,
     /// Size of the state, in memory and on the disk.
-    pub machine: MachineStats,
+    pub state_store: StateStoreStats,
     /// When this was measured.
     pub at: Instant,
 }
@@ -38,7 +38,7 @@ pub struct Usage {
 impl Usage {
     /// Size of log, snapshot and state on the disk.
     pub fn disk_bytes(&self) -> u64 {
-        self.log_bytes + self.snapshot_bytes + self.machine.base_bytes
+        self.log_bytes + self.snapshot_bytes + self.state_store.database_bytes
     }
 
     /// Blocks the thread.
@@ -46,8 +46,8 @@ impl Usage {
         Ok(Self {
             space: Space::of(directory)?,
             log_bytes: storage.log.bytes_on_disk().map_err(StoreError::Log)?,
-            snapshot_bytes: storage.machine.snapshots().newest().map_or(0, |file| file.bytes()),
-            machine: storage.machine.stats()?,
+            snapshot_bytes: storage.state_store.snapshots().newest().map_or(0, |file| file.bytes()),
+            state_store: storage.state_store.stats()?,
             at: Instant::now(),
         })
     }

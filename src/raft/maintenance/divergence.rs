@@ -24,9 +24,9 @@
 //! |---|---|
 //! | write the note of the quarantine | the old state, quarantined |
 //! | fetch a snapshot from a node whose state a majority has | the same; the next start removes the file |
-//! | load it into a new base and check every row | the same |
+//! | load it into a new database and check every row | the same |
 //! | put it in the place of the older snapshots | the same |
-//! | switch to the new base | the new state, quarantined; the next start applies the log |
+//! | switch to the new database | the new state, quarantined; the next start applies the log |
 //! | apply the log up to the index of the old state | the new state, quarantined |
 //! | note that the state was replaced | the new state, quarantined |
 //! | find that a majority of the voters agrees, at the same index or later | the new state, quarantined |
@@ -148,7 +148,7 @@ impl Divergence {
     /// Answers another node's request for digests.
     pub fn digests(&self, request: &DigestsRequest) -> DigestsResponse {
         let about = &request.about[..request.about.len().min(ABOUT_MAX)];
-        let digests = self.consensus.storage().machine.digests_about(about).into_iter();
+        let digests = self.consensus.storage().state_store.digests_about(about).into_iter();
         let digests = digests
             .map(|digest| DigestAt { index: digest.index, value: digest.value.to_bytes().to_vec().into() });
         DigestsResponse {
@@ -163,7 +163,7 @@ impl Divergence {
     async fn ask_voters(&self) -> VoterComparison {
         let began = self.consensus.clock().reading();
         // Read before the others are asked, so that they are more likely to have reached these indices.
-        let own = self.consensus.storage().machine.digests();
+        let own = self.consensus.storage().state_store.digests();
         let id = self.consensus.options().id;
         let mut voters = self.consensus.voters();
         voters.sort_unstable();
@@ -384,7 +384,7 @@ impl DivergenceMonitor {
     /// what it has, and logs the damage. A last survivor depends on this.
     fn quarantine_if_wrong(&mut self, comparison: &VoterComparison, verdict: &DigestVerdict) {
         let Divergence { consensus, status, .. } = &self.divergence;
-        let (cause, index) = match (verdict, consensus.storage().machine.suspicion()) {
+        let (cause, index) = match (verdict, consensus.storage().state_store.suspicion()) {
             (DigestVerdict::Minority { index }, _) => (Cause::Differs, *index),
             (_, Some(why)) => {
                 if comparison.repair_sources(true).is_empty() {

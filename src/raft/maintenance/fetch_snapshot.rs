@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::domain::ids::NodeId;
 use crate::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
-use crate::store::policy::room_for_snapshot;
+use crate::store::policy::space_for_snapshot;
 use crate::store::snapshot::{SnapshotFile, Snapshots};
 use crate::store::{StoreError, format};
 
@@ -139,17 +139,18 @@ impl SnapshotOffers {
         if self.consensus.applied() < min_index {
             return Err(NodeError::Behind { applied: self.consensus.applied(), wanted: min_index });
         }
-        let Storage { machine, has_unreported_snapshot, .. } = self.consensus.storage();
+        let Storage { state_store, has_unreported_snapshot, .. } = self.consensus.storage();
         let covers =
             |file: &SnapshotFile| file.position().is_some_and(|position| position.index >= min_index);
-        if let Some(newest) = machine.snapshots().newest().filter(covers) {
+        if let Some(newest) = state_store.snapshots().newest().filter(covers) {
             return Ok(newest);
         }
-        let (needed, free) = (room_for_snapshot(&machine.applied()), machine.snapshots().free_bytes()?);
+        let (needed, free) =
+            (space_for_snapshot(&state_store.applied()), state_store.snapshots().free_bytes()?);
         if free < needed {
-            return Err(StoreError::NoRoom { needed, free }.into());
+            return Err(StoreError::DiskFull { needed, free }.into());
         }
-        let file = machine.snapshot().await?;
+        let file = state_store.snapshot().await?;
         // The state may have been found wrong while the snapshot was written.
         self.check_state()?;
         // openraft purges the log only up to a snapshot that it knows, and with frequent backups no other one

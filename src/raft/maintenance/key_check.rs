@@ -89,8 +89,8 @@ impl KeyCheckPass {
         self.after = step.last;
         self.opened += step.opened;
         self.unopened += step.unopened.len() as u64;
-        let room = NAMED_MAX - self.named.len();
-        self.named.extend(step.unopened.into_iter().take(room));
+        let left = NAMED_MAX - self.named.len();
+        self.named.extend(step.unopened.into_iter().take(left));
     }
 
     /// Updates the report while the pass continues. An alarm of the previous pass remains until
@@ -175,7 +175,7 @@ impl KeyCheck {
         let view = self.consensus.view()?;
         let keyring = self.consensus.keyring_in(&view)?;
         let keys = lookup::keys_after(&view, after, STEP_KEYS)?;
-        // While a view exists, new rows cannot be merged into the base, and opening keys takes
+        // While a view exists, new rows cannot be merged into the database, and opening keys takes
         // longer than reading them.
         drop(view);
         let mut step = KeyCheckStep { opened: 0, unopened: Vec::new(), last: None };

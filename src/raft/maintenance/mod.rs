@@ -52,7 +52,7 @@ use crate::store::journal::Journal;
 use crate::store::spool::{SpoolLimits, Spools};
 
 /// The duties of one node. They end when the node stops or this is dropped.
-pub struct Upkeep {
+pub struct Maintenance {
     /// Decides reveals without a quorum.
     pub degraded_reveals: DegradedReveals,
     /// Measures the disk and memory that this node uses.
@@ -73,22 +73,22 @@ pub struct Upkeep {
 }
 
 /// The files that the duties need. Opened first, so that a node that cannot open them starts nothing.
-pub(super) struct UpkeepFiles {
+pub(super) struct MaintenanceFiles {
     journal: Journal,
     spools: Spools,
 }
 
-impl UpkeepFiles {
+impl MaintenanceFiles {
     pub(super) fn open(directory: &DataDir) -> Result<Self, NodeError> {
         let journal = Journal::open(&directory.journal())?;
         Ok(Self { journal, spools: Spools::open(&directory.reports(), SpoolLimits::default())? })
     }
 }
 
-impl Upkeep {
-    pub(super) fn start(consensus: &Consensus, membership: &Membership, files: UpkeepFiles) -> Self {
+impl Maintenance {
+    pub(super) fn start(consensus: &Consensus, membership: &Membership, files: MaintenanceFiles) -> Self {
         consensus.spawn(log_trimming::trim_log(consensus.clone()));
-        consensus.spawn(consensus.clone().regain_trust());
+        consensus.spawn(consensus.clone().regain_vote());
         consensus.spawn(removed::watch(consensus.clone()));
         consensus.spawn(succession::watch(consensus.clone()));
         consensus.spawn(handover::watch(consensus.clone(), files.journal.clone()));

@@ -97,7 +97,7 @@ impl Divergence {
     pub(in crate::raft) async fn repair(&self, sources: &[NodeId]) -> Result<Digest, NodeError> {
         let storage = &self.consensus.storage();
         let log = storage.log.state().map_err(StoreError::Log)?;
-        let newest = storage.machine.snapshots().newest().and_then(|file| file.position());
+        let newest = storage.state_store.snapshots().newest().and_then(|file| file.position());
         // The log must reach back to the snapshot, to apply what follows it. The snapshot must not be
         // older than this node's own newest one either, which would otherwise take its place again
         // after a power cut at the wrong moment. One of the same index is good enough: an idle cluster
@@ -107,7 +107,7 @@ impl Divergence {
         for id in sources {
             let Some(peer) = self.consensus.member_connection(*id) else { continue };
             tracing::info!(node = id, "fetching the state of another node");
-            outcome = match fetch(peer, storage.machine.snapshots(), min_index).await {
+            outcome = match fetch(peer, storage.state_store.snapshots(), min_index).await {
                 Ok(file) => self.replace_state(file).await,
                 Err(error) => Err(error),
             };
@@ -125,11 +125,12 @@ impl Divergence {
         if wait.applied_index_at_least(Some(index), "repairing").await.is_err() {
             return Err(NodeError::Behind { applied: self.consensus.applied(), wanted: index });
         }
-        let (machine, log) = (self.consensus.storage().machine.clone(), self.consensus.storage().log.clone());
+        let (state_store, log) =
+            (self.consensus.storage().state_store.clone(), self.consensus.storage().log.clone());
         // This runs in the task in which openraft applies entries and installs snapshots, so that
         // neither happens meanwhile.
         let replaced = self.consensus.raft().with_state_machine(move |_: &mut StateMachine| {
-            let replace = spawn_blocking(move || machine.replace(file, &log));
+            let replace = spawn_blocking(move || state_store.replace(file, &log));
             Box::pin(async move { replace.await.map_err(|panic| StoreError::Stopped(panic.to_string()))? })
         });
         Ok(replaced.await.map_err(fatal)??)

@@ -31,7 +31,7 @@ impl Reports {
     /// time. Writes continue meanwhile.
     ///
     /// # Errors
-    /// [`NodeError::Store`]: see [`Machine::export`](crate::store::machine::Machine::export).
+    /// [`NodeError::Store`]: see [`StateStore::export`](crate::store::state_store::StateStore::export).
     pub async fn take_machines(
         &self,
         spool: Spool,
@@ -57,7 +57,7 @@ impl Reports {
         tables: &'static [Table],
         sink: MachineSink,
     ) -> Result<(MachineSink, LogPosition), NodeError> {
-        let (sink, applied) = self.consensus.storage().machine.export(tables, sink).await?;
+        let (sink, applied) = self.consensus.storage().state_store.export(tables, sink).await?;
         Ok((sink, applied.position.unwrap_or_default()))
     }
 }

@@ -1,8 +1,8 @@
 //! Starts a node whose state cannot be used, by fetching the state of another member.
 //!
-//! A state cannot be used in two cases: it is lost, so that neither base nor snapshot reaches up to the start
-//! of the log; or a committed entry cannot be applied to it. The node still has its log and its vote, so it
-//! may remain a voter. It fetches the other state before consensus starts.
+//! A state cannot be used in two cases: it is lost, so that neither database nor snapshot reaches up to the
+//! start of the log; or a committed entry cannot be applied to it. The node still has its log and its vote,
+//! so it may remain a voter. It fetches the other state before consensus starts.
 //!
 //! If an entry cannot be applied to a state, that state was wrong before. So the node stays quarantined with
 //! its new state until a majority agrees with it. If every replica fails at the same entry, no node has a
@@ -94,7 +94,7 @@ async fn replay_or_fetch(
             return Ok(storage);
         }
     };
-    let index = storage.machine.applied_index() + 1;
+    let index = storage.state_store.applied_index() + 1;
     tracing::error!(
         %failure, index,
         "a committed entry cannot be applied to the state of this node: fetching another one"
@@ -114,12 +114,12 @@ async fn replay_or_fetch(
     let Some(list) = DataDir::read_file::<MemberList>(&directory.members())? else {
         return Err(inapplicable("this node has no list of the other members".to_owned()));
     };
-    // A snapshot that covers the entry is newer than everything this node has, so the base is
+    // A snapshot that covers the entry is newer than everything this node has, so the database is
     // rebuilt from it.
     let fetched = fetch_state(id, directory, list, tls, index).await;
     fetched.map_err(|error| inapplicable(crate::error::chain(&error)))?;
     let storage = Storage::open(directory, options).await?;
-    storage.quarantine.set(quarantine(storage.machine.applied_index(), Stage::Replaced))?;
+    storage.quarantine.set(quarantine(storage.state_store.applied_index(), Stage::Replaced))?;
     Ok(storage)
 }
 

@@ -119,7 +119,7 @@ impl Resealing {
     /// Replaces the data key with a new one, and returns its version.
     ///
     /// # Errors
-    /// As [`Consensus::propose`]. [`NodeError::Keyring`] if the keyring cannot be opened or has no room for
+    /// As [`Consensus::propose`]. [`NodeError::Keyring`] if the keyring cannot be opened or has no space for
     /// another data key. [`NodeError::Refused`].
     pub async fn rotate_data_key(&self, order: RotationOrder) -> Result<u32, NodeError> {
         match self.replace_keyring(&order, KeyringChange::Rotate, Action::RotateKeyring).await? {

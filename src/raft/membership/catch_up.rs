@@ -124,7 +124,7 @@ impl Membership {
         let storage = &self.consensus.storage();
         let purged = metrics.purged.map_or(0, |purged| purged.index);
         // Purged entries are sent as a snapshot, and later ones from the log.
-        let snapshot = if matched < purged { storage.machine.snapshots().newest() } else { None };
+        let snapshot = if matched < purged { storage.state_store.snapshots().newest() } else { None };
         let since = snapshot.as_ref().and_then(|file| file.position()).map_or(matched, |at| at.index);
         let log = storage.log.bytes_since(Some(since)).unwrap_or(0);
         let total = snapshot.map_or(0, |file| file.bytes()).saturating_add(log);

@@ -17,7 +17,7 @@ pub enum PeerError {
     Imposter { caller: NodeId, named: NodeId },
     /// This node may have forgotten entries that it acknowledged, so it takes no part in elections or writes.
     #[error("this node is in doubt: its log came back with less than it had acknowledged")]
-    InDoubt,
+    Recovering,
     #[error("a command of {bytes} bytes; at most {COMMAND_MAX_BYTES} are accepted")]
     TooLarge { bytes: usize },
     /// A snapshot did not arrive whole. The old state stays.

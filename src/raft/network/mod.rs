@@ -32,7 +32,7 @@ use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use crate::store::format;
 use crate::store::quarantine::QuarantineNote;
 use crate::store::snapshot::SnapshotFile;
-use crate::store::watermark::Mark;
+use crate::store::watermark::LogWatermark;
 
 use self::link::Link;
 use self::peers::{PeerClient, PeerProgress, Peers};
@@ -154,7 +154,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     {
         let (quorum, progress, sent) = (self.quorum.clone(), self.progress.clone(), self.progress.clone());
         // Sent with the first request of the stream only.
-        let mut initial_mark = progress.acknowledged();
+        let mut initial_watermark = progress.acknowledged();
         // The stream would live as long as the leadership. When its connection is outdated, it ends before
         // the next request, and openraft opens another.
         let mut requests = requests.take_until(Box::pin(self.link.outdated()));
@@ -165,7 +165,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 sent.add_sent(body.len());
             }
             let quorum_age_ms = quorum.age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-            Envelope { body: body.into(), quorum_age_ms, acknowledged: initial_mark.take() }
+            Envelope { body: body.into(), quorum_age_ms, acknowledged: initial_watermark.take() }
         };
         Box::pin(async move {
             // openraft waits after a failure before it produces the first request, not before it calls this
@@ -181,7 +181,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 let answer = answer.map_err(|status| rpc_error(&link, &status));
                 let answer: StreamAppendResult<TypeConfig> = decode(&answer?.body)?;
                 if let Ok(Some(matched)) = &answer {
-                    progress.has_acknowledged(Mark { term, index: matched.index });
+                    progress.has_acknowledged(LogWatermark { term, index: matched.index });
                 }
                 Ok(answer)
             });

@@ -22,7 +22,7 @@ use crate::mutex::lock;
 use crate::proto::peer::peer_service_client::PeerServiceClient;
 use crate::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
 use crate::store::format::VALUE_MAX_BYTES;
-use crate::store::watermark::Mark;
+use crate::store::watermark::LogWatermark;
 use crate::tls::{ExpectedPeer, Tls};
 
 use super::link::{FailureLog, Link};
@@ -67,7 +67,7 @@ pub struct PeerProgress {
     /// Within a term, a follower never loses entries that it acknowledged, unless its disk was
     /// reset to an earlier state, for example from an image. The follower cannot notice that by
     /// itself, so every append stream tells it.
-    acknowledged: Mutex<Mark>,
+    acknowledged: Mutex<LogWatermark>,
 }
 
 impl PeerProgress {
@@ -81,13 +81,13 @@ impl PeerProgress {
     }
 
     pub(super) fn acknowledged(&self) -> Option<Acknowledged> {
-        let Mark { term, index } = *lock(&self.acknowledged);
+        let LogWatermark { term, index } = *lock(&self.acknowledged);
         (term > 0).then_some(Acknowledged { term, index })
     }
 
-    pub(super) fn has_acknowledged(&self, mark: Mark) {
+    pub(super) fn has_acknowledged(&self, watermark: LogWatermark) {
         let mut current = lock(&self.acknowledged);
-        *current = mark.max(*current);
+        *current = watermark.max(*current);
     }
 }
 

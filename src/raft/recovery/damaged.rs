@@ -10,7 +10,8 @@ use crate::store::quarantine::QuarantineNote;
 use crate::store::remains::Remains;
 
 impl Survivor {
-    /// Describes what is readable of the node `id`. It is in doubt: it cannot start, so it is part of no quorum.
+    /// Describes what is readable of the node `id`. It counts as recovering: it cannot start, so it is part
+    /// of no quorum.
     ///
     /// # Errors
     /// [`NodeError::Store`], [`NodeError::State`] if that cannot be read.
@@ -30,7 +31,7 @@ impl Survivor {
             leader: None,
             quorum_age_ms: None,
             unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),
-            in_doubt: true,
+            is_recovering: true,
             membership,
         })
     }

@@ -103,7 +103,7 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         leader: described.leader,
         quorum_age_ms: described.quorum_age_ms,
         unfit: (!status.quarantine.is_empty()).then_some(status.quarantine),
-        in_doubt: !status.doubt.is_empty(),
+        is_recovering: !status.doubt.is_empty(),
         membership: decode_known_membership(described.membership.unwrap_or_default())?,
     })
 }
@@ -142,7 +142,7 @@ impl Storage {
     /// read without starting the node.
     ///
     /// # Errors
-    /// As [`Machine::apply`](crate::store::machine::Machine::apply), or if the log cannot be read.
+    /// As [`StateStore::apply`](crate::store::state_store::StateStore::apply), or if the log cannot be read.
     pub async fn replay_committed(&self) -> Result<(), StoreError> {
         self.replay(self.log.committed().map_err(StoreError::Log)?).await
     }
@@ -157,19 +157,19 @@ impl Storage {
 
     async fn replay(&self, upto: Option<LogPosition>) -> Result<(), StoreError> {
         let upto = upto.map_or(0, |position| position.index);
-        let mut next = self.machine.applied().position.map_or(0, |position| position.index + 1);
+        let mut next = self.state_store.applied().position.map_or(0, |position| position.index + 1);
         while next <= upto {
             let batch = self.log.read(next, upto + 1, READ_MAX_BYTES).await.map_err(StoreError::Log)?;
             let Some((last, _)) = batch.last() else { return Ok(()) };
             next = last.index + 1;
-            let machine = self.machine.clone();
+            let state_store = self.state_store.clone();
             let apply = move || {
                 batch.into_iter().try_for_each(|(position, record)| {
                     let payload = Payload::decode(&record).map_err(|error| StoreError::Entry {
                         index: position.index,
                         reason: error.to_string(),
                     })?;
-                    machine.apply(position, payload).map(drop)
+                    state_store.apply(position, payload).map(drop)
                 })
             };
             spawn_blocking(apply).await.map_err(|panic| StoreError::Stopped(panic.to_string()))??;
@@ -183,8 +183,8 @@ impl Storage {
     /// [`NodeError::Store`], [`NodeError::State`] if it cannot be read.
     pub async fn survivor(&self, storage: Uuid) -> Result<Survivor, NodeError> {
         let log = self.log.state().map_err(StoreError::Log)?;
-        let cluster = lookup::cluster(&self.machine.view()?)?.map(|cluster| cluster.id);
-        let applied = self.machine.applied().position;
+        let cluster = lookup::cluster(&self.state_store.view()?)?.map(|cluster| cluster.id);
+        let applied = self.state_store.applied().position;
         Ok(Survivor {
             storage,
             cluster,
@@ -194,14 +194,14 @@ impl Storage {
             leader: None,
             quorum_age_ms: None,
             unfit: self.quarantine.current().map(|why| why.to_string()),
-            in_doubt: self.doubt.current().is_some(),
+            is_recovering: self.recovering.current().is_some(),
             membership: self.last_membership().await?,
         })
     }
 
     /// The last membership in the log, or the applied one if the rest of the log contains none.
     async fn last_membership(&self) -> Result<KnownMembership, StoreError> {
-        let applied = self.machine.applied();
+        let applied = self.state_store.applied();
         let mut membership = applied.membership.map(|(_, bytes)| bytes);
         let mut next = applied.position.map_or(0, |position| position.index + 1);
         loop {
@@ -226,7 +226,7 @@ impl Storage {
     /// # Errors
     /// [`StoreError::Log`].
     pub fn next_position(&self) -> Result<LogPosition, StoreError> {
-        let last = self.log.state().map_err(StoreError::Log)?.last.max(self.machine.applied().position);
+        let last = self.log.state().map_err(StoreError::Log)?.last.max(self.state_store.applied().position);
         let vote = self.log.vote().map_err(StoreError::Log)?.map_or(0, |vote| vote.term);
         let last = last.unwrap_or_default();
         Ok(LogPosition { term: vote.max(last.term) + 1, index: last.index + 1 })
@@ -268,12 +268,12 @@ impl Storage {
         // any that the old cluster has reached since the backup.
         let next = self.next_position()?;
         let first = LogPosition { term: next.term.max(term_of_the_clock()), ..next };
-        let (machine, membership) = (self.machine.clone(), sole_voter(id, member)?);
+        let (state_store, membership) = (self.state_store.clone(), sole_voter(id, member)?);
         let commands: Vec<_> = commands.iter().map(format::encode).collect();
         let apply = move || {
-            machine.apply(first, Payload::Membership(&membership))?;
+            state_store.apply(first, Payload::Membership(&membership))?;
             let commands = Payload::Commands(commands.iter().map(Vec::as_slice).collect());
-            Ok(machine.apply(LogPosition { index: first.index + 1, ..first }, commands)?)
+            Ok(state_store.apply(LogPosition { index: first.index + 1, ..first }, commands)?)
         };
         if let Some(refused) =
             on_own_thread(apply).await?.into_iter().find(|reply| matches!(reply, Reply::Refused(_)))
@@ -292,7 +292,7 @@ impl Storage {
     /// # Errors
     /// As [`Consensus::recover_cluster`].
     pub fn rotated_keyring(&self, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
-        let view = self.machine.view()?;
+        let view = self.state_store.view()?;
         let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
         let keyring = crate::seal::Keyring::open(&record.age_file, key)?;
         next_keyring(&keyring, &record, [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat())
@@ -365,7 +365,7 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::propose`]; [`NodeError::Keyring`] if the keyring is not sealed to this node or has no
-    /// room for another data key; [`NodeError::Refused`].
+    /// space for another data key; [`NodeError::Refused`].
     pub async fn recover_cluster(&self, cluster: ClusterId) -> Result<(), NodeError> {
         // As high as this node goes: below level 12, the new cluster would not remember the old one.
         let needed = self.options().feature_level.max(FeatureLevel::DEPARTURES);

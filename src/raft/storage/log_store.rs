@@ -55,7 +55,7 @@ impl LogStore {
 
 impl RaftLogReader<TypeConfig> for LogStore {
     /// Reads entries in batches as they are consumed. A restart applies the whole log since the
-    /// base, which may not fit into memory.
+    /// database, which may not fit into memory.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,

@@ -22,8 +22,8 @@ use crate::store::log::{Log, LogOptions};
 use crate::store::policy::SnapshotPolicy;
 use crate::store::quarantine::{Quarantine, QuarantineNote};
 use crate::store::snapshot::Snapshots;
-use crate::store::state_store::{Machine, MachineOptions};
-use crate::store::watermark::{DoubtNote, Promises, Shortfall};
+use crate::store::state_store::{StateStore, StateStoreOptions};
+use crate::store::watermark::{RecoveringNote, Shortfall, WatermarkFile};
 use crate::task::spawn_blocking;
 
 /// Sizes and time limits of the storage. Tests use smaller ones.
@@ -32,7 +32,7 @@ pub struct StorageOptions {
     /// Options of the log.
     pub log: LogOptions,
     /// Options of the state.
-    pub machine: MachineOptions,
+    pub state_store: StateStoreOptions,
     /// When to take a snapshot.
     pub snapshots: SnapshotPolicy,
 }
@@ -43,7 +43,7 @@ pub struct Storage {
     /// The Raft log.
     pub log: Log,
     /// The replicated state.
-    pub machine: Machine,
+    pub state_store: StateStore,
     /// Decides on which threads short operations run.
     pub(super) blocking: BlockingPolicy,
     /// When to take a snapshot.
@@ -51,7 +51,7 @@ pub struct Storage {
     /// Whether this node is quarantined.
     pub quarantine: QuarantineNote,
     /// Whether the log has lost entries that this node had acknowledged.
-    pub doubt: DoubtNote,
+    pub recovering: RecoveringNote,
     /// Where the keys of removed entries are kept.
     cut_off: CutOff,
     /// Whether a snapshot was written that openraft does not know of.
@@ -88,34 +88,34 @@ impl Storage {
     ///
     /// # Errors
     /// [`StoreError::Newer`] if a newer release wrote to it; otherwise as [`Log::open`],
-    /// [`Snapshots::open`], [`Machine::open`].
+    /// [`Snapshots::open`], [`StateStore::open`].
     pub async fn open(data: &DataDir, options: StorageOptions) -> Result<Self, StoreError> {
-        let paths = (data.log(), data.snapshots(), data.base());
-        let (promises, members) = (data.promises(), data.members());
-        let notes = (data.quarantine(), data.doubt());
+        let paths = (data.log(), data.snapshots(), data.database());
+        let (watermark_file, members) = (data.watermark_file(), data.members());
+        let notes = (data.quarantine(), data.recovering_note());
         let cut_off = CutOff::of(data);
         let open = move || {
-            let (log_dir, snapshots_dir, base_dir) = paths;
+            let (log_dir, snapshots_dir, database_dir) = paths;
             // Checked before anything is opened for writing, so that the data of a
             // newer release stays unchanged.
             Snapshots::refuse_newer(&snapshots_dir)?;
-            let (quarantine, doubt) = (QuarantineNote::open(&notes.0)?, DoubtNote::open(&notes.1)?);
+            let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
             let snapshots = Snapshots::open(&snapshots_dir)?;
-            let machine = Machine::open(&base_dir, &options.machine, snapshots, &log)?;
-            let promises = Promises::open(&promises)?;
-            let was_member = machine.applied().position.is_some() || members.exists();
-            check_for_losses(&log, &promises, &doubt, was_member)?;
-            log.note_in(promises);
+            let state_store = StateStore::open(&database_dir, &options.state_store, snapshots, &log)?;
+            let watermark_file = WatermarkFile::open(&watermark_file)?;
+            let was_member = state_store.applied().position.is_some() || members.exists();
+            check_for_losses(&log, &watermark_file, &recovering, was_member)?;
+            log.note_in(watermark_file);
             let (blocking, policy) = (BlockingPolicy::new(), options.snapshots);
             Ok::<_, StoreError>(Self {
                 log,
-                machine,
+                state_store,
                 blocking,
                 policy,
                 quarantine,
-                doubt,
+                recovering,
                 cut_off,
                 has_unreported_snapshot: Arc::default(),
             })
@@ -132,10 +132,10 @@ impl Storage {
     /// committed, so the state is right and the log is purged. Before that, the state is saved as a snapshot,
     /// because it must no longer depend on the log.
     pub(super) async fn reconcile(&self) -> Result<(), StoreError> {
-        match self.machine.applied().position {
+        match self.state_store.applied().position {
             Some(applied) if !self.log.holds(applied).map_err(StoreError::Log)? => {
-                if self.machine.snapshots().newest().and_then(|file| file.position()) < Some(applied) {
-                    self.machine.snapshot().await?;
+                if self.state_store.snapshots().newest().and_then(|file| file.position()) < Some(applied) {
+                    self.state_store.snapshot().await?;
                 }
                 self.keep_before_snapshot(applied).await?;
                 self.log.purge(applied).await.map_err(StoreError::Log)?;
@@ -150,8 +150,8 @@ impl Storage {
     /// Keeps the keys of the entries from the index `from` on, before they are removed. They may have been
     /// acknowledged by a majority that has forgotten them.
     async fn keep_from(&self, from: u64) -> Result<(), StoreError> {
-        let Self { cut_off, log, machine, .. } = self.clone();
-        let kept = spawn_blocking(move || cut_off.keep(&log, &machine, from)).await;
+        let Self { cut_off, log, state_store, .. } = self.clone();
+        let kept = spawn_blocking(move || cut_off.keep(&log, &state_store, from)).await;
         kept.map_err(|panic| StoreError::Stopped(panic.to_string()))?
     }
 
@@ -180,7 +180,7 @@ impl Storage {
     /// # Errors
     /// As [`SnapshotPolicy::is_due_for`].
     pub fn snapshot_is_due(&self) -> Result<bool, StoreError> {
-        self.policy.is_due_for(&self.machine, &self.log)
+        self.policy.is_due_for(&self.state_store, &self.log)
     }
 
     /// Index up to which the log can be purged now: one chunk of entries that the newest snapshot covers.
@@ -191,7 +191,7 @@ impl Storage {
     /// # Errors
     /// [`StoreError::Log`] if an earlier panic has broken the log.
     pub fn next_cut(&self, keep_entries: u64) -> Result<Option<u64>, StoreError> {
-        let Some(newest) = self.machine.snapshots().newest().and_then(|file| file.position()) else {
+        let Some(newest) = self.state_store.snapshots().newest().and_then(|file| file.position()) else {
             return Ok(None);
         };
         self.next_cut_before(newest.index, keep_entries).map_err(StoreError::Log)
@@ -214,7 +214,7 @@ impl Storage {
     /// [`StoreError::Log`] if an earlier panic has broken the log.
     pub fn held_log(&self) -> Result<Option<HeldLog>, StoreError> {
         let Some(quarantine) = self.quarantine.current() else { return Ok(None) };
-        let newest = self.machine.snapshots().newest();
+        let newest = self.state_store.snapshots().newest();
         let since = newest.as_ref().and_then(|file| file.position()).map(|position| position.index);
         let bytes = self.log.bytes_since(since).map_err(StoreError::Log)?;
         // Not the size of the current state, which grows with the log: the limit would never be reached.
@@ -233,40 +233,40 @@ impl Storage {
     /// # Errors
     /// The remaining data could not be written. Nothing acknowledged is lost.
     pub async fn close(&self) -> Result<(), StoreError> {
-        let machine = self.machine.close().await;
+        let state_store = self.state_store.close().await;
         self.log.sync().await.map_err(StoreError::Log)?;
-        machine
+        state_store
     }
 }
 
-/// Compares the log with what this node has promised to keep. Records a doubt if something is missing, and
+/// Compares the log with its watermark. Notes that the node is recovering if something is missing, and
 /// clears it once everything is back.
 ///
-/// Early releases did not record promises. For their data, a former member whose log contains
+/// Early releases kept no watermark. For their data, a former member whose log contains
 /// no vote counts as having lost it.
 fn check_for_losses(
     log: &Log,
-    promises: &Promises,
-    doubt: &DoubtNote,
+    watermark_file: &WatermarkFile,
+    recovering: &RecoveringNote,
     was_member: bool,
 ) -> Result<(), StoreError> {
-    let (found, promised) = (log.mark().map_err(StoreError::Log)?, promises.mark());
+    let (found, promised) = (log.watermark().map_err(StoreError::Log)?, watermark_file.watermark());
     let is_short = found < promised || (found.term == 0 && was_member);
-    match doubt.current() {
+    match recovering.current() {
         None if is_short => {
             let shortfall = Shortfall { promised, found, has_followed: false, is_forked: false };
             tracing::error!(why = %shortfall, "the log of this node has less than it had: is a disk missing?");
-            return doubt.set(shortfall);
+            return recovering.set(shortfall);
         }
         Some(shortfall) if is_short || !shortfall.is_over_with(found) => return Ok(()),
         Some(_) => {
             tracing::info!("the log of this node is complete again");
-            doubt.lift()?;
+            recovering.lift()?;
         }
         None => {}
     }
-    // An earlier release may have extended the log without updating the promises.
-    if found == promised { Ok(()) } else { promises.set(found).map_err(StoreError::Log) }
+    // An earlier release may have extended the log without updating the watermark.
+    if found == promised { Ok(()) } else { watermark_file.set(found).map_err(StoreError::Log) }
 }
 
 /// Refuses a log whose last entry was written by a newer release.

@@ -1,4 +1,4 @@
-//! Implements openraft's state machine on [`store::machine`](crate::store::machine).
+//! Implements openraft's state machine on [`store::state_store`](crate::store::state_store).
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use crate::store::applied;
 use crate::store::format::Payload;
 use crate::store::quarantine::QuarantineNote;
 use crate::store::snapshot::SnapshotFile;
-use crate::store::state_store::Machine;
+use crate::store::state_store::StateStore;
 
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;
@@ -41,14 +41,14 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Wraps the machine of `storage`.
+    /// Wraps the state store of `storage`.
     pub(super) fn new(storage: &Storage) -> Self {
         Self { storage: storage.clone() }
     }
 
     fn snapshot_builder(&self) -> SnapshotBuilder {
         SnapshotBuilder {
-            machine: self.storage.machine.clone(),
+            state_store: self.storage.state_store.clone(),
             quarantine: self.storage.quarantine.clone(),
             takes_newest: self.storage.has_unreported_snapshot.swap(false, Ordering::Relaxed),
         }
@@ -57,7 +57,7 @@ impl StateMachine {
     async fn install(&self, snapshot: SnapshotFile) -> Result<(), StoreError> {
         // Now, and not when the log is purged: the keyring of the old state opens the keys in it.
         self.storage.keep_before_snapshot(snapshot.position().unwrap_or_default()).await?;
-        self.storage.machine.install(snapshot).await.map(drop)
+        self.storage.state_store.install(snapshot).await.map(drop)
     }
 }
 
@@ -66,7 +66,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<TypeConfig>)> {
-        let applied = self.storage.machine.applied();
+        let applied = self.storage.state_store.applied();
         Ok((applied.position.map(log_id), stored_membership(&applied)?))
     }
 
@@ -79,10 +79,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         while let Some(batch) = batches.next().await {
             let batch = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
             let bytes = batch.iter().map(|(entry, _)| command_bytes(entry)).sum::<usize>();
-            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.storage.machine.applies_at_once();
-            let machine = self.storage.machine.clone();
-            let apply =
-                move || batch.into_iter().try_for_each(|(entry, caller)| apply_one(&machine, &entry, caller));
+            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.storage.state_store.applies_at_once();
+            let state_store = self.storage.state_store.clone();
+            let apply = move || {
+                batch.into_iter().try_for_each(|(entry, caller)| apply_one(&state_store, &entry, caller))
+            };
             if is_short { self.storage.blocking.run(apply).await?? } else { run_blocking(apply).await?? }
         }
         Ok(())
@@ -108,7 +109,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             ));
         }
         // openraft treats any error of this function as fatal, but a full disk is no reason to
-        // stop voting. The old state stays until there is room for the snapshot. If that takes too
+        // stop voting. The old state stays until there is space for the snapshot. If that takes too
         // long, the node stops after all.
         let deadline = Instant::now() + INSTALL_TIMEOUT;
         loop {
@@ -123,7 +124,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<TypeConfig, SnapshotFile>>> {
-        self.storage.machine.snapshots().newest().map(snapshot_of).transpose()
+        self.storage.state_store.snapshots().newest().map(snapshot_of).transpose()
     }
 }
 
@@ -137,11 +138,11 @@ fn command_bytes(entry: &EntryOf<TypeConfig>) -> usize {
 /// Applies one entry and answers its caller, if it was proposed here. Any error is fatal
 /// to this replica: openraft stops.
 fn apply_one(
-    machine: &Machine,
+    state_store: &StateStore,
     entry: &EntryOf<TypeConfig>,
     caller: Option<ApplyResponder<TypeConfig>>,
 ) -> io::Result<()> {
-    let applied = apply_entry(machine, entry).inspect_err(|error| {
+    let applied = apply_entry(state_store, entry).inspect_err(|error| {
         tracing::error!(%error, index = entry.log_id.index, "this replica stops applying");
     })?;
     if let Some(caller) = caller {
@@ -153,14 +154,14 @@ fn apply_one(
 /// Applies one log entry of any kind. Blocks.
 ///
 /// # Errors
-/// As [`Machine::apply`].
-pub fn apply_entry(machine: &Machine, entry: &EntryOf<TypeConfig>) -> io::Result<Replies> {
+/// As [`StateStore::apply`].
+pub fn apply_entry(state_store: &StateStore, entry: &EntryOf<TypeConfig>) -> io::Result<Replies> {
     let at = position(&entry.log_id);
     let replies = match &entry.payload {
-        EntryPayload::Blank => machine.apply(at, Payload::Blank),
-        EntryPayload::Normal(commands) => machine.apply(at, commands.payload()),
+        EntryPayload::Blank => state_store.apply(at, Payload::Blank),
+        EntryPayload::Normal(commands) => state_store.apply(at, commands.payload()),
         EntryPayload::Membership(membership) => {
-            machine.apply(at, Payload::Membership(&encode_membership(membership)))
+            state_store.apply(at, Payload::Membership(&encode_membership(membership)))
         }
     };
     Ok(Replies(replies?))
@@ -168,7 +169,7 @@ pub fn apply_entry(machine: &Machine, entry: &EntryOf<TypeConfig>) -> io::Result
 
 /// Writes snapshots while new entries are applied.
 pub struct SnapshotBuilder {
-    machine: Machine,
+    state_store: StateStore,
     quarantine: QuarantineNote,
     /// The newest snapshot was written without openraft, so no other is needed.
     takes_newest: bool,
@@ -191,12 +192,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             tokio::select! {
                 biased;
                 () = self.quarantine.lifted() => {}
-                received = self.machine.snapshots().replacement() => return snapshot_of(received),
+                received = self.state_store.snapshots().replacement() => return snapshot_of(received),
             }
-            if let Some(newest) = self.machine.snapshots().newest().filter(|_| self.takes_newest) {
+            if let Some(newest) = self.state_store.snapshots().newest().filter(|_| self.takes_newest) {
                 return snapshot_of(newest);
             }
-            match (self.machine.snapshot().await, self.machine.snapshots().newest()) {
+            match (self.state_store.snapshot().await, self.state_store.snapshots().newest()) {
                 // The node was quarantined while the snapshot was written.
                 (Ok(_), _) if self.quarantine.current().is_some() => {}
                 (Ok(file), _) => return snapshot_of(file),

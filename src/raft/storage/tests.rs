@@ -16,8 +16,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempStorage> for EmptyStor
     async fn build(&self) -> Result<(TempStorage, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open_or_create(dir.path()).unwrap();
-        let machine = MachineOptions { every_entry: false, ..MachineOptions::default() };
-        let options = StorageOptions { machine, ..StorageOptions::default() };
+        let state_store = StateStoreOptions { every_entry: false, ..StateStoreOptions::default() };
+        let options = StorageOptions { state_store, ..StorageOptions::default() };
         let storage = Storage::open(&data, options).await.unwrap();
         Ok((TempStorage { _data: data, _dir: dir }, storage.log_store(), storage.state_machine()))
     }

@@ -20,7 +20,7 @@ use crate::store::remains::Remains;
 
 /// Where a key was found. A later source knows more than an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Origin {
+enum FoundIn {
     /// A command, which may have been refused.
     Log,
     /// A stored row, which may be outdated.
@@ -31,16 +31,16 @@ enum Origin {
 
 /// Keys by id and secret.
 #[derive(Default)]
-pub(super) struct Strays(BTreeMap<(KeyId, Fingerprint), (Origin, SalvagedKey)>);
+pub(super) struct LooseKeys(BTreeMap<(KeyId, Fingerprint), (FoundIn, SalvagedKey)>);
 
-impl Strays {
+impl LooseKeys {
     /// Collects them, and takes those out of the state of `remains` that it cannot vouch for.
     pub fn collect(remains: &mut Remains, keyrings: &Keyrings) -> Result<Self, StateError> {
-        let mut strays = Self::default();
-        for (origin, key) in doubtful(remains)? {
+        let mut loose_keys = Self::default();
+        for (found_in, key) in doubtful(remains)? {
             remains.state.delete::<KeyRecord>(&key.id.row_key());
             remains.state.delete::<MachineKey>(&MachineKey::row_key(&key.machine, key.id));
-            strays.add(origin, alone(key));
+            loose_keys.add(found_in, alone(key));
         }
         let rows = std::mem::take(&mut remains.fragments.keys);
         let state = &remains.state;
@@ -52,7 +52,7 @@ impl Strays {
             for page in pages(other) {
                 for key in page? {
                     if is_missing(&key)? {
-                        strays.add(Origin::State, salvaged(other, key)?);
+                        loose_keys.add(FoundIn::State, salvaged(other, key)?);
                     }
                 }
             }
@@ -62,20 +62,20 @@ impl Strays {
                 && let Some(key) = keyrings.intact(key)
                 && is_missing(&key)?
             {
-                strays.add(Origin::Row, alone(key));
+                loose_keys.add(FoundIn::Row, alone(key));
             }
         }
         for offered in &remains.unapplied.keys {
-            offered.judged(state)?.into_iter().for_each(|found| strays.add(Origin::Log, found));
+            offered.judged(state)?.into_iter().for_each(|found| loose_keys.add(FoundIn::Log, found));
         }
         for mut offered in remains.damaged.keys.iter().cloned() {
             let Some(key) = keyrings.intact(offered.key) else { continue };
             offered.key = key;
-            offered.judged(state)?.into_iter().for_each(|found| strays.add(Origin::Log, found));
+            offered.judged(state)?.into_iter().for_each(|found| loose_keys.add(FoundIn::Log, found));
         }
         let fragments = &remains.fragments;
-        strays.0.retain(|place, (origin, SalvagedKey { key, seen, .. })| {
-            if *origin == Origin::State || !fragments.former.contains(place) {
+        loose_keys.0.retain(|place, (found_in, SalvagedKey { key, seen, .. })| {
+            if *found_in == FoundIn::State || !fragments.former.contains(place) {
                 return true;
             }
             // A device may have sent it again after the purge.
@@ -84,7 +84,7 @@ impl Strays {
             seen.clear();
             is_later || !fragments.purged.contains(place)
         });
-        Ok(strays)
+        Ok(loose_keys)
     }
 
     /// The keys, in the order of ids.
@@ -97,25 +97,26 @@ impl Strays {
         self.0.get(&(key.id, key.fingerprint)).map(|(_, found)| found).filter(|found| found.key == *key)
     }
 
-    fn add(&mut self, origin: Origin, found: SalvagedKey) {
+    fn add(&mut self, found_in: FoundIn, found: SalvagedKey) {
         let kept = match self.0.entry((found.key.id, found.key.fingerprint)) {
             Entry::Vacant(place) => {
-                place.insert((origin, found));
+                place.insert((found_in, found));
                 return;
             }
             Entry::Occupied(place) => place.into_mut(),
         };
-        let rank = |(origin, found): &(Origin, SalvagedKey)| (*origin, found.key.sealed_package.is_some());
-        let mut other = (origin, found);
+        let rank =
+            |(found_in, found): &(FoundIn, SalvagedKey)| (*found_in, found.key.sealed_package.is_some());
+        let mut other = (found_in, found);
         if rank(&other) > rank(kept) {
             std::mem::swap(kept, &mut other);
         }
-        let ((origin, kept), (other_origin, other)) = (kept, other);
-        if *origin == Origin::State {
+        let ((found_in, kept), (other_origin, other)) = (kept, other);
+        if *found_in == FoundIn::State {
             return;
         }
         // Nothing says which version is the newer one, so the one that gives fewer rights counts.
-        if *origin == other_origin {
+        if *found_in == other_origin {
             kept.key.state = kept.key.state.max(other.key.state);
         }
         if kept.key.machine != other.key.machine {
@@ -128,7 +129,7 @@ impl Strays {
 }
 
 /// The keys of the state that entries behind a gap have stored, or that other files know more about.
-fn doubtful(remains: &Remains) -> Result<Vec<(Origin, KeyRecord)>, StateError> {
+fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> {
     let Remains { state, fragments, lacks_entries, .. } = remains;
     let (exact, mut keys) = (remains.position.map(|position| position.index), Vec::new());
     if !lacks_entries && fragments.refiled_at.is_empty() {
@@ -144,11 +145,11 @@ fn doubtful(remains: &Remains) -> Result<Vec<(Origin, KeyRecord)>, StateError> {
             let was_aside =
                 *lacks_entries && versions.any(|other| other.state.is_aside() && other.state > key.state);
             if *lacks_entries && Some(key.position.index) > exact {
-                keys.push((Origin::Log, KeyRecord { state: disputed(key.state), ..key }));
+                keys.push((FoundIn::Log, KeyRecord { state: disputed(key.state), ..key }));
             } else if was_refiled {
-                keys.push((Origin::Row, KeyRecord { state: disputed(key.state), ..key }));
+                keys.push((FoundIn::Row, KeyRecord { state: disputed(key.state), ..key }));
             } else if was_aside {
-                keys.push((Origin::Row, key));
+                keys.push((FoundIn::Row, key));
             }
         }
     }

@@ -15,14 +15,14 @@ const STEP_BYTES: usize = 24;
 /// sled's file of records.
 const RECORDS: &str = "db";
 
-fn empty() -> (TempDir, Base) {
+fn empty() -> (TempDir, Database) {
     let root = tempfile::tempdir().unwrap();
-    let base = Base::open(&root.path().join("1"), 1024 * 1024).unwrap();
-    base.write(&Changes::new(), &Applied::default()).unwrap();
-    (root, base)
+    let database = Database::open(&root.path().join("1"), 1024 * 1024).unwrap();
+    database.write(&Changes::new(), &Applied::default()).unwrap();
+    (root, database)
 }
 
-fn rows(rows: RowsOfBase) -> Vec<(Bytes, Bytes)> {
+fn rows(rows: DatabaseRows) -> Vec<(Bytes, Bytes)> {
     rows.collect::<Result<_, _>>().unwrap()
 }
 
@@ -43,11 +43,11 @@ proptest! {
         batches in vec(btree_map(0..300_u32, any_change(), 0..150), 1..8),
         asked in vec((0..300_u32, 0..300_u32), 8),
     ) {
-        let (_root, base) = empty();
+        let (_root, database) = empty();
         let mut expected = BTreeMap::new();
         for batch in batches {
             let changes: Changes = batch.into_iter().map(|(number, change)| (key(number), change)).collect();
-            base.write(&changes, &Applied::default()).unwrap();
+            database.write(&changes, &Applied::default()).unwrap();
             for (key, change) in changes {
                 match change {
                     Some(value) => expected.insert(key, value),
@@ -55,23 +55,23 @@ proptest! {
                 };
             }
             let all: Vec<_> = expected.clone().into_iter().collect();
-            prop_assert_eq!(rows(base.rows()), all);
+            prop_assert_eq!(rows(database.rows()), all);
         }
         for (from, to) in asked {
             let (from, to) = (key(from.min(to)), key(from.max(to)));
-            prop_assert_eq!(base.get(&from).unwrap(), expected.get(&from).cloned());
+            prop_assert_eq!(database.get(&from).unwrap(), expected.get(&from).cloned());
             let range = (Bound::Excluded(from.to_vec()), Bound::Included(to.to_vec()));
             let some: Vec<_> = expected.iter().filter(|(key, _)| **key > from && **key <= to).collect();
-            let found = rows(base.range(range));
+            let found = rows(database.range(range));
             prop_assert_eq!(found.iter().map(|(key, value)| (key, value)).collect::<Vec<_>>(), some);
         }
-        prop_assert_eq!(base.applied().unwrap(), Some(Applied::default()));
+        prop_assert_eq!(database.applied().unwrap(), Some(Applied::default()));
     }
 }
 
 /// The number of blocks, and the bytes of rows in the largest.
-fn blocks(base: &Base) -> (usize, usize) {
-    let blocks: Vec<usize> = base
+fn blocks(database: &Database) -> (usize, usize) {
+    let blocks: Vec<usize> = database
         .db
         .range(FIRST_ROW_KEY..)
         .map(|found| Block::unpack(&found.unwrap().1).unwrap())
@@ -82,29 +82,29 @@ fn blocks(base: &Base) -> (usize, usize) {
 
 #[test]
 fn blocks_are_cut_when_they_are_full_and_go_when_they_are_empty() {
-    let (_root, base) = empty();
+    let (_root, database) = empty();
     let value: Bytes = vec![b'x'; 100].into();
     let filled: Changes = (0..1_000).map(|number| (key(number), Some(value.clone()))).collect();
-    base.write(&filled, &Applied::default()).unwrap();
-    let (count, largest) = blocks(&base);
+    database.write(&filled, &Applied::default()).unwrap();
+    let (count, largest) = blocks(&database);
     assert!((25..=40).contains(&count), "{count} blocks");
     assert!(largest <= BLOCK_MAX_BYTES, "{largest} bytes");
     let emptied = (10..1_000).map(|number| (key(number), None)).collect();
-    base.write(&emptied, &Applied::default()).unwrap();
-    assert_eq!(blocks(&base).0, 1);
-    assert_eq!(rows(base.rows()).len(), 10);
+    database.write(&emptied, &Applied::default()).unwrap();
+    assert_eq!(blocks(&database).0, 1);
+    assert_eq!(rows(database.rows()).len(), 10);
     let again = Changes::from([(key(999), Some(value))]);
-    base.write(&again, &Applied::default()).unwrap();
-    assert_eq!(rows(base.rows()).last().map(|(key, _)| key.clone()), Some(key(999)));
+    database.write(&again, &Applied::default()).unwrap();
+    assert_eq!(rows(database.rows()).last().map(|(key, _)| key.clone()), Some(key(999)));
 }
 
 #[test]
 fn rows_that_nobody_writes_are_read_once_while_blocks_are_cut_around_them() {
-    let (_root, base) = empty();
+    let (_root, database) = empty();
     let (kept, others): (Vec<u32>, Vec<u32>) = (0..4_000).partition(|number| number % 4 == 0);
     let value: Bytes = vec![b'x'; 100].into();
     let filled = kept.iter().map(|number| (key(*number), Some(value.clone()))).collect();
-    base.write(&filled, &Applied::default()).unwrap();
+    database.write(&filled, &Applied::default()).unwrap();
     let expected: Vec<Bytes> = kept.iter().map(|number| key(*number)).collect();
     let is_kept = |key: &Bytes| filled.contains_key(key);
     std::thread::scope(|scope| {
@@ -113,13 +113,13 @@ fn rows_that_nobody_writes_are_read_once_while_blocks_are_cut_around_them() {
                 for some in others.chunks(100) {
                     let change = (round % 2 == 0).then(|| value.clone());
                     let changes = some.iter().map(|number| (key(*number), change.clone())).collect();
-                    base.write(&changes, &Applied::default()).unwrap();
+                    database.write(&changes, &Applied::default()).unwrap();
                 }
             }
         });
         let mut rounds = 0;
         while rounds < 3 || !writer.is_finished() {
-            let read: Vec<Bytes> = rows(base.rows()).into_iter().map(|(key, _)| key).collect();
+            let read: Vec<Bytes> = rows(database.rows()).into_iter().map(|(key, _)| key).collect();
             assert!(read.is_sorted_by(|one, next| one < next), "in order, and none twice");
             assert_eq!(read.into_iter().filter(is_kept).collect::<Vec<_>>(), expected);
             rounds += 1;
@@ -144,16 +144,16 @@ fn state(number: u32) -> (Changes, Applied) {
 fn cut_off_anywhere_a_write_is_there_with_its_position_or_not_at_all() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("1");
-    let base = Base::open(&path, 1024 * 1024).unwrap();
+    let database = Database::open(&path, 1024 * 1024).unwrap();
     let records = || {
-        base.flush().unwrap();
+        database.write_out().unwrap();
         fs::read(path.join(RECORDS)).unwrap()
     };
     let (changes, first) = state(20);
-    base.write(&changes, &first).unwrap();
+    database.write(&changes, &first).unwrap();
     let before = records();
     let (changes, second) = state(40);
-    base.write(&changes, &second).unwrap();
+    database.write(&changes, &second).unwrap();
     let after = records();
     let differs = |at: usize| before.get(at) != after.get(at);
     let from = (0..after.len()).find(|at| differs(*at)).expect("something was written");
@@ -172,7 +172,7 @@ fn cut_off_anywhere_a_write_is_there_with_its_position_or_not_at_all() {
         let mut torn = after.clone();
         torn[cut..].fill(0);
         fs::write(left.join(RECORDS), torn).unwrap();
-        let reopened = Base::open(&left, 1024 * 1024).unwrap();
+        let reopened = Database::open(&left, 1024 * 1024).unwrap();
         let applied = reopened.applied().unwrap().expect("the first write is there");
         assert!(applied == first || applied == second, "{applied:?}, cut at {cut} of {from}..{to}");
         assert!(applied.describes(&reopened.recount().unwrap()), "{applied:?}, cut at {cut} of {from}..{to}");

@@ -1,14 +1,16 @@
-//! Writes changes to the base, with their position or not at all. Otherwise a crash would apply an entry twice or
-//! never.
+//! Writes changes to the database, with their position or not at all. Otherwise a crash would apply an entry
+//! twice or never.
 //!
-//! A few changes are one batch of sled. A *run* of many takes several, because sled blocks all readers during a batch:
+//! A small flush is one batch of sled. A large one takes several, because sled blocks all readers during a
+//! batch:
 //!
 //! 1. The changes are written to the file `run` in the folder of the database, and synced.
-//! 2. Each batch but the last removes the position, and writes a mark that says how far the run has come.
+//! 2. Each batch but the last removes the position, and writes a mark that says how far the flush has come.
 //! 3. The last batch removes the mark, and writes the new position. Then the file is removed.
 //!
-//! A start that finds the mark finishes the run from the file. If the disk has lost the file, the base counts as
-//! damaged, and is rebuilt from snapshot and log. A release that knows no runs finds no position, and rebuilds it too.
+//! A start that finds the mark finishes the flush from the file. If the disk has lost the file, the database
+//! counts as damaged, and is rebuilt from snapshot and log. A release that knows no such mark finds no
+//! position, and rebuilds it too.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
@@ -21,7 +23,7 @@ use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use sled::Batch;
 
-use super::{APPLIED_KEY, Base};
+use super::{APPLIED_KEY, Database};
 use crate::mutation::Mutation;
 use crate::store::applied::Applied;
 use crate::store::block::{BLOCK_MAX_BYTES, Block, LAST_BOUND, Packer};
@@ -33,10 +35,11 @@ use crate::store::{StoreError, format};
 const BATCH_FULL_BLOCKS: usize = 256;
 /// Bytes of changes at which a batch is full. New rows that are neighbours split one block into many.
 const BATCH_FULL_BYTES: usize = BATCH_FULL_BLOCKS * BLOCK_MAX_BYTES;
-/// The key of the [`RunMark`], beside that of the position.
+/// The key of the [`FlushMark`], beside that of the position.
 const MARK_KEY: &[u8] = &[0, 1];
-/// The file with the changes of a run: key and value of each, behind their lengths.
-const RUN_FILE: &str = "run";
+/// The file with the changes of a large flush: key and value of each, behind their lengths. Its name on the
+/// disk is `run`.
+const FLUSH_FILE: &str = "run";
 /// Stands in that file for the length of a removed value.
 const REMOVED: u32 = u32::MAX;
 const FILE_BUFFER_BYTES: usize = 256 * 1024;
@@ -44,9 +47,9 @@ const FILE_BUFFER_BYTES: usize = 256 * 1024;
 /// Batches that are being written. Meanwhile sled blocks the readers of all databases of the process.
 static WRITING: AtomicUsize = AtomicUsize::new(0);
 
-/// An unfinished run.
+/// An unfinished flush.
 #[derive(Serialize, Deserialize)]
-struct RunMark {
+struct FlushMark {
     /// SHA-256 of its file.
     sha256: Vec<u8>,
     /// The first change that is not written yet.
@@ -54,46 +57,47 @@ struct RunMark {
     upto: Applied,
 }
 
-impl Base {
+impl Database {
     /// Writes changed rows and their position. Readers may see a part of them meanwhile.
     pub fn write(&self, changes: &Changes, upto: &Applied) -> Result<(), StoreError> {
         changes.keys().for_each(|key| self.filter.add(key));
-        match self.begin_run(changes, upto)? {
-            Some(mark) => self.finish_run(changes, mark),
+        match self.begin_flush(changes, upto)? {
+            Some(mark) => self.finish_flush(changes, mark),
             None => Ok(()),
         }
     }
 
-    /// Finishes the run that a crash has interrupted, if there is one. Call it before anything is read.
+    /// Finishes the flush that a crash has interrupted, if there is one. Call it before anything is read.
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if its file is missing or damaged.
     pub fn redo(&self) -> Result<(), StoreError> {
-        let Some(mark) = self.db.get(MARK_KEY)? else { return self.remove_run() };
+        let Some(mark) = self.db.get(MARK_KEY)? else { return self.remove_flush() };
         let damaged = || StoreError::Damaged("a write was interrupted, and its file is lost".to_owned());
-        let mark: RunMark = format::decode(&mark).map_err(|_| damaged())?;
-        let path = self.path.join(RUN_FILE);
+        let mark: FlushMark = format::decode(&mark).map_err(|_| damaged())?;
+        let path = self.path.join(FLUSH_FILE);
         let file = fs::read(&path).or_else(|error| unless_gone(error).map(|()| Vec::new()));
         let file = file.map_err(StoreError::io("reading", &path))?;
         if digest(&SHA256, &file).as_ref() != mark.sha256 {
             return Err(damaged());
         }
         tracing::info!(index = mark.upto.index(), "finishing an interrupted write of the base");
-        self.finish_run(&decode_run(file.into()).ok_or_else(damaged)?, mark)
+        self.finish_flush(&decode_flush(file.into()).ok_or_else(damaged)?, mark)
     }
 
     /// Writes the first batch. Returns a mark if more have to follow.
-    fn begin_run(&self, changes: &Changes, upto: &Applied) -> Result<Option<RunMark>, StoreError> {
+    fn begin_flush(&self, changes: &Changes, upto: &Applied) -> Result<Option<FlushMark>, StoreError> {
         let (batch, next) = self.batch(changes, &[])?;
-        let mark = next
-            .map(|next| self.save_run(changes).map(|sha256| RunMark { sha256, next, upto: upto.clone() }));
+        let mark = next.map(|next| {
+            self.save_flush(changes).map(|sha256| FlushMark { sha256, next, upto: upto.clone() })
+        });
         let mark = mark.transpose().map_err(sled::Error::Io)?;
         self.commit(batch, mark.as_ref(), upto)?;
         Ok(mark)
     }
 
     /// Writes the next batch. Returns whether more have to follow.
-    fn continue_run(&self, changes: &Changes, mark: &mut RunMark) -> Result<bool, StoreError> {
+    fn continue_flush(&self, changes: &Changes, mark: &mut FlushMark) -> Result<bool, StoreError> {
         let (batch, next) = self.batch(changes, &mark.next)?;
         let has_more = next.is_some();
         mark.next = next.unwrap_or_default();
@@ -101,11 +105,11 @@ impl Base {
         Ok(has_more)
     }
 
-    fn finish_run(&self, changes: &Changes, mut mark: RunMark) -> Result<(), StoreError> {
-        while self.continue_run(changes, &mut mark)? {}
+    fn finish_flush(&self, changes: &Changes, mut mark: FlushMark) -> Result<(), StoreError> {
+        while self.continue_flush(changes, &mut mark)? {}
         // Without this, a kill could take the last batches after their file is gone.
-        self.flush()?;
-        self.remove_run()
+        self.write_out()?;
+        self.remove_flush()
     }
 
     /// The blocks of the changes from the key `from` on, and the first change that did not fit.
@@ -133,8 +137,8 @@ impl Base {
         Ok((batch, changes.next().map(|(key, _)| key).or(end).cloned()))
     }
 
-    /// Writes a batch with the mark of its unfinished run, or else with the position `upto`.
-    fn commit(&self, mut batch: Batch, mark: Option<&RunMark>, upto: &Applied) -> Result<(), StoreError> {
+    /// Writes a batch with the mark of its unfinished flush, or else with the position `upto`.
+    fn commit(&self, mut batch: Batch, mark: Option<&FlushMark>, upto: &Applied) -> Result<(), StoreError> {
         if Mutation::PositionApart.is_active() {
             self.db.insert(APPLIED_KEY, format::encode(upto))?;
         }
@@ -153,25 +157,26 @@ impl Base {
         Ok(self.db.apply_batch(batch)?)
     }
 
-    /// Writes the file of a run, and returns its SHA-256.
-    fn save_run(&self, changes: &Changes) -> io::Result<Vec<u8>> {
-        let path = self.path.join(RUN_FILE);
+    /// Writes the file of a flush, and returns its SHA-256.
+    fn save_flush(&self, changes: &Changes) -> io::Result<Vec<u8>> {
+        let path = self.path.join(FLUSH_FILE);
         // An existing file belongs to a mark, and must stay as it is.
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-        // Without the syncs, a power loss could leave a mark without its file. The base may have the last copy of a key.
-        let saved = encode_run(changes, &file)
+        // Without the syncs, a power loss could leave a mark without its file. The database may have the last
+        // copy of a key.
+        let saved = encode_flush(changes, &file)
             .and_then(|sha256| file.sync_data().and(sync_dir(&self.path)).map(|()| sha256));
         // After a full disk, the next attempt must find no file.
         saved.inspect_err(|_| drop(fs::remove_file(&path)))
     }
 
-    fn remove_run(&self) -> Result<(), StoreError> {
-        Ok(fs::remove_file(self.path.join(RUN_FILE)).or_else(unless_gone).map_err(sled::Error::Io)?)
+    fn remove_flush(&self) -> Result<(), StoreError> {
+        Ok(fs::remove_file(self.path.join(FLUSH_FILE)).or_else(unless_gone).map_err(sled::Error::Io)?)
     }
 }
 
 /// Writes changes to `file`, and returns the SHA-256 of the bytes.
-fn encode_run(changes: &Changes, file: &File) -> io::Result<Vec<u8>> {
+fn encode_flush(changes: &Changes, file: &File) -> io::Result<Vec<u8>> {
     let (mut file, mut hash, mut row) =
         (BufWriter::with_capacity(FILE_BUFFER_BYTES, file), Context::new(&SHA256), Vec::new());
     for (key, change) in changes {
@@ -187,7 +192,7 @@ fn encode_run(changes: &Changes, file: &File) -> io::Result<Vec<u8>> {
     Ok(hash.finish().as_ref().to_vec())
 }
 
-fn decode_run(mut file: Bytes) -> Option<Changes> {
+fn decode_flush(mut file: Bytes) -> Option<Changes> {
     let field = |file: &mut Bytes| match file.try_get_u32().ok()? {
         REMOVED => Some(None),
         length => (length as usize <= file.len()).then(|| Some(file.split_to(length as usize))),
@@ -199,7 +204,7 @@ fn decode_run(mut file: Bytes) -> Option<Changes> {
     Some(changes)
 }
 
-/// Whether a reader of any base would have to wait for one that is being written.
+/// Whether a reader of any database would have to wait for one that is being written.
 pub fn is_being_written() -> bool {
     WRITING.load(Ordering::Relaxed) > 0
 }
@@ -225,64 +230,64 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::store::database_dir::BaseDir;
+    use crate::store::database_dir::DatabaseDir;
 
-    /// Leaves a base after so many batches of a run of four that changes, empties and removes rows. Returns the
-    /// state at its end.
-    fn interrupted(root: &Path, batches: usize) -> (BaseDir, Applied) {
-        let mut dir = BaseDir::open(root, 1024 * 1024).unwrap();
-        let (number, base) = dir.create().unwrap();
+    /// Leaves a database after so many batches of a flush of four that changes, empties and removes rows.
+    /// Returns the state at its end.
+    fn interrupted(root: &Path, batches: usize) -> (DatabaseDir, Applied) {
+        let mut dir = DatabaseDir::open(root, 1024 * 1024).unwrap();
+        let (number, database) = dir.create().unwrap();
         dir.switch_to(number).unwrap();
         let keys = || (0..4 * BATCH_FULL_BLOCKS).map(|number| Bytes::from(format!("\u{6}{number:06}")));
         let old = keys().map(|key| (key, Some(vec![7; BLOCK_MAX_BYTES].into()))).collect();
-        base.write(&old, &Applied::default()).unwrap();
+        database.write(&old, &Applied::default()).unwrap();
         let changes: Changes =
             keys().zip([Some("new".into()), None, Some("".into())].into_iter().cycle()).collect();
         let mut upto = Applied::default();
         changes.iter().for_each(|(key, change)| upto.change(key, None, change.as_deref()));
-        let mut mark = base.begin_run(&changes, &upto).unwrap().unwrap();
+        let mut mark = database.begin_flush(&changes, &upto).unwrap().unwrap();
         for batch in 2..=batches {
-            assert_eq!(base.continue_run(&changes, &mut mark).unwrap(), batch < 4);
+            assert_eq!(database.continue_flush(&changes, &mut mark).unwrap(), batch < 4);
         }
-        base.flush().unwrap();
+        database.write_out().unwrap();
         (dir, upto)
     }
 
     #[test]
-    fn a_run_that_is_interrupted_after_any_batch_is_finished_at_the_next_start() {
+    fn a_flush_that_is_interrupted_after_any_batch_is_finished_at_the_next_start() {
         for batches in 1..=4 {
             let root = tempfile::tempdir().unwrap();
             let (dir, upto) = interrupted(root.path(), batches);
-            let (base, applied) = dir.open_current().unwrap().unwrap();
+            let (database, applied) = dir.open_current().unwrap().unwrap();
             assert_eq!(applied, upto);
-            assert!(applied.describes(&base.recount().unwrap()));
-            assert!(!base.path.join(RUN_FILE).exists());
+            assert!(applied.describes(&database.recount().unwrap()));
+            assert!(!database.path.join(FLUSH_FILE).exists());
         }
     }
 
     #[test]
     fn many_new_neighbours_take_several_batches() {
         let root = tempfile::tempdir().unwrap();
-        let base = Base::open(root.path(), 1024 * 1024).unwrap();
+        let database = Database::open(root.path(), 1024 * 1024).unwrap();
         let row =
             |number| (Bytes::from(format!("\u{6}{number:06}")), Some(vec![7; BATCH_FULL_BYTES / 10].into()));
         let changes: Changes = (0..25).map(row).collect();
-        assert_eq!(base.batch(&changes, &[]).unwrap().1, Some(row(10).0));
-        base.write(&changes, &Applied::default()).unwrap();
-        assert_eq!(base.recount().unwrap().rows, 25);
+        assert_eq!(database.batch(&changes, &[]).unwrap().1, Some(row(10).0));
+        database.write(&changes, &Applied::default()).unwrap();
+        assert_eq!(database.recount().unwrap().rows, 25);
     }
 
     #[test]
     fn without_its_whole_file_an_interrupted_run_is_damage() {
         let root = tempfile::tempdir().unwrap();
         let (dir, _) = interrupted(root.path(), 2);
-        let database = root.path().join("1");
+        let folder = root.path().join("1");
         assert_eq!(
-            Base::open(&database, 1024 * 1024).unwrap().applied().unwrap(),
+            Database::open(&folder, 1024 * 1024).unwrap().applied().unwrap(),
             None,
             "as older releases see it"
         );
-        let (path, is_damaged) = (database.join(RUN_FILE), || dir.open_current().err().unwrap().is_damage());
+        let (path, is_damaged) = (folder.join(FLUSH_FILE), || dir.open_current().err().unwrap().is_damage());
         let mut file = fs::read(&path).unwrap();
         *file.last_mut().unwrap() ^= 1;
         fs::write(&path, &file).unwrap();

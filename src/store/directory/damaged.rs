@@ -38,7 +38,7 @@ impl DataDir {
         }
         let directory = Self { path: path.to_owned(), storage: Uuid::nil(), lock };
         let has_folder =
-            [directory.log(), directory.base(), directory.snapshots()].iter().any(|path| path.is_dir());
+            [directory.log(), directory.database(), directory.snapshots()].iter().any(|path| path.is_dir());
         if has_folder || holds_data(path) { Ok(directory) } else { Err(no_data()) }
     }
 

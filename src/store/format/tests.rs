@@ -796,7 +796,7 @@ fn remembered_replies_keep_decoding() {
 }
 
 #[test]
-fn the_header_of_a_snapshot_and_the_state_of_the_base_keep_decoding() {
+fn the_header_of_a_snapshot_and_the_state_of_the_database_keep_decoding() {
     let applied = Applied {
         position: Some(position()),
         membership: Some((LogPosition { term: 1, index: 2 }, vec![1, 2, 3])),

@@ -1,4 +1,4 @@
-//! Entries that other nodes sent, with their senders. The senders share the room fairly, so that one which
+//! Entries that other nodes sent, with their senders. The senders share the space fairly, so that one which
 //! never stops sending blocks nobody.
 
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl PeerEntries {
         chosen
     }
 
-    /// Fails if a sender has more than half of the room that the others leave.
+    /// Fails if a sender has more than half of the space that the others leave.
     pub fn check_part_of(&self, teller: NodeId) -> Result<(), JournalError> {
         let (mut theirs, mut others) = ((0, 0), (0, 0));
         for (from, entry) in self.each() {

@@ -174,7 +174,7 @@ fn a_disk_that_takes_nothing_leaves_the_journal_as_it_was_until_it_takes_somethi
 }
 
 #[test]
-fn each_bound_is_a_refusal_and_denials_and_requests_leave_room_for_reveals() {
+fn each_bound_is_a_refusal_and_denials_and_requests_leave_space_for_reveals() {
     let (_root, journal) = new_journal();
     let change = |change: &dyn Fn(&mut JournalContent)| {
         let mut state = JournalContent::clone(&journal.look());
@@ -216,7 +216,7 @@ fn each_bound_is_a_refusal_and_denials_and_requests_leave_room_for_reveals() {
 }
 
 #[test]
-fn who_tells_without_end_leaves_room_for_others_and_each_comes_to_its_turn() {
+fn who_tells_without_end_leaves_space_for_others_and_each_comes_to_its_turn() {
     let (root, journal) = new_journal();
     let half = TOLD_ENTRIES_MAX as u64 / 2;
     let mut state = JournalContent::clone(&journal.look());

@@ -1,6 +1,6 @@
 //! The Raft log, the truth of this node: entries, the vote and the commit index, over raft-log.
 //!
-//! This room relies on these properties of raft-log 0.4.6 and chunked-wal 0.2.3, read in their source:
+//! This module relies on these properties of raft-log 0.4.6 and chunked-wal 0.2.3, read in their source:
 //! - *Durability.* One worker thread writes the queue, ends each batch with one `fdatasync`, and then runs
 //!   the callbacks of the batch. After creating a chunk file it fsyncs the directory, before any record of
 //!   that file can be acknowledged. We only have to sync the directory above.
@@ -36,7 +36,7 @@ use self::shared::{SharedLog, holds, next_index, state_of};
 use self::wal::{EntryBytes, Wal};
 use super::StoreError;
 use super::files::create_dir;
-use super::watermark::{Mark, Promises};
+use super::watermark::{LogWatermark, WatermarkFile};
 use crate::domain::ids::NodeId;
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
@@ -156,10 +156,10 @@ impl Log {
         on_flush: impl FnOnce(io::Result<()>) + Send + 'static,
     ) -> io::Result<()> {
         let last = entries.last().map_or(0, |(position, _)| position.index);
-        let promise = self.0.promising(move |promises| promises.reached(last));
+        let raise = self.0.raising_watermark(move |watermark_file| watermark_file.reached(last));
         let on_flush = self.0.counted(move |flushed| {
             // Before the entries are acknowledged: otherwise their loss could go unnoticed.
-            promise(&flushed);
+            raise(&flushed);
             on_flush(flushed);
         });
         let payload = entries.iter().map(|(_, record)| record.len()).sum::<usize>();
@@ -184,7 +184,7 @@ impl Log {
     /// There is no entry `last`, or a committed entry would go, or the log cannot be written.
     pub async fn truncate_after(&self, last: Option<LogPosition>) -> io::Result<()> {
         let next = next_index(last);
-        self.promise_less(next.saturating_sub(1)).await?;
+        self.lower_watermark(next.saturating_sub(1)).await?;
         self.0
             .write(RECORD_OVERHEAD_BYTES, move |wal| {
                 let state = state_of(wal);
@@ -209,10 +209,10 @@ impl Log {
     /// The log stopped after an earlier error.
     pub async fn purge(&self, upto: LogPosition) -> io::Result<()> {
         if !self.holds(upto)? {
-            self.promise_less(upto.index).await?;
+            self.lower_watermark(upto.index).await?;
         }
-        let promise = self.0.promising(move |promises| promises.reached(upto.index));
-        let on_flush = self.0.uncounted(move |flushed| promise(&flushed));
+        let raise = self.0.raising_watermark(move |watermark_file| watermark_file.reached(upto.index));
+        let on_flush = self.0.uncounted(move |flushed| raise(&flushed));
         self.0
             .write(RECORD_OVERHEAD_BYTES, move |wal| {
                 let state = state_of(wal);
@@ -269,8 +269,8 @@ impl Log {
             return Ok(());
         }
         self.write_synced(RECORD_OVERHEAD_BYTES, move |wal| wal.save_vote(vote).map(drop)).await?;
-        if let Some(promises) = self.0.promises.get() {
-            promises.voted(vote.term);
+        if let Some(watermark_file) = self.0.watermark_file.get() {
+            watermark_file.voted(vote.term);
         }
         Ok(())
     }
@@ -359,39 +359,51 @@ impl Log {
         Ok(Some(oldest.map_or(upto, |oldest| oldest.min(upto))))
     }
 
-    /// How far the log goes, to be compared with the promised mark.
-    pub fn mark(&self) -> io::Result<Mark> {
+    /// How far the log goes, to be compared with the stored watermark.
+    pub fn watermark(&self) -> io::Result<LogWatermark> {
         let LogState { vote, last, .. } = self.state()?;
-        Ok(Mark { term: vote.map_or(0, |vote| vote.term), index: last.map_or(0, |last| last.index) })
+        Ok(LogWatermark { term: vote.map_or(0, |vote| vote.term), index: last.map_or(0, |last| last.index) })
     }
 
-    /// Keeps the mark in `promises` up to date from now on.
-    pub fn note_in(&self, promises: Promises) {
+    #[deprecated(note = "use `watermark`")]
+    #[doc(hidden)]
+    pub fn mark(&self) -> io::Result<LogWatermark> {
+        self.watermark()
+    }
+
+    /// Keeps the watermark in `watermark_file` up to date from now on.
+    pub fn note_in(&self, watermark_file: WatermarkFile) {
         // Set once, when the log is opened.
-        drop(self.0.promises.set(Arc::new(promises)));
+        drop(self.0.watermark_file.set(Arc::new(watermark_file)));
     }
 
-    /// Lowers the mark before the log is cut to end at `index`. In the other order, a crash would leave a log
-    /// shorter than its mark, and the node would doubt a sound log.
-    async fn promise_less(&self, index: u64) -> io::Result<()> {
-        let Some(promises) = self.0.promises.get().cloned() else { return Ok(()) };
+    /// Lowers the watermark before the log is cut to end at `index`. In the other order, a crash would leave
+    /// a log shorter than its watermark, and the node would take a sound log for a short one.
+    async fn lower_watermark(&self, index: u64) -> io::Result<()> {
+        let Some(watermark_file) = self.0.watermark_file.get().cloned() else { return Ok(()) };
         if self.state()?.last.is_none_or(|last| last.index <= index) {
             return Ok(());
         }
-        // A flush that is under way would raise the mark again.
+        // A flush that is under way would raise the watermark again.
         self.sync().await?;
-        spawn_blocking(move || promises.lower(index)).await.map_err(io::Error::other)?
+        spawn_blocking(move || watermark_file.lower(index)).await.map_err(io::Error::other)?
     }
 
-    /// Sets the mark to what the log holds now.
+    /// Sets the watermark to what the log holds now.
     ///
     /// # Errors
-    /// The mark cannot be written; the log is broken by an earlier panic.
-    pub async fn promise_no_more(&self) -> io::Result<()> {
+    /// The watermark cannot be written; the log is broken by an earlier panic.
+    pub async fn reset_watermark(&self) -> io::Result<()> {
         self.sync().await?;
-        let (mark, promises) = (self.mark()?, self.0.promises.get().cloned());
-        let Some(promises) = promises else { return Ok(()) };
-        spawn_blocking(move || promises.set(mark)).await.map_err(io::Error::other)?
+        let (watermark, watermark_file) = (self.watermark()?, self.0.watermark_file.get().cloned());
+        let Some(watermark_file) = watermark_file else { return Ok(()) };
+        spawn_blocking(move || watermark_file.set(watermark)).await.map_err(io::Error::other)?
+    }
+
+    #[deprecated(note = "use `reset_watermark`")]
+    #[doc(hidden)]
+    pub async fn promise_no_more(&self) -> io::Result<()> {
+        self.reset_watermark().await
     }
 
     /// Waits until everything written so far is on the disk.

@@ -12,7 +12,7 @@ use super::wal::{EntryBytes, FirstError, OnFlush, Wal};
 use super::{LogState, QUEUE_MAX_BYTES, QUEUE_MAX_FLUSHES};
 use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
-use crate::store::watermark::Promises;
+use crate::store::watermark::WatermarkFile;
 use crate::task::spawn_blocking;
 
 /// The log that all clones share.
@@ -20,7 +20,7 @@ pub(super) struct SharedLog {
     wal: RwLock<RaftLog<Wal>>,
     chunk_max_bytes: u64,
     /// Bytes until the open chunk is full: the write that fills it creates a file and syncs a directory.
-    chunk_room: AtomicU64,
+    chunk_space: AtomicU64,
     /// Flushes that have not been reported yet. Shared with the callbacks, which must not hold the log
     /// itself: dropping it joins the thread they run on.
     pub flushing: Arc<AtomicU64>,
@@ -31,8 +31,8 @@ pub(super) struct SharedLog {
     /// Shared with the callbacks.
     first_error: FirstError,
     pub metrics: Arc<LogMetrics>,
-    /// The mark to raise after each flush, if one is kept. Shared with the callbacks.
-    pub promises: OnceLock<Arc<Promises>>,
+    /// The watermark to raise after each flush, if one is kept. Shared with the callbacks.
+    pub watermark_file: OnceLock<Arc<WatermarkFile>>,
 }
 
 pub(super) fn next_index(position: Option<LogPosition>) -> u64 {
@@ -61,29 +61,29 @@ pub(super) fn holds(wal: &RaftLog<Wal>, position: LogPosition) -> io::Result<boo
 
 impl SharedLog {
     pub fn new(wal: RaftLog<Wal>, chunk_max_bytes: u64, metrics: LogMetrics) -> Self {
-        let chunk_room = AtomicU64::new(chunk_room(&wal, chunk_max_bytes));
+        let chunk_space = AtomicU64::new(chunk_space(&wal, chunk_max_bytes));
         Self {
             wal: RwLock::new(wal),
             chunk_max_bytes,
-            chunk_room,
+            chunk_space,
             flushing: Arc::default(),
             failed: AtomicBool::default(),
             commit_is_unsynced: AtomicBool::default(),
             first_error: FirstError::default(),
             metrics: Arc::new(metrics),
-            promises: OnceLock::new(),
+            watermark_file: OnceLock::new(),
         }
     }
 
-    /// Calls `promise` after a successful flush.
-    pub fn promising(
+    /// Calls `raise` after a successful flush.
+    pub fn raising_watermark(
         &self,
-        promise: impl FnOnce(&Promises) + Send + 'static,
+        raise: impl FnOnce(&WatermarkFile) + Send + 'static,
     ) -> impl FnOnce(&io::Result<()>) + Send + 'static {
-        let promises = self.promises.get().cloned();
+        let watermark_file = self.watermark_file.get().cloned();
         move |flushed| {
-            if let (Ok(()), Some(promises)) = (flushed, &promises) {
-                promise(promises);
+            if let (Ok(()), Some(watermark_file)) = (flushed, &watermark_file) {
+                raise(watermark_file);
             }
         }
     }
@@ -102,7 +102,7 @@ impl SharedLog {
         bytes: usize,
         write: impl FnOnce(&mut RaftLog<Wal>) -> io::Result<()> + Send + 'static,
     ) -> io::Result<()> {
-        let stays_in_chunk = (bytes as u64) < self.chunk_room.load(Ordering::Relaxed);
+        let stays_in_chunk = (bytes as u64) < self.chunk_space.load(Ordering::Relaxed);
         let queue_is_short = self.flushing.load(Ordering::Relaxed) < QUEUE_MAX_FLUSHES;
         if stays_in_chunk && queue_is_short && bytes < QUEUE_MAX_BYTES / 8 {
             return self.write_now(write);
@@ -124,9 +124,9 @@ impl SharedLog {
             self.failed.store(true, Ordering::Relaxed);
         }
         let written = wal.on_disk_size().saturating_sub(before);
-        let room = self.chunk_room.load(Ordering::Relaxed);
-        let room = if written < room { room - written } else { chunk_room(&wal, self.chunk_max_bytes) };
-        self.chunk_room.store(room, Ordering::Relaxed);
+        let space = self.chunk_space.load(Ordering::Relaxed);
+        let space = if written < space { space - written } else { chunk_space(&wal, self.chunk_max_bytes) };
+        self.chunk_space.store(space, Ordering::Relaxed);
         result
     }
 
@@ -166,7 +166,7 @@ impl SharedLog {
 }
 
 /// Bytes that fit into the open chunk.
-fn chunk_room(wal: &RaftLog<Wal>, chunk_max_bytes: u64) -> u64 {
+fn chunk_space(wal: &RaftLog<Wal>, chunk_max_bytes: u64) -> u64 {
     chunk_max_bytes.saturating_sub(wal.stat().open_chunk.size)
 }
 

@@ -39,7 +39,7 @@ pub struct Remains {
     pub state: Transaction,
     /// The entry up to which `state` is exactly what the cluster had.
     pub position: Option<LogPosition>,
-    /// The last membership up to there; only the raft room decodes it.
+    /// The last membership up to there; only the `raft` module decodes it.
     pub membership: Option<Vec<u8>>,
     /// The log had entries behind `position`, or may have had.
     pub lacks_entries: bool,
@@ -59,8 +59,8 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// Reads the data directory of a stopped node, or a copy of one. It takes about as much room in the folder for
-    /// temporary files as the databases take. Blocks.
+    /// Reads the data directory of a stopped node, or a copy of one. It takes about as much space in the
+    /// folder for temporary files as the databases take. Blocks.
     ///
     /// # Errors
     /// As [`DataDir::open_to_read`]; [`StoreError::Io`] if this user may not read the log, or cannot make temporary

@@ -2,7 +2,8 @@
 //!
 //! The steps, and the result of a crash after each:
 //!
-//! 1. Note that the node is in doubt: it may have forgotten entries and votes, so it must not vote in the old cluster.
+//! 1. Note that the node is recovering: it may have forgotten entries and votes, so it must not vote in the
+//!    old cluster.
 //! 2. Keep the keys of entries that are given up, and save the newest whole state as a snapshot. *Crash:* the log is
 //!    still damaged, and the repair begins again.
 //! 3. Write a new log that begins at the snapshot, and exchange the two folders in one step. *Crash before the
@@ -26,7 +27,7 @@ use crate::store::log::scan::ScannedLog;
 use crate::store::log::{Log, LogOptions, StoredVote};
 use crate::store::note::NoteValue as _;
 use crate::store::snapshot::Snapshots;
-use crate::store::watermark::{DoubtNote, Shortfall};
+use crate::store::watermark::{RecoveringNote, Shortfall};
 
 /// Prefix of the folder that a damaged log is kept in.
 const DAMAGED_LOG: &str = "log.damaged-";
@@ -37,9 +38,9 @@ impl Remains {
     pub async fn repair(self, storage: Uuid) -> Result<(), StoreError> {
         let Self { state, position, lacks_entries, mut unapplied, log, states, directory, .. } = self;
         let directory = directory.open_to_repair(storage)?;
-        let doubt = DoubtNote::open(&directory.doubt())?;
-        if doubt.current().is_none() {
-            doubt.set(Shortfall::UNREADABLE)?;
+        let recovering = RecoveringNote::open(&directory.recovering_note())?;
+        if recovering.current().is_none() {
+            recovering.set(Shortfall::UNREADABLE)?;
         }
         if log.is_damaged() {
             if lacks_entries {
@@ -48,11 +49,11 @@ impl Remains {
             }
             let saved = &states.newest.applied;
             if saved.position.is_some() {
-                Snapshots::open(&directory.snapshots())?.write(saved, states.newest.view.base.rows())?;
+                Snapshots::open(&directory.snapshots())?.write(saved, states.newest.view.database.rows())?;
             }
-            // The disk has damaged one file, so the base is read through before it is used.
-            if directory.base().is_dir() {
-                remove_durably(&directory.base().join("witness"))?;
+            // The disk has damaged one file, so the database is read through before it is used.
+            if directory.database().is_dir() {
+                remove_durably(&directory.database().join("witness"))?;
             }
             let path = free_path(&directory);
             write_log(&path, &log, saved.position, position).await?;

@@ -11,12 +11,12 @@ use super::fragments::Fragments;
 use super::sectors::read_past_errors;
 use crate::store::StoreError;
 use crate::store::applied::Applied;
-use crate::store::database::Base;
+use crate::store::database::Database;
 use crate::store::database_dir::{DAMAGED, REPLACED};
 use crate::store::directory::DataDir;
 use crate::store::files::entries;
 use crate::store::rebuild::load;
-use crate::store::shared::{OpenBase, SharedState};
+use crate::store::shared::{OpenDatabase, SharedState};
 use crate::store::snapshot::SnapshotFile;
 use crate::store::view::View;
 
@@ -61,9 +61,9 @@ impl States {
             }
         };
         // `base/current` may be damaged, so every number counts.
-        let in_use = list(directory.base(), &|name| name.parse::<u64>().is_ok());
-        let replaced = list(directory.base(), &|name| name.starts_with(REPLACED));
-        other_databases.extend(list(directory.base(), &|name| name.starts_with(DAMAGED)));
+        let in_use = list(directory.database(), &|name| name.parse::<u64>().is_ok());
+        let replaced = list(directory.database(), &|name| name.starts_with(REPLACED));
+        other_databases.extend(list(directory.database(), &|name| name.starts_with(DAMAGED)));
         let snapshots = list(directory.snapshots(), &|name| name.ends_with(".snapshot"));
         let mut damaged_snapshots = list(directory.snapshots(), &|name| name.ends_with(".damaged"));
         let mut note = |path: &Path, error: StoreError| {
@@ -155,26 +155,27 @@ impl WholeState {
     fn of_database(path: &Path) -> Result<Self, StoreError> {
         let folder = temporary_folder()?;
         copy(path, folder.path())?;
-        let base = Base::open(folder.path(), CACHE_BYTES)?;
-        let applied = base.read_apart(|base| {
-            base.redo()?;
-            let counted = base.recount()?;
-            let applied = base.applied()?.filter(|applied| applied.describes(&counted));
+        let database = Database::open(folder.path(), CACHE_BYTES)?;
+        let applied = database.read_apart(|database| {
+            database.redo()?;
+            let counted = database.recount()?;
+            let applied = database.applied()?.filter(|applied| applied.describes(&counted));
             applied.ok_or_else(|| StoreError::Damaged("its rows do not match its digest".to_owned()))
         })?;
-        Self::new(base, applied, folder)
+        Self::new(database, applied, folder)
     }
 
     /// The empty state for `None`.
     fn of_snapshot(file: Option<&SnapshotFile>) -> Result<Self, StoreError> {
         let folder = temporary_folder()?;
-        let base = Base::open(folder.path(), CACHE_BYTES)?;
-        load(&base, file)?;
-        Self::new(base, file.map(SnapshotFile::applied).cloned().unwrap_or_default(), folder)
+        let database = Database::open(folder.path(), CACHE_BYTES)?;
+        load(&database, file)?;
+        Self::new(database, file.map(SnapshotFile::applied).cloned().unwrap_or_default(), folder)
     }
 
-    fn new(base: Base, applied: Applied, folder: TempDir) -> Result<Self, StoreError> {
-        let view = SharedState::new(OpenBase::new(base, applied.clone())?, usize::MAX, usize::MAX).view()?;
+    fn new(database: Database, applied: Applied, folder: TempDir) -> Result<Self, StoreError> {
+        let view =
+            SharedState::new(OpenDatabase::new(database, applied.clone())?, usize::MAX, usize::MAX).view()?;
         Ok(Self { view, applied, _folder: folder })
     }
 }

@@ -9,9 +9,9 @@ use super::{HASH_BYTES, SnapshotFile, Snapshots};
 use crate::store::StoreError;
 use crate::store::files::create_file;
 
-/// Size of a fresh base, in lengths of the snapshot file that fills it.
-const BASE_SHARE: u64 = 2;
-/// Bytes that must stay free for the log and the base in use.
+/// Size of a fresh database, in lengths of the snapshot file that fills it.
+const DATABASE_SHARE: u64 = 2;
+/// Bytes that must stay free for the log and the database in use.
 const SPARE_BYTES: u64 = 32 * 1024 * 1024;
 
 /// A snapshot that is being received. Chunks go to a temporary file and are never collected in memory. If it
@@ -29,12 +29,12 @@ impl Snapshots {
     /// Begins to receive a snapshot of the announced length and hash (see [`SnapshotFile::sha256`]).
     ///
     /// # Errors
-    /// [`StoreError::Snapshot`] if the file and the base made of it would not fit on the disk;
+    /// [`StoreError::Snapshot`] if the file and the database made of it would not fit on the disk;
     /// [`StoreError::Io`].
     pub async fn receive(&self, bytes: u64, sha256: [u8; 32]) -> Result<SnapshotReceiver, StoreError> {
         let path = self.temporary();
         // If the disk filled up during the installation, a healthy replica would stop.
-        let needed = bytes.saturating_mul(1 + BASE_SHARE).saturating_add(SPARE_BYTES);
+        let needed = bytes.saturating_mul(1 + DATABASE_SHARE).saturating_add(SPARE_BYTES);
         let free = self.free_bytes()?;
         if needed > free {
             let reason = format!("its {bytes} bytes need {needed} on the disk, which has {free}");

@@ -1,4 +1,4 @@
-//! Reads the state in a snapshot file without loading it into a base.
+//! Reads the state in a snapshot file without loading it into a database.
 
 use std::ops::{Bound, RangeBounds};
 

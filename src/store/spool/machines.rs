@@ -1,5 +1,5 @@
-//! All rows about each machine, from one scan of the base. The scan writes them to temporary files, which are
-//! then joined machine by machine.
+//! All rows about each machine, from one scan of the database. The scan writes them to temporary files, which
+//! are then joined machine by machine.
 //!
 //! Machines, their contacts, inventory, access, exemptions and changes are stored in the order of machine ids, and
 //! are read side by side. Keys and their histories are stored in the order of key ids, so these two are
@@ -279,7 +279,7 @@ fn decoded<T: DeserializeOwned>(table: Table, value: &[u8]) -> Result<T, StoreEr
     format::decode(value).map_err(|error| unreadable(format!("a row of table {table:?}: {error}")))
 }
 
-/// A failure of the report, not of the base: the scrub finds those.
+/// A failure of the report, not of the database: the scrub finds those.
 fn unreadable(why: String) -> StoreError {
     StoreError::State(StateError(why.into()))
 }

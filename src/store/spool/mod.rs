@@ -131,7 +131,7 @@ impl Spool {
     }
 
     fn failed(&self, action: &'static str, error: io::Error) -> StoreError {
-        // Not a failure of this node's storage: there may be room later, and another node has its own disk.
+        // Not a failure of this node's storage: there may be space later, and another node has its own disk.
         if error.kind() == io::ErrorKind::StorageFull {
             return StoreError::SpoolFull("the disk is full".to_owned());
         }

@@ -20,7 +20,7 @@ pub fn data(test: &TestCluster, node: NodeId) -> PathBuf {
 fn rows<R: Row>(test: &TestCluster, node: NodeId) -> Vec<R> {
     let base = data(test, node).join("base");
     let current = fs::read_to_string(base.join("current")).expect("a base is in use");
-    let rows = StoppedBase::open(&base.join(current.trim())).rows();
+    let rows = StoppedDatabase::open(&base.join(current.trim())).rows();
     let rows = rows.into_iter().filter(|(key, _)| key[0] == R::TABLE as u8);
     rows.map(|(_, value)| format::decode(&value).expect("a row")).collect()
 }

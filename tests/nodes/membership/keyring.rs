@@ -32,12 +32,12 @@ impl Disk {
 
     /// The keyring, sealed.
     fn keyring(&self) -> KeyringRecord {
-        let view = self.storage.machine.view().expect("a view");
+        let view = self.storage.state_store.view().expect("a view");
         lookup::keyring(&view).expect("read").expect("a keyring")
     }
 
     fn record(&self, key: KeyId) -> Option<KeyRecord> {
-        lookup::key(&self.storage.machine.view().expect("a view"), key).expect("read")
+        lookup::key(&self.storage.state_store.view().expect("a view"), key).expect("read")
     }
 
     async fn close(self) -> NodeKey {

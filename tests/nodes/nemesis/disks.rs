@@ -74,7 +74,7 @@ impl Disk {
     }
 
     /// Gives the room back.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         // Whoever killed the node may have made room already.
         let _ = fs::remove_file(self.filler());
     }

@@ -68,8 +68,8 @@ impl Trial {
                     clients.ask_at_once(&At::of(&self.test, &[node])).await;
                 }
             }
-            Event::Room(node) => {
-                self.make_room(node);
+            Event::FreeSpace(node) => {
+                self.free_space(node);
                 self.ends_if_struck(node).await;
                 self.start(node).await;
             }
@@ -86,7 +86,7 @@ impl Trial {
         }
         for node in nodes {
             self.resume(node);
-            self.make_room(node);
+            self.free_space(node);
             self.shims[&node].set_clock(0);
         }
         for node in self.members.clone() {
@@ -159,10 +159,10 @@ impl Trial {
         self.paused.remove(&node) && self.signal(node, Signal::CONT)
     }
 
-    fn make_room(&self, node: NodeId) {
+    fn free_space(&self, node: NodeId) {
         self.shims[&node].mend();
         if let Some(disk) = self.disks.get(&node) {
-            disk.make_room();
+            disk.free_space();
         }
     }
 

@@ -34,19 +34,19 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
     // The leader's: it says why it ends, and the others go on without anything being lost.
     let first = trial.test.leader().await;
     trial.disks[&first].fill();
-    ends_for_want_of_room(&mut trial, first).await;
+    ends_with_a_full_disk(&mut trial, first).await;
     load.progress(20).await;
     // Started again by its service manager it says so again, until there is room.
     // Whether it ends before it answers or soon after that.
     drop(trial.test.cluster.start(first).await);
-    ends_for_want_of_room(&mut trial, first).await;
+    ends_with_a_full_disk(&mut trial, first).await;
     load.progress(20).await;
 
     // Another one's as well: no quorum is left, and nothing is acknowledged.
     let rest = others(first);
     let second = rest[0];
     trial.disks[&second].fill();
-    ends_for_want_of_room(&mut trial, second).await;
+    ends_with_a_full_disk(&mut trial, second).await;
     let (kept, _) = load.finish().await;
     let last = [rest[1]];
     let importer = trial.test.cluster.client_within("importer", &last, CALL_TIMEOUT).expect("a client");
@@ -60,7 +60,7 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
 
     // Room comes back; the service manager does the rest.
     for node in [first, second] {
-        trial.disks[&node].make_room();
+        trial.disks[&node].free_space();
         trial.test.cluster.start(node).await.expect("it starts, now that there is room");
     }
     let again = trial.test.client("importer", &ALL);
@@ -81,12 +81,12 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_there_is_room() {
 }
 
 /// Waits until `node` has ended by itself, and looks whether it said why.
-async fn ends_for_want_of_room(trial: &mut Trial, node: NodeId) {
-    assert_eq!(one_ends_for_want_of_room(trial).await, node);
+async fn ends_with_a_full_disk(trial: &mut Trial, node: NodeId) {
+    assert_eq!(one_ends_with_a_full_disk(trial).await, node);
 }
 
 /// Waits until a node has ended by itself, and looks whether it said why.
-async fn one_ends_for_want_of_room(trial: &mut Trial) -> NodeId {
+async fn one_ends_with_a_full_disk(trial: &mut Trial) -> NodeId {
     let (node, how) = timeout(NOTICED, trial.test.cluster.ended()).await.expect("it ends");
     assert_eq!(how, "exit status: 1", "node {node}");
     let log = trial.test.log(node);
@@ -146,11 +146,11 @@ async fn with_little_room_everywhere_machines_wait_and_people_go_on() {
         assert_eq!(shown.details.freshness.expect("said").consistency, "quorum", "and are on record");
     }
 
-    [1, 2].iter().for_each(|node| trial.disks[node].make_room());
+    [1, 2].iter().for_each(|node| trial.disks[node].free_space());
     let again = ALL.map(|node| trial.test.client("importer", &[node]));
     each_takes_a_key(&again).await;
     assert!(trial.test.cluster.ended().now_or_never().is_none(), "no node has ended");
-    trial.disks[&3].make_room();
+    trial.disks[&3].free_space();
     trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
@@ -170,7 +170,7 @@ async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_n
     // Who does not get to write its vote stays up, and shows what it has.
     let mut down = Vec::new();
     while down.len() < 2 {
-        down.push(one_ends_for_want_of_room(&mut trial).await);
+        down.push(one_ends_with_a_full_disk(&mut trial).await);
     }
     let (kept, _) = load.finish().await;
     let importer = trial.test.cluster.client_within("importer", &ALL, CALL_TIMEOUT).expect("a client");
@@ -182,10 +182,10 @@ async fn with_all_disks_full_the_service_manager_tries_until_there_is_room_and_n
             // Whether it ends before it answers or soon after that.
             drop(trial.test.cluster.start(*node).await);
         }
-        down = vec![one_ends_for_want_of_room(&mut trial).await, one_ends_for_want_of_room(&mut trial).await];
+        down = vec![one_ends_with_a_full_disk(&mut trial).await, one_ends_with_a_full_disk(&mut trial).await];
     }
 
-    trial.disks.values().for_each(|disk| disk.make_room());
+    trial.disks.values().for_each(|disk| disk.free_space());
     let each = ALL.map(|node| trial.test.client("importer", &[node]));
     tokio::select! {
         () = unit.keeps_running(&mut trial, down) => {}

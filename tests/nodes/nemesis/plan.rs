@@ -45,7 +45,7 @@ pub enum Event {
     PowerCut(Vec<NodeId>),
     Resume(NodeId),
     /// Its disk has room again, and syncs.
-    Room(NodeId),
+    FreeSpace(NodeId),
     Start(NodeId),
 }
 
@@ -165,12 +165,12 @@ impl Drawing<'_> {
             }
             Fault::FailedSync => {
                 at(begin, Event::FailSync(node));
-                at(end, Event::Room(node));
+                at(end, Event::FreeSpace(node));
             }
             Fault::Flapping => self.flapping(begin, end),
             Fault::FullDisk => {
                 at(begin, Event::Fill(node));
-                at(end, Event::Room(node));
+                at(end, Event::FreeSpace(node));
             }
             Fault::Kill => {
                 at(begin, Event::Kill(node));
@@ -274,7 +274,7 @@ impl Event {
             Self::PowerCut(nodes) if nodes.len() > 1 => "power cuts of all nodes",
             Self::PowerCut(_) => "power cuts of one node",
             Self::Resume(_) => "resumed nodes",
-            Self::Room(_) => "disks that are well again",
+            Self::FreeSpace(_) => "disks that are well again",
             Self::Start(_) => "starts",
         }
     }

@@ -37,7 +37,7 @@ impl Salvager {
         let folder = CutOff::of(self.consensus.directory());
         let files = on_own_thread(move || Ok(folder.files()?)).await?;
         for file in self.due(files) {
-            let is_healthy = self.consensus.trust().votes() && self.consensus.quarantine().is_none();
+            let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
             // Lower levels know no disputed keys.
             if !is_healthy || lookup::feature_level(&self.consensus.view()?)? < FeatureLevel::VERSION_0_2 {
                 return Ok(());
