@@ -166,7 +166,7 @@ impl Bed {
             "  memory {memory} MiB (at most {most} so far); {} rows of {} MiB, base {} MiB, all files {} MiB",
             stats.rows,
             stats.row_bytes >> 20,
-            stats.database_bytes >> 20,
+            stats.base_bytes >> 20,
             bytes_under(self.dir.path()) >> 20,
         );
     }

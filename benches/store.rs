@@ -199,7 +199,7 @@ fn bench_state(c: &mut Criterion) {
     let started = Instant::now();
     let file = runtime.block_on(bed.state_store.snapshot()).expect("a snapshot");
     let (rows, bytes, database) =
-        (file.applied().rows, file.bytes(), bed.state_store.stats().expect("stats").database_bytes);
+        (file.applied().rows, file.bytes(), bed.state_store.stats().expect("stats").base_bytes);
     println!("snapshot of {rows} rows, {bytes} bytes: {:?}; base {database} bytes", started.elapsed());
 }
 

@@ -50,7 +50,7 @@ impl Backup {
             Err(_) => false,
         };
         let cluster = node.cluster()?.ok_or(NodeError::NoCluster)?.id;
-        let snapshot = node.maintenance.snapshots.covering(node.applied()).await?;
+        let snapshot = node.upkeep.snapshots.covering(node.applied()).await?;
         let manifest = Manifest {
             cluster,
             node: tls.identity(),

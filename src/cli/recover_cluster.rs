@@ -334,7 +334,7 @@ mod tests {
             leader: None,
             quorum_age_ms: Some(61_000),
             unfit: None,
-            is_recovering: false,
+            in_doubt: false,
             membership: known,
         };
         let last = LogPosition { term: 4, index: 10 };

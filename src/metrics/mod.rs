@@ -38,7 +38,7 @@ pub struct Metrics {
     /// The log.
     pub log: LogMetrics,
     /// The state.
-    pub state_store: StateStoreMetrics,
+    pub machine: StateStoreMetrics,
     /// Consensus.
     pub raft: RaftMetrics,
     /// Requests, by method.
@@ -150,7 +150,7 @@ impl Metrics {
     }
 
     fn store(&self) -> Vec<Metric> {
-        let (log, state_store) = (&self.log, &self.state_store);
+        let (log, state_store) = (&self.log, &self.machine);
         metric_list! {
             /// Entries handed to the Raft log.
             strongroom_log_appended_entries = &log.appended_entries;

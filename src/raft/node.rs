@@ -19,7 +19,7 @@ pub struct Node {
     /// Changes the members and the leader.
     pub membership: Membership,
     /// The background tasks.
-    pub maintenance: Arc<Maintenance>,
+    pub upkeep: Arc<Maintenance>,
 }
 
 impl Deref for Node {
@@ -50,14 +50,14 @@ impl Node {
         let consensus = Consensus::start(options, directory, storage, tls, key).await?;
         let membership = Membership::start(&consensus);
         let maintenance = Arc::new(Maintenance::start(&consensus, &membership, files));
-        Ok(Self { consensus, membership, maintenance })
+        Ok(Self { consensus, membership, upkeep: maintenance })
     }
 
     /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a
     /// quarantined node has outgrown its limit, or the cluster went on without entries that this node has.
     pub async fn stopped(&self) -> NodeError {
         tokio::select! {
-            error = self.maintenance.divergence.log_overflow() => error,
+            error = self.upkeep.divergence.log_overflow() => error,
             error = self.forked() => error,
             error = self.ended() => error,
         }

@@ -114,7 +114,7 @@ impl Node {
                     metrics.heartbeat.as_ref().and_then(|heard| heard.get(&id).copied().flatten());
                 let acknowledged = acknowledged.map(|heard| heard.elapsed());
                 // A member that no longer catches up may have less than the leader believes.
-                let missing = self.maintenance.divergence.missing(id);
+                let missing = self.upkeep.divergence.missing(id);
                 PeerView {
                     id,
                     lag: matched.map(|matched| last_log.saturating_sub(matched).max(missing)),

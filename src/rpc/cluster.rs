@@ -46,7 +46,7 @@ impl ClusterService for Context {
         let Caller { identity: by, source } = self.admit(&request, Operation::RotateKeyring)?;
         let request = wire::request_id(&request.into_inner().request_id)?;
         let order = RotationOrder { request, by: by.clone(), source };
-        let key_version = self.node.maintenance.resealing.rotate_data_key(order).await?;
+        let key_version = self.node.upkeep.resealing.rotate_data_key(order).await?;
         tracing::info!(%by, key_version, "the data key is rotated");
         Ok(Response::new(RotateKeyringResponse { key_version }))
     }
@@ -120,11 +120,10 @@ impl Context {
     pub(super) fn describe_self(&self) -> Result<DescribeResponse, Status> {
         let (options, vitals) = (self.node.options(), self.node.vitals());
         // `None` if the node has just started or its disk does not answer; shown as zeros.
-        let usage = self.node.maintenance.disk_usage.last();
-        let state = usage.map(|usage| usage.state_store);
-        let journal = self.node.maintenance.degraded_reveals.journal_stats();
-        let (opening, salvage) =
-            (self.node.maintenance.key_check.report(), self.node.maintenance.salvage.report());
+        let usage = self.node.upkeep.disk_usage.last();
+        let state = usage.map(|usage| usage.machine);
+        let journal = self.node.upkeep.degraded_reveals.journal_stats();
+        let (opening, salvage) = (self.node.upkeep.key_check.report(), self.node.upkeep.salvage.report());
         let status = NodeStatus {
             id: options.id,
             role: vitals.role.to_owned(),
@@ -141,7 +140,7 @@ impl Context {
             certificate_not_before: self.tls.not_before(),
             certificate_expires_at: self.tls.expires_at(),
             last_log_term: vitals.last_log_term,
-            agreement: self.node.maintenance.divergence.agreement().to_string(),
+            agreement: self.node.upkeep.divergence.agreement().to_string(),
             doubt: self.node.shortfall().map(|lack| lack.to_string()).unwrap_or_default(),
             states_set_aside: u32::try_from(salvage.states).unwrap_or(u32::MAX),
             keys_set_aside: salvage.left,
@@ -154,8 +153,8 @@ impl Context {
             disk_free_bytes: usage.map_or(0, |usage| usage.space.free),
             disk_size_bytes: usage.map_or(0, |usage| usage.space.size),
             disk_used_bytes: usage.map_or(0, |usage| usage.disk_bytes()),
-            overlay_bytes: state.map_or(0, |state| state.memtable_bytes as u64),
-            overlay_max_bytes: state.map_or(0, |state| state.memtable_max_bytes as u64),
+            overlay_bytes: state.map_or(0, |state| state.overlay_bytes as u64),
+            overlay_max_bytes: state.map_or(0, |state| state.overlay_max_bytes as u64),
             journal_own: journal.own as u64,
             journal_told: journal.told as u64,
             journal_oldest_age_ms: journal.oldest.map(|at| now().0.saturating_sub(at.0)),
@@ -203,7 +202,7 @@ impl Context {
             voter,
             reachable,
             last_contact_ms: self.last_contact_ms(id),
-            stuck_ms: self.node.maintenance.divergence.stuck(id).map(wire::millis),
+            stuck_ms: self.node.upkeep.divergence.stuck(id).map(wire::millis),
             ..about
         }
     }

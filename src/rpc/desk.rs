@@ -67,7 +67,7 @@ impl Context {
 
     /// The requests of one identity, or else all with an approval.
     async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, Status> {
-        let journal = self.node.maintenance.degraded_reveals.own_entries();
+        let journal = self.node.upkeep.degraded_reveals.own_entries();
         let listed = self.read_state(move |view| {
             let (at, policy) = (now(), lookup::policy(view)?);
             let (mut listed, mut ended) = (Vec::new(), 0);

@@ -60,7 +60,7 @@ impl Context {
     ) -> Result<Response<RecipientList>, Status> {
         self.require_level(FeatureLevel::VERSION_0_2)?;
         let order = RotationOrder { request: wire::request_id(request_id)?, by, source };
-        self.node.maintenance.resealing.change_recipients(order, change).await?;
+        self.node.upkeep.resealing.change_recipients(order, change).await?;
         self.recipients()
     }
 

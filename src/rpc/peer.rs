@@ -165,7 +165,7 @@ impl PeerService for Context {
 
     async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
         self.admit_member(&request)?;
-        Ok(Response::new(self.node.maintenance.divergence.digests(&request.into_inner())))
+        Ok(Response::new(self.node.upkeep.divergence.digests(&request.into_inner())))
     }
 
     async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
@@ -181,7 +181,7 @@ impl PeerService for Context {
         request: Request<FetchSnapshotRequest>,
     ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
         let caller = self.admit_member(&request)?.id;
-        let chunks = self.node.maintenance.snapshots.offer(caller, request.into_inner().min_index).await?;
+        let chunks = self.node.upkeep.snapshots.offer(caller, request.into_inner().min_index).await?;
         Ok(Response::new(chunks.map(Ok).boxed()))
     }
 
@@ -190,7 +190,7 @@ impl PeerService for Context {
         request: Request<KeepJournalRequest>,
     ) -> Result<Response<KeepJournalResponse>, Status> {
         let caller = self.admit_reporter(&request)?;
-        self.node.maintenance.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
+        self.node.upkeep.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
         Ok(Response::new(KeepJournalResponse {}))
     }
 

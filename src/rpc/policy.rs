@@ -78,7 +78,7 @@ impl PolicyService for Context {
             Ok((
                 lookup::policy(&view)?,
                 lookup::approvals(&view, now())?,
-                node.maintenance.degraded_reveals.approvals()?,
+                node.upkeep.degraded_reveals.approvals()?,
             ))
         };
         let (policy, known, alone) = on_own_thread(read).await?;
@@ -109,7 +109,7 @@ impl PolicyService for Context {
         // where it would mean nothing.
         let answer = match self.no_quorum().await? {
             None => self.decide_with_quorum(&command).await?,
-            Some(no_quorum) if self.node.maintenance.degraded_reveals.was_asked(id) => {
+            Some(no_quorum) if self.node.upkeep.degraded_reveals.was_asked(id) => {
                 self.decide_at_this_node(&command, no_quorum).await?
             }
             Some(no_quorum) => return Err(no_quorum.into()),

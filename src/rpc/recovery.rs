@@ -341,7 +341,7 @@ impl Context {
         self.refuse_in_quarantine()?;
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         let freshness = wire::freshness(&self.node, "degraded");
-        match self.node.maintenance.degraded_reveals.decide(command).await? {
+        match self.node.upkeep.degraded_reveals.decide(command).await? {
             DegradedOutcome::Closed => Err(no_quorum.into()),
             // By the policy that this node has: another node may have a newer one.
             DegradedOutcome::Refused(refusal) => Err(status::degraded(refusal)),

@@ -68,8 +68,7 @@ impl Admin for AdminView {
         if let Some(skew) = node.clock_fault() {
             reasons.push(format!("takes no commands: {skew}"));
         }
-        if let Some(usage) =
-            node.maintenance.disk_usage.last().filter(|usage| usage.space.free < DISK_FULL_BYTES)
+        if let Some(usage) = node.upkeep.disk_usage.last().filter(|usage| usage.space.free < DISK_FULL_BYTES)
         {
             reasons.push(format!("the disk is full: {} bytes are free", usage.space.free));
         }
@@ -79,8 +78,8 @@ impl Admin for AdminView {
     fn metrics(&self) -> Vec<Metric> {
         let node = &self.context.node;
         let vitals = node.vitals();
-        let usage = node.maintenance.disk_usage.last().as_ref().map(usage).unwrap_or_default();
-        let journal = journal(&node.maintenance.degraded_reveals.journal_stats());
+        let usage = node.upkeep.disk_usage.last().as_ref().map(usage).unwrap_or_default();
+        let journal = journal(&node.upkeep.degraded_reveals.journal_stats());
         let parts = [
             self.identity(),
             consensus(&vitals),
@@ -89,7 +88,7 @@ impl Admin for AdminView {
             usage,
             self.certificates(),
             journal,
-            key_check(&node.maintenance.key_check.report()),
+            key_check(&node.upkeep.key_check.report()),
             self.state(),
             self.backups(),
             node.options().metrics.collect(),
@@ -128,7 +127,7 @@ fn usage(usage: &Usage) -> Vec<Metric> {
     let parts = [
         ("log", usage.log_bytes as f64),
         // The label of the database is the name of its folder.
-        ("base", usage.state_store.database_bytes as f64),
+        ("base", usage.machine.base_bytes as f64),
         ("snapshots", usage.snapshot_bytes as f64),
     ];
     metric_list! {
@@ -139,13 +138,13 @@ fn usage(usage: &Usage) -> Vec<Metric> {
         /// Bytes the data directory takes, by part.
         strongroom_disk_used_bytes = MetricValues::gauges("part", parts);
         /// Approximate bytes of the state that are only in memory.
-        strongroom_overlay_bytes = usage.state_store.memtable_bytes as u64;
+        strongroom_overlay_bytes = usage.machine.overlay_bytes as u64;
         /// Bytes of the state that may be only in memory; at this limit, applying waits for the disk.
-        strongroom_overlay_max_bytes = usage.state_store.memtable_max_bytes as u64;
+        strongroom_overlay_max_bytes = usage.machine.overlay_max_bytes as u64;
         /// Rows of the state.
-        strongroom_state_rows = usage.state_store.rows;
+        strongroom_state_rows = usage.machine.rows;
         /// Bytes of the keys and values of the state.
-        strongroom_state_bytes = usage.state_store.row_bytes;
+        strongroom_state_bytes = usage.machine.row_bytes;
     }
 }
 
@@ -205,8 +204,7 @@ impl AdminView {
 
     fn health(&self, vitals: &Vitals) -> Vec<Metric> {
         let node = &self.context.node;
-        let (agreement, salvage) =
-            (node.maintenance.divergence.agreement(), node.maintenance.salvage.report());
+        let (agreement, salvage) = (node.upkeep.divergence.agreement(), node.upkeep.salvage.report());
         let agreements = AGREEMENTS.map(|one| (one, f64::from(one == agreement)));
         let held_log = node.held_log().map_or(0.0, |held| held.bytes as f64 / held.max_bytes as f64);
         metric_list! {

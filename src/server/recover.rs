@@ -228,7 +228,7 @@ async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<(), RecoverE
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
     storage.log.reset_watermark().await.map_err(StoreError::Log)?;
-    storage.recovering.lift()?;
+    storage.doubt.lift()?;
     let data_dir = directory.path().to_owned();
     let node = Node::start(options, directory, storage, tls, key).await?;
     let recovered = async {

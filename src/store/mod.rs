@@ -141,7 +141,7 @@ pub enum StoreError {
     /// sled failed. If need be, the database is rebuilt when the node opens again. Messages call the database
     /// "base", after its folder.
     #[error("base: {0}")]
-    Database(#[from] sled::Error),
+    Base(#[from] sled::Error),
     /// Writes are so heavy that a report would delay them.
     #[error("writes are too heavy at the moment for a report; try again, or use another node")]
     Crowded,
@@ -239,7 +239,7 @@ impl StoreError {
 
     /// Whether the database cannot be relied on any more.
     fn is_of_the_database(&self) -> bool {
-        matches!(self, Self::Database(_) | Self::Damaged(_))
+        matches!(self, Self::Base(_) | Self::Damaged(_))
     }
 
     /// Whether the database or a snapshot does not hold what was written to it, as opposed to being
@@ -247,11 +247,11 @@ impl StoreError {
     pub fn is_damage(&self) -> bool {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         match self {
-            Self::Database(sled::Error::Io(error)) => {
+            Self::Base(sled::Error::Io(error)) => {
                 matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
             }
             Self::Io { source, .. } => matches!(source.kind(), InvalidData | UnexpectedEof),
-            Self::Database(_) | Self::Damaged(_) | Self::Snapshot { .. } => true,
+            Self::Base(_) | Self::Damaged(_) | Self::Snapshot { .. } => true,
             _ => false,
         }
     }
@@ -260,8 +260,8 @@ impl StoreError {
     /// database in use is not affected.
     fn of_a_fresh_database(self, path: &Path) -> Self {
         match self {
-            Self::Database(sled::Error::Io(error)) => Self::io("loading", path)(error),
-            Self::Database(_) | Self::Damaged(_) => {
+            Self::Base(sled::Error::Io(error)) => Self::io("loading", path)(error),
+            Self::Base(_) | Self::Damaged(_) => {
                 Self::Snapshot { path: path.to_owned(), reason: format!("it cannot be loaded: {self}") }
             }
             other => other,

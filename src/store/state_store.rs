@@ -60,7 +60,7 @@ pub struct StateStoreOptions {
     /// The metrics it updates.
     pub metrics: StateStoreMetrics,
     /// Memory of the memtable, in bytes. Past it, applying waits for the database.
-    pub memtable_max_bytes: usize,
+    pub overlay_max_bytes: usize,
     /// Bounds of a scan for a snapshot or a report.
     pub scan_limits: ScanLimits,
     /// How long the flusher waits for old views, before it answers [`StoreError::Busy`].
@@ -76,7 +76,7 @@ impl Default for StateStoreOptions {
             every_entry: true,
             generation_max_bytes: 16 * 1024 * 1024,
             metrics: StateStoreMetrics::default(),
-            memtable_max_bytes: 64 * 1024 * 1024,
+            overlay_max_bytes: 64 * 1024 * 1024,
             scan_limits: ScanLimits::default(),
             view_patience: Duration::from_secs(10),
         }
@@ -87,15 +87,15 @@ impl Default for StateStoreOptions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateStoreStats {
     /// Approximate memory of the memtable, in bytes.
-    pub memtable_bytes: usize,
+    pub overlay_bytes: usize,
     /// The bound of that memory, past which applying waits.
-    pub memtable_max_bytes: usize,
+    pub overlay_max_bytes: usize,
     /// Rows in the memtable.
-    pub memtable_rows: usize,
+    pub overlay_rows: usize,
     /// Generations of the memtable that wait for the database.
-    pub memtable_generations: usize,
+    pub overlay_generations: usize,
     /// Bytes of the database on disk.
-    pub database_bytes: u64,
+    pub base_bytes: u64,
     /// Rows of the state.
     pub rows: u64,
     /// Bytes of the keys and values of the state.
@@ -126,7 +126,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Unrecoverable`] if the log begins behind the snapshot: the state has to come from a
-    /// peer. [`StoreError::Io`], [`StoreError::Database`].
+    /// peer. [`StoreError::Io`], [`StoreError::Base`].
     pub fn open(
         dir: &Path,
         options: &StateStoreOptions,
@@ -137,7 +137,7 @@ impl StateStore {
         let opened = open_database(&mut database_dir, &snapshots, log)?;
         let database = opened.database.clone();
         let shared =
-            Arc::new(SharedState::new(opened, options.memtable_max_bytes, options.generation_max_bytes));
+            Arc::new(SharedState::new(opened, options.overlay_max_bytes, options.generation_max_bytes));
         let (tasks, received) = channel();
         let flusher = Flusher {
             database,
@@ -240,9 +240,7 @@ impl StateStore {
         if applied.is_ok() {
             self.0.metrics.apply.observe(began.elapsed());
         }
-        if let Err(error @ (StoreError::State(_) | StoreError::Database(_) | StoreError::Damaged(_))) =
-            &applied
-        {
+        if let Err(error @ (StoreError::State(_) | StoreError::Base(_) | StoreError::Damaged(_))) = &applied {
             self.distrust(error.to_string());
         }
         applied
@@ -299,7 +297,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if the database does not hold what was written to it: then there is no
-    /// snapshot. [`StoreError::Io`], [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// snapshot. [`StoreError::Io`], [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn snapshot(&self) -> Result<SnapshotFile, StoreError> {
         self.ask(|flusher, _| flusher.snapshot()).await
     }
@@ -310,7 +308,7 @@ impl StateStore {
     ///
     /// # Errors
     /// Errors of the sink. [`StoreError::Crowded`] if the memtable fills up: no write waits for a report.
-    /// [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn export<S: RowSink + 'static>(
         &self,
         tables: &'static [Table],
@@ -328,7 +326,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged: the state is as before. [`StoreError::Io`],
-    /// [`StoreError::Database`], [`StoreError::Closed`].
+    /// [`StoreError::Base`], [`StoreError::Closed`].
     pub async fn install(&self, file: SnapshotFile) -> Result<SnapshotFile, StoreError> {
         self.ask(|flusher, _| flusher.measured(SnapshotAction::Install, |flusher| flusher.install(file)))
             .await
@@ -340,7 +338,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Snapshot`] if the file is damaged or ahead of the state, or the log does not reach back
-    /// to it: the state is as before. [`StoreError::Io`], [`StoreError::Database`], [`StoreError::Closed`].
+    /// to it: the state is as before. [`StoreError::Io`], [`StoreError::Base`], [`StoreError::Closed`].
     /// If the log cannot be applied over the new state, this replica stops; when it opens again, it goes on
     /// from the new state.
     pub fn replace(&self, file: SnapshotFile, log: &Log) -> Result<Digest, StoreError> {
@@ -387,7 +385,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Damaged`] if they differ: this replica stops applying, and is rebuilt when it opens
-    /// again. [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Closed`].
+    /// again. [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Closed`].
     pub async fn scrub(&self) -> Result<Digest, StoreError> {
         self.ask(|flusher, _| flusher.compare().map(|upto| upto.digest())).await
     }
@@ -397,7 +395,7 @@ impl StateStore {
     ///
     /// # Errors
     /// [`StoreError::Stopped`] if it failed before: the next start reads the database through.
-    /// [`StoreError::Database`], [`StoreError::Busy`], [`StoreError::Io`].
+    /// [`StoreError::Base`], [`StoreError::Busy`], [`StoreError::Io`].
     pub async fn close(&self) -> Result<(), StoreError> {
         self.0.shared.begin_closing();
         let (done, answer) = oneshot::channel();
@@ -421,15 +419,15 @@ impl StateStore {
 
     /// Its sizes. Looks at the files of the database: not for every request.
     pub fn stats(&self) -> Result<StateStoreStats, StoreError> {
-        let (memtable_bytes, memtable_rows, memtable_generations) = self.0.shared.memtable_stats();
+        let (overlay_bytes, overlay_rows, overlay_generations) = self.0.shared.memtable_stats();
         let applied = self.applied();
-        let database_bytes = self.view()?.database.bytes_on_disk()?;
+        let base_bytes = self.view()?.database.bytes_on_disk()?;
         Ok(StateStoreStats {
-            memtable_bytes,
-            memtable_max_bytes: self.0.shared.memtable_max_bytes(),
-            memtable_rows,
-            memtable_generations,
-            database_bytes,
+            overlay_bytes,
+            overlay_max_bytes: self.0.shared.memtable_max_bytes(),
+            overlay_rows,
+            overlay_generations,
+            base_bytes,
             rows: applied.rows,
             row_bytes: applied.bytes,
         })

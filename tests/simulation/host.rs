@@ -200,7 +200,7 @@ impl Host {
         };
         self.disk().reopen(content);
         let forgets = world.is_mutated(Mutation::ForgetDoubt);
-        let shortfall = storage.recovering.current().filter(|_| !forgets);
+        let shortfall = storage.doubt.current().filter(|_| !forgets);
         let voting_state = if shortfall.is_some() { VotingState::None } else { VotingState::Full };
         let number = {
             let mut running = self.running();

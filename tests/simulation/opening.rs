@@ -24,7 +24,7 @@ use crate::disk::Content;
 fn options() -> StorageOptions {
     let never = Duration::from_secs(3_600);
     StorageOptions {
-        state_store: StateStoreOptions {
+        machine: StateStoreOptions {
             cache_bytes: 1024 * 1024,
             drain_every: never,
             generation_max_bytes: usize::MAX,

@@ -92,7 +92,7 @@ impl Life {
     fn start_recovering(self: &Arc<Self>, shortfall: Shortfall) {
         let Ok(storage) = self.storage() else { return };
         self.world.event(|| format!("{} is in doubt: {shortfall}", self.host.id));
-        storage.recovering.set(shortfall).expect("it is noted");
+        storage.doubt.set(shortfall).expect("it is noted");
         drop(storage);
         self.set_voting_state(VotingState::None);
         if !shortfall.is_forked {
@@ -107,18 +107,15 @@ impl Life {
                 if self.voting_state() == VotingState::None {
                     if let Some(entry) = self.ask_for_a_way_back().await.filter(|_| self.is_on()) {
                         let Ok(storage) = self.storage() else { return };
-                        let lack = storage.recovering.current().expect("it is in doubt");
-                        storage
-                            .recovering
-                            .set(Shortfall { has_followed: true, ..lack })
-                            .expect("it is noted");
+                        let lack = storage.doubt.current().expect("it is in doubt");
+                        storage.doubt.set(Shortfall { has_followed: true, ..lack }).expect("it is noted");
                         self.set_voting_state(VotingState::Readmitted(entry));
                     }
                 } else {
                     let last = self.host.disk().durable().last();
                     if last.is_some_and(|last| self.voting_state().is_made_good_by(position(&last))) {
                         let Ok(storage) = self.storage() else { return };
-                        storage.recovering.lift().expect("it is lifted");
+                        storage.doubt.lift().expect("it is lifted");
                         self.world.count("nodes filled again");
                         self.set_voting_state(VotingState::Full);
                     }

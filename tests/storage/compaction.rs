@@ -24,7 +24,7 @@ fn all_the_while() -> StorageOptions {
         slice_max_bytes: 1_000,
     };
     StorageOptions {
-        state_store: StateStoreOptions { compaction_limits, generation_max_bytes: 1, ..undrained() },
+        machine: StateStoreOptions { compaction_limits, generation_max_bytes: 1, ..undrained() },
         ..small()
     }
 }
@@ -67,7 +67,7 @@ async fn the_base_is_written_anew_under_writes_snapshots_and_readers_and_nothing
 #[tokio::test(flavor = "multi_thread")]
 async fn a_base_that_is_damaged_is_not_copied_and_the_node_goes_on_as_it_does_after_a_scrub() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::begin(dir.path(), StorageOptions { state_store: undrained(), ..small() }).await;
+    let mut node = Node::begin(dir.path(), StorageOptions { machine: undrained(), ..small() }).await;
     node.escrow(0, 40).await;
     node.storage.close().await.unwrap();
     drop(node);

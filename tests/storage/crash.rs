@@ -21,7 +21,7 @@ use super::support::{
 };
 
 fn manual() -> StorageOptions {
-    StorageOptions { state_store: undrained(), ..small() }
+    StorageOptions { machine: undrained(), ..small() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -191,7 +191,7 @@ async fn a_log_that_goes_less_far_than_it_did_is_in_doubt_and_no_crash_or_copy_i
     node.escrow(0, 20).await;
     let reopened = async |dir: &Path| {
         let node = Node::open(dir, manual()).await.unwrap();
-        (node.storage.recovering.current().map(|lack| (lack.found.index, lack.promised.index)), node)
+        (node.storage.doubt.current().map(|lack| (lack.found.index, lack.promised.index)), node)
     };
     // Truncated by a leader of a later term, and purged for a snapshot.
     node.storage.log.save_vote(vote(2)).await.unwrap();
@@ -278,7 +278,7 @@ async fn a_base_that_is_only_out_of_reach_stays_and_is_used_again() {
     // What sled meets is neither a missing nor a damaged file: opening a folder to write is an error of its own.
     fs::create_dir(&database).unwrap();
     let error = Node::open(dir.path(), manual()).await.err().unwrap();
-    assert!(matches!(error, StoreError::Database(_)), "{error}");
+    assert!(matches!(error, StoreError::Base(_)), "{error}");
     assert_eq!(set_aside(&base), 0);
     fs::remove_dir(&database).unwrap();
     fs::rename(&hidden, &database).unwrap();
@@ -373,8 +373,8 @@ async fn a_row_that_applying_cannot_read_is_healed_by_reopening() {
 async fn applying_waits_while_the_overlay_is_full() {
     let dir = tempfile::tempdir().unwrap();
     let state_store =
-        StateStoreOptions { memtable_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { state_store, ..small() }).await;
+        StateStoreOptions { overlay_max_bytes: 64 * 1024, generation_max_bytes: 8 * 1024, ..undrained() };
+    let mut node = Node::begin(dir.path(), StorageOptions { machine: state_store, ..small() }).await;
     // A reader that holds on to an old state keeps the base from being written, so the overlay fills.
     let reader = node.storage.state_store.view().unwrap();
     let storage = node.storage.clone();
@@ -382,15 +382,15 @@ async fn applying_waits_while_the_overlay_is_full() {
         node.escrow(0, 300).await;
         node
     });
-    let full = || storage.state_store.stats().unwrap().memtable_bytes >= 64 * 1024;
+    let full = || storage.state_store.stats().unwrap().overlay_bytes >= 64 * 1024;
     wait_until(full).await;
     let bound = 64 * 1024 + 16 * 1024;
-    assert!(storage.state_store.stats().unwrap().memtable_bytes < bound);
+    assert!(storage.state_store.stats().unwrap().overlay_bytes < bound);
     let stuck_at = storage.state_store.applied_index();
     assert!(stuck_at < 300);
     drop(reader);
     let node = tokio::time::timeout(Duration::from_secs(60), writer).await.unwrap().unwrap();
-    assert!(storage.state_store.stats().unwrap().memtable_bytes < bound);
+    assert!(storage.state_store.stats().unwrap().overlay_bytes < bound);
     node.assert_state();
 }
 

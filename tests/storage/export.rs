@@ -27,7 +27,7 @@ const KEYS_AND_AUDIT: &[Table] = &[Table::Key, Table::Audit];
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn manual() -> StorageOptions {
-    StorageOptions { state_store: undrained(), ..small() }
+    StorageOptions { machine: undrained(), ..small() }
 }
 
 /// Counts rows, and waits at the first of them until it is told to go on.
@@ -163,13 +163,13 @@ async fn a_node_that_closes_does_not_wait_for_an_export() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_do_not_wait_for_an_export() {
     let dir = tempfile::tempdir().unwrap();
-    let options = StateStoreOptions { memtable_max_bytes: 100_000, ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { state_store: options, ..small() }).await;
+    let options = StateStoreOptions { overlay_max_bytes: 100_000, ..undrained() };
+    let mut node = Node::begin(dir.path(), StorageOptions { machine: options, ..small() }).await;
     node.escrow(0, 20).await;
     let state_store = node.storage.state_store.clone();
     let (export, release) = begun(&state_store).await;
     let mut number = 20;
-    while state_store.stats().unwrap().memtable_bytes <= 80_000 {
+    while state_store.stats().unwrap().overlay_bytes <= 80_000 {
         node.escrow(number, number + 1).await;
         number += 1;
     }
@@ -200,7 +200,7 @@ impl RowSink for Writing {
         let position = LogPosition { term: 1, index: self.next };
         self.state_store.apply(position, Payload::Commands(vec![&command]))?;
         self.next += 1;
-        self.generations = self.state_store.stats()?.memtable_generations;
+        self.generations = self.state_store.stats()?.overlay_generations;
         Ok(())
     }
 }
@@ -212,7 +212,7 @@ async fn the_base_is_written_on_during_an_export_which_does_not_see_it() {
         let dir = tempfile::tempdir().unwrap();
         let scan_limits = ScanLimits { slice_max_rows: 5, undo_max_bytes, ..ScanLimits::default() };
         let options = StateStoreOptions { generation_max_bytes: 1, scan_limits, ..undrained() };
-        let mut node = Node::begin(dir.path(), StorageOptions { state_store: options, ..small() }).await;
+        let mut node = Node::begin(dir.path(), StorageOptions { machine: options, ..small() }).await;
         for number in (0..1_000).step_by(10) {
             node.escrow(number, number + 1).await;
         }

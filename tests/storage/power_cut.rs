@@ -100,7 +100,7 @@ fn reveal() -> DegradedReveal {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_snapshot_that_a_log_was_purged_for_is_there_after_a_power_cut() {
     let Some((_dir, disk, root)) = disk() else { return };
-    let options = || StorageOptions { state_store: undrained(), ..small() };
+    let options = || StorageOptions { machine: undrained(), ..small() };
     let mut node = Node::begin(&root, options()).await;
     node.escrow(0, 60).await;
     let snapshot = node.storage.state_store.snapshot().await.unwrap();
@@ -124,7 +124,7 @@ async fn a_power_cut_in_the_middle_of_a_large_run_of_the_base_loses_nothing() {
     const KEYS: u64 = 1_500;
     for is_written in [false, true] {
         let Some((_dir, disk, root)) = disk() else { return };
-        let options = || StorageOptions { state_store: undrained(), log: LogOptions::default(), ..small() };
+        let options = || StorageOptions { machine: undrained(), log: LogOptions::default(), ..small() };
         let mut node = Node::begin(&root, options()).await;
         node.escrow(0, 20).await;
         node.storage.state_store.snapshot().await.unwrap();

@@ -66,7 +66,7 @@ fn step() -> impl Strategy<Value = Step> {
 async fn run(steps: Vec<Step>, generation_max_bytes: usize) {
     let mut state_store = undrained();
     state_store.generation_max_bytes = generation_max_bytes;
-    let options = StorageOptions { state_store, ..small() };
+    let options = StorageOptions { machine: state_store, ..small() };
     let dir = tempfile::tempdir().unwrap();
     let mut node = Node::begin(dir.path(), options.clone()).await;
     for step in steps {

@@ -13,7 +13,7 @@ use super::sample;
 use super::support::{Node, assert_same, crash_copy, small, undrained};
 
 fn manual() -> StorageOptions {
-    StorageOptions { state_store: undrained(), ..small() }
+    StorageOptions { machine: undrained(), ..small() }
 }
 
 /// A node with `keys` keys and a peer's snapshot from after the first 60 of them, received and not put to use.

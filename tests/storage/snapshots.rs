@@ -21,7 +21,7 @@ use super::sample;
 use super::support::{Node, assert_same, crash_copy, files, small, undrained, wait_until};
 
 fn manual() -> StorageOptions {
-    StorageOptions { state_store: undrained(), ..small() }
+    StorageOptions { machine: undrained(), ..small() }
 }
 
 async fn node_with(dir: &Path, keys: u64) -> Node {
@@ -194,14 +194,14 @@ async fn a_file_damaged_after_it_was_received_is_refused_and_the_old_state_stays
 async fn writes_go_on_while_a_snapshot_is_taken_and_are_not_in_it() {
     let dir = tempfile::tempdir().unwrap();
     let state_store = StateStoreOptions { view_patience: Duration::from_secs(60), ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { state_store, ..small() }).await;
+    let mut node = Node::begin(dir.path(), StorageOptions { machine: state_store, ..small() }).await;
     node.escrow(0, 300).await;
     let before = node.storage.state_store.applied().position;
     // A reader holds the snapshot back for as long as it takes to write.
     let reader = node.storage.state_store.view().unwrap();
     let state_store = node.storage.state_store.clone();
     let snapshot = tokio::spawn(async move { state_store.snapshot().await.unwrap() });
-    wait_until(|| node.storage.state_store.stats().unwrap().memtable_generations > 0).await;
+    wait_until(|| node.storage.state_store.stats().unwrap().overlay_generations > 0).await;
     node.escrow(300, 400).await;
     assert!(!snapshot.is_finished());
     drop(reader);
@@ -223,7 +223,7 @@ async fn writes_go_on_while_a_snapshot_is_taken_and_are_not_in_it() {
 async fn a_reader_that_holds_a_snapshot_back_delays_it_and_stops_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let state_store = StateStoreOptions { view_patience: Duration::from_millis(10), ..undrained() };
-    let mut node = Node::begin(dir.path(), StorageOptions { state_store, ..small() }).await;
+    let mut node = Node::begin(dir.path(), StorageOptions { machine: state_store, ..small() }).await;
     node.escrow(0, 20).await;
     let reader = node.storage.state_store.view().unwrap();
     let mut state_machine = node.storage.state_machine();
@@ -414,7 +414,7 @@ async fn what_is_written_all_the_while_is_in_no_snapshot_by_halves() {
     let scan_limits = ScanLimits { slice_max_rows: 7, rest_max: Duration::ZERO, ..ScanLimits::default() };
     let state_store =
         StateStoreOptions { generation_max_bytes: 1, scan_limits, ..StateStoreOptions::default() };
-    let node = Node::begin(dir.path(), StorageOptions { state_store, ..small() }).await;
+    let node = Node::begin(dir.path(), StorageOptions { machine: state_store, ..small() }).await;
     let state_store = node.storage.state_store.clone();
     let (first, done) = (node.next, std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false)));
     let writer = std::thread::spawn({

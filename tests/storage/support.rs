@@ -25,7 +25,7 @@ use super::{rows, sample};
 pub fn small() -> StorageOptions {
     StorageOptions {
         log: LogOptions { cache_max_bytes: 4_096, chunk_max_bytes: 8_192, ..LogOptions::default() },
-        state_store: StateStoreOptions {
+        machine: StateStoreOptions {
             cache_bytes: 8 * 1024 * 1024,
             generation_max_bytes: 16 * 1024,
             ..undrained()

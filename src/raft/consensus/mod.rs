@@ -135,7 +135,7 @@ impl Consensus {
         tls: Tls,
         key: NodeKey,
     ) -> Result<Self, NodeError> {
-        let disk_loss = DiskLoss::at_start(storage.recovering.current());
+        let disk_loss = DiskLoss::at_start(storage.doubt.current());
         let succession = Succession::load(&directory)?;
         let config = openraft::Config {
             enable_tick: !succession.has_ended(),

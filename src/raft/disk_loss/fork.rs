@@ -100,10 +100,7 @@ impl Consensus {
 
     /// Resolves once this node has found that the cluster continued without its entries.
     pub(in crate::raft) async fn forked(&self) -> NodeError {
-        self.storage()
-            .recovering
-            .until(|shortfall| shortfall.is_some_and(|shortfall| shortfall.is_forked))
-            .await;
+        self.storage().doubt.until(|shortfall| shortfall.is_some_and(|shortfall| shortfall.is_forked)).await;
         StopReason::Forked.into()
     }
 }

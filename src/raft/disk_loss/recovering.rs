@@ -135,7 +135,7 @@ impl Consensus {
 
     /// What the log of this node lacks; `None` unless the node is recovering.
     pub fn shortfall(&self) -> Option<Shortfall> {
-        self.storage().recovering.current()
+        self.storage().doubt.current()
     }
 
     #[deprecated(note = "use `shortfall`")]
@@ -181,7 +181,7 @@ impl Consensus {
         tracing::error!(why = %shortfall, advice = ADVICE, "this node takes no part until that is mended");
         // The note is also lifted under this lock, so a new one cannot be overwritten.
         self.disk_loss().voting_state.send_modify(|voting_state| {
-            if let Err(error) = self.storage().recovering.set(shortfall) {
+            if let Err(error) = self.storage().doubt.set(shortfall) {
                 tracing::error!(%error, "the doubt cannot be written to the disk: a restart would end it");
             }
             *voting_state = VotingState::None;
@@ -212,7 +212,7 @@ impl Consensus {
             if let Some((entry, shortfall)) = self.request_readmission().await.zip(self.shortfall()) {
                 // Written before this node acknowledges anything. If the missing disk is mounted later, its
                 // log lacks what was acknowledged meanwhile, and must not lift the note.
-                self.storage().recovering.set(Shortfall { has_followed: true, ..shortfall })?;
+                self.storage().doubt.set(Shortfall { has_followed: true, ..shortfall })?;
                 tracing::info!(
                     index = entry.index,
                     "this node follows the leader again; it votes once its log has reached this index"
@@ -232,7 +232,7 @@ impl Consensus {
                 if *current != voting_state {
                     return false;
                 }
-                lifted = storage.recovering.lift();
+                lifted = storage.doubt.lift();
                 if lifted.is_ok() {
                     *current = VotingState::Full;
                 }

@@ -30,7 +30,7 @@ pub struct Usage {
     /// Size of the newest snapshot.
     pub snapshot_bytes: u64,
     /// Size of the state, in memory and on the disk.
-    pub state_store: StateStoreStats,
+    pub machine: StateStoreStats,
     /// When this was measured.
     pub at: Instant,
 }
@@ -38,7 +38,7 @@ pub struct Usage {
 impl Usage {
     /// Size of log, snapshot and state on the disk.
     pub fn disk_bytes(&self) -> u64 {
-        self.log_bytes + self.snapshot_bytes + self.state_store.database_bytes
+        self.log_bytes + self.snapshot_bytes + self.machine.base_bytes
     }
 
     /// Blocks the thread.
@@ -47,7 +47,7 @@ impl Usage {
             space: Space::of(directory)?,
             log_bytes: storage.log.bytes_on_disk().map_err(StoreError::Log)?,
             snapshot_bytes: storage.state_store.snapshots().newest().map_or(0, |file| file.bytes()),
-            state_store: storage.state_store.stats()?,
+            machine: storage.state_store.stats()?,
             at: Instant::now(),
         })
     }

@@ -99,7 +99,7 @@ impl Membership {
                 || status.frozen
                 || !status.quarantine.is_empty()
                 || !status.clock_fault.is_empty(),
-            is_recovering: !status.doubt.is_empty(),
+            in_doubt: !status.doubt.is_empty(),
             supports: supported_by(&status),
             ..MemberHealth::default()
         };

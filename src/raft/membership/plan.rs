@@ -72,7 +72,7 @@ pub struct MemberHealth {
     pub draining: bool,
     /// The member's log has lost entries. It does not vote until it has them again,
     /// whatever the leader believes it has.
-    pub is_recovering: bool,
+    pub in_doubt: bool,
     /// Highest feature level that the member supports, if it answers.
     pub supports: FeatureLevel,
 }
@@ -81,14 +81,14 @@ impl Default for MemberHealth {
     /// A member that does not answer.
     fn default() -> Self {
         let supports = FeatureLevel::FIRST;
-        Self { reachable: false, lag: 0, unapplied: 0, draining: false, is_recovering: false, supports }
+        Self { reachable: false, lag: 0, unapplied: 0, draining: false, in_doubt: false, supports }
     }
 }
 
 impl MemberHealth {
     /// Whether the member counts towards a majority. One that lags confirms no new entries for a while.
     fn can_confirm(self) -> bool {
-        self.reachable && self.lag <= LAG_MAX_ENTRIES && !self.is_recovering
+        self.reachable && self.lag <= LAG_MAX_ENTRIES && !self.in_doubt
     }
 
     /// Whether the member may lead. A leader that has still to apply entries blocks all requests.
@@ -98,7 +98,7 @@ impl MemberHealth {
 
     /// Whether the member would accept the leadership, however far it lags.
     pub(in crate::raft) fn accepts_leadership(self) -> bool {
-        self.reachable && !self.draining && !self.is_recovering
+        self.reachable && !self.draining && !self.in_doubt
     }
 }
 
@@ -404,7 +404,7 @@ fn health(cluster: &ClusterState, node: NodeId) -> MemberHealth {
 }
 
 fn check_caught_up(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> {
-    let MemberHealth { reachable, lag, unapplied, is_recovering, .. } = health(cluster, node);
+    let MemberHealth { reachable, lag, unapplied, in_doubt, .. } = health(cluster, node);
     let lags = |entries: u64, action: &str| {
         Refused::conflict(
             format!(
@@ -420,7 +420,7 @@ fn check_caught_up(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> 
     if !reachable {
         return Err(Refused::conflict(format!("node {node} cannot be reached"), "start it, then try again"));
     }
-    if is_recovering {
+    if in_doubt {
         return Err(Refused::conflict(
             format!("node {node} does not vote until it has caught up"),
             "wait until `strongroom status` no longer warns about it",
@@ -548,7 +548,7 @@ fn problems(cluster: &ClusterState, nodes: &BTreeSet<NodeId>, healthy: fn(Member
                 None
             } else if !health.reachable {
                 Some(format!("node {node} cannot be reached"))
-            } else if health.is_recovering {
+            } else if health.in_doubt {
                 Some(format!("node {node} does not vote until it has caught up"))
             } else if !health.can_confirm() {
                 Some(format!("node {node} lags by {} entries", health.lag))

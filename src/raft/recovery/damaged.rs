@@ -31,7 +31,7 @@ impl Survivor {
             leader: None,
             quorum_age_ms: None,
             unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),
-            is_recovering: true,
+            in_doubt: true,
             membership,
         })
     }

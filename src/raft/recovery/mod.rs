@@ -103,7 +103,7 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         leader: described.leader,
         quorum_age_ms: described.quorum_age_ms,
         unfit: (!status.quarantine.is_empty()).then_some(status.quarantine),
-        is_recovering: !status.doubt.is_empty(),
+        in_doubt: !status.doubt.is_empty(),
         membership: decode_known_membership(described.membership.unwrap_or_default())?,
     })
 }
@@ -194,7 +194,7 @@ impl Storage {
             leader: None,
             quorum_age_ms: None,
             unfit: self.quarantine.current().map(|why| why.to_string()),
-            is_recovering: self.recovering.current().is_some(),
+            in_doubt: self.doubt.current().is_some(),
             membership: self.last_membership().await?,
         })
     }

@@ -30,7 +30,7 @@ pub struct Survivor {
     /// Why its state cannot be used, if that is known: the node is quarantined or was removed.
     pub unfit: Option<String>,
     /// Whether it may have lost entries that it acknowledged. Such a node does not count as a voter.
-    pub is_recovering: bool,
+    pub in_doubt: bool,
     /// The membership in its log.
     pub membership: KnownMembership,
 }
@@ -255,7 +255,7 @@ impl Survey {
 
 /// The survivors that are known to have all entries that they acknowledged.
 fn reliable(survivors: &BTreeMap<NodeId, &Survivor>) -> BTreeSet<NodeId> {
-    survivors.iter().filter(|(_, survivor)| !survivor.is_recovering).map(|(id, _)| *id).collect()
+    survivors.iter().filter(|(_, survivor)| !survivor.in_doubt).map(|(id, _)| *id).collect()
 }
 
 impl fmt::Display for Objection {

@@ -32,7 +32,7 @@ pub struct StorageOptions {
     /// Options of the log.
     pub log: LogOptions,
     /// Options of the state.
-    pub state_store: StateStoreOptions,
+    pub machine: StateStoreOptions,
     /// When to take a snapshot.
     pub snapshots: SnapshotPolicy,
 }
@@ -51,7 +51,7 @@ pub struct Storage {
     /// Whether this node is quarantined.
     pub quarantine: QuarantineNote,
     /// Whether the log has lost entries that this node had acknowledged.
-    pub recovering: RecoveringNote,
+    pub doubt: RecoveringNote,
     /// Where the keys of removed entries are kept.
     cut_off: CutOff,
     /// Whether a snapshot was written that openraft does not know of.
@@ -103,7 +103,7 @@ impl Storage {
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
             let snapshots = Snapshots::open(&snapshots_dir)?;
-            let state_store = StateStore::open(&database_dir, &options.state_store, snapshots, &log)?;
+            let state_store = StateStore::open(&database_dir, &options.machine, snapshots, &log)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
             let was_member = state_store.applied().position.is_some() || members.exists();
             check_for_losses(&log, &watermark_file, &recovering, was_member)?;
@@ -115,7 +115,7 @@ impl Storage {
                 blocking,
                 policy,
                 quarantine,
-                recovering,
+                doubt: recovering,
                 cut_off,
                 has_unreported_snapshot: Arc::default(),
             })

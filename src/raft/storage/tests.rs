@@ -17,7 +17,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempStorage> for EmptyStor
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open_or_create(dir.path()).unwrap();
         let state_store = StateStoreOptions { every_entry: false, ..StateStoreOptions::default() };
-        let options = StorageOptions { state_store, ..StorageOptions::default() };
+        let options = StorageOptions { machine: state_store, ..StorageOptions::default() };
         let storage = Storage::open(&data, options).await.unwrap();
         Ok((TempStorage { _data: data, _dir: dir }, storage.log_store(), storage.state_machine()))
     }

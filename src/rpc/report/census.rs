@@ -208,13 +208,9 @@ impl Context {
 
     async fn count(&self, past: Option<Timestamp>) -> Result<(), Status> {
         let (began, query, spool) =
-            (Instant::now(), MachineQuery::of_all(past, now()), self.node.maintenance.reports.spool());
-        let (sink, position) = self
-            .node
-            .maintenance
-            .reports
-            .take_course(spool.clone(), query.weeks_before(COURSE_WEEKS))
-            .await?;
+            (Instant::now(), MachineQuery::of_all(past, now()), self.node.upkeep.reports.spool());
+        let (sink, position) =
+            self.node.upkeep.reports.take_course(spool.clone(), query.weeks_before(COURSE_WEEKS)).await?;
         let draining = self.draining.clone();
         let census = on_own_thread(move || {
             let (mut figures, mut sorter) =

@@ -124,8 +124,7 @@ impl Context {
             (_, Some(machine)) => self.one_machine(machine.clone()).await,
             (_, None) => {
                 let as_of = query.machines.as_of.then_some(query.machines.at);
-                let (sink, position) =
-                    self.node.maintenance.reports.take_machines(spool.clone(), as_of).await?;
+                let (sink, position) = self.node.upkeep.reports.take_machines(spool.clone(), as_of).await?;
                 let policy = sink.policy().cloned();
                 Ok(ReportSource::new(SourceData::Machines(Box::new(sink)), policy.as_ref(), position)?)
             }

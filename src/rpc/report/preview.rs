@@ -62,7 +62,7 @@ impl Context {
         request: Request<CompliancePolicy>,
     ) -> Result<PolicyEffects, Status> {
         self.admit(&request, Operation::SetCompliancePolicy)?;
-        let (slot, reports) = (self.streams.reports.take()?, &self.node.maintenance.reports);
+        let (slot, reports) = (self.streams.reports.take()?, &self.node.upkeep.reports);
         let (sink, _) = reports.take_machines(reports.spool(), None).await?;
         let unwanted = self.draining.child_token();
         let _until_the_caller_leaves = unwanted.clone().drop_guard();

@@ -64,7 +64,7 @@ impl ReportSender {
 
     /// Copies the data that the report needs, and sends the report from the copy.
     pub async fn run(self, query: ReportQuery, freshness: Freshness) {
-        let spool = self.context.node.maintenance.reports.spool();
+        let spool = self.context.node.upkeep.reports.spool();
         let source = tokio::select! {
             // The client is gone: stop reading the base too.
             () = self.serving.abandoned() => return,

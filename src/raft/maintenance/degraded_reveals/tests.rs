@@ -40,8 +40,8 @@ async fn a_node_stores_only_valid_journal_entries_of_members() {
     let node = &running.node;
     until("the node leads", || node.leader() == Some(1)).await;
     let (valid, blank) = (decided_by(1, 1, "lost PIN"), decided_by(1, 2, " "));
-    node.maintenance.degraded_reveals.keep_journal(1, &request(&[&blank, &valid])).await.unwrap();
-    let kept = node.maintenance.degraded_reveals.journal.told();
+    node.upkeep.degraded_reveals.keep_journal(1, &request(&[&blank, &valid])).await.unwrap();
+    let kept = node.upkeep.degraded_reveals.journal.told();
     assert!(!kept.contains(&blank), "it could never be recorded, and would wait for ever");
     let record = lookup::reconciled(&node.view().unwrap(), &valid).unwrap();
     assert!(kept.contains(&valid) || record.is_some());
@@ -49,9 +49,9 @@ async fn a_node_stores_only_valid_journal_entries_of_members() {
     let unknown = decided_by(9, 3, "lost PIN");
     for (sender, entry) in [(1, &unknown), (9, &valid)] {
         let refused =
-            node.maintenance.degraded_reveals.keep_journal(sender, &request(&[entry])).await.unwrap_err();
+            node.upkeep.degraded_reveals.keep_journal(sender, &request(&[entry])).await.unwrap_err();
         assert!(matches!(refused, NodeError::Invalid(_)), "{refused}");
     }
-    assert!(!node.maintenance.degraded_reveals.journal.told().contains(&unknown));
+    assert!(!node.upkeep.degraded_reveals.journal.told().contains(&unknown));
     running.stop().await;
 }

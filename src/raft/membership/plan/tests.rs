@@ -8,7 +8,7 @@ const UNREACHABLE: MemberHealth = MemberHealth {
     lag: 0,
     unapplied: 0,
     draining: false,
-    is_recovering: false,
+    in_doubt: false,
     supports: FeatureLevel(1),
 };
 const HEALTHY: MemberHealth = MemberHealth { reachable: true, supports: FeatureLevel(2), ..UNREACHABLE };
@@ -293,14 +293,14 @@ fn any_change() -> impl Strategy<Value = ResolvedChange> {
 
 fn any_health() -> impl Strategy<Value = MemberHealth> {
     let entries = prop_oneof![Just(0), Just(LAG_MAX_ENTRIES), Just(LAG_MAX_ENTRIES + 1)];
-    let is_recovering = proptest::bool::weighted(0.1);
-    (any::<bool>(), entries.clone(), entries, any::<bool>(), is_recovering).prop_map(
-        |(reachable, lag, unapplied, draining, is_recovering)| MemberHealth {
+    let in_doubt = proptest::bool::weighted(0.1);
+    (any::<bool>(), entries.clone(), entries, any::<bool>(), in_doubt).prop_map(
+        |(reachable, lag, unapplied, draining, in_doubt)| MemberHealth {
             reachable,
             lag,
             unapplied: unapplied.max(lag),
             draining,
-            is_recovering,
+            in_doubt,
             supports: FeatureLevel(2),
         },
     )
@@ -401,7 +401,7 @@ proptest! {
 
 #[test]
 fn a_recovering_voter_does_not_count_for_the_quorum_and_cannot_lead() {
-    let four = with(cluster(&[1, 2, 3, 4], &[]), 2, MemberHealth { is_recovering: true, ..HEALTHY });
+    let four = with(cluster(&[1, 2, 3, 4], &[]), 2, MemberHealth { in_doubt: true, ..HEALTHY });
     refused(&four, ResolvedChange::Remove(4), "node 2 does not vote until it has caught up");
     refused(&four, ResolvedChange::Transfer(Some(2)), "node 2");
 }

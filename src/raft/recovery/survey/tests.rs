@@ -22,7 +22,7 @@ fn survivor(id: NodeId, voters: NodeId, last: (u64, u64)) -> Survivor {
         leader: None,
         quorum_age_ms: None,
         unfit: None,
-        is_recovering: false,
+        in_doubt: false,
         membership: KnownMembership { voters: vec![(1..=voters).collect()], members },
     }
 }
@@ -143,8 +143,8 @@ fn a_node_with_a_wrong_state_is_refused() {
 fn a_recovering_voter_does_not_count_for_the_quorum() {
     let mut survey = survey(1, 3, &[(1, (4, 90)), (2, (4, 90))]);
     assert_eq!(objections(&survey), [Objection::Quorum(BTreeSet::from([1, 2]))]);
-    survey.asked.get_mut(&2).unwrap().found.as_mut().unwrap().is_recovering = true;
+    survey.asked.get_mut(&2).unwrap().found.as_mut().unwrap().in_doubt = true;
     assert_eq!(objections(&survey), []);
-    survey.local.is_recovering = true;
+    survey.local.in_doubt = true;
     assert_eq!(survey.loss(1), Loss::After(90));
 }
