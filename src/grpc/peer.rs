@@ -20,7 +20,7 @@ use crate::proto::peer::{
     ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
     SnapshotChunk,
 };
-use crate::raft::disk_loss::doubt::Trust;
+use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
@@ -71,8 +71,8 @@ impl PeerService for Service {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let caller = self.authorize_peer(&request)?;
         // An error at once: if the stream merely ended, the leader would open another, and another.
-        if self.node.trust() == Trust::None {
-            return Err(NodeError::from(PeerError::InDoubt).into());
+        if self.node.voting_state() == VotingState::None {
+            return Err(NodeError::from(PeerError::Recovering).into());
         }
         let id = caller.id;
         // Only the credentials are cloned: a stream that ends late must not keep the node alive.

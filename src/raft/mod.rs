@@ -11,13 +11,14 @@
 //! | [`membership`] | changes the members and the leader |
 //! | [`recovery`] | starts a new cluster from one surviving node |
 //! | [`disk_loss`] | handles disks that come back with less data than they had |
-//! | [`upkeep`] | runs the background tasks; none of the modules above imports it |
+//! | [`maintenance`] | runs the background tasks; none of the modules above imports it |
 //! | [`node`] | starts and stops all of these |
 
 pub mod admission;
 pub mod consensus;
 pub mod disk_loss;
 mod error;
+pub mod maintenance;
 pub mod membership;
 pub mod network;
 pub mod node;
@@ -26,7 +27,6 @@ pub mod recovery;
 mod stop_reason;
 pub mod storage;
 pub mod types;
-pub mod upkeep;
 
 use std::time::Duration;
 
@@ -38,13 +38,13 @@ pub use crate::clock::now;
 pub use crate::store::quarantine::Quarantine;
 pub use consensus::{Committed, Consensus, NodeOptions, forwarding, leader};
 pub use error::NodeError;
+pub use maintenance::digest_vote::Agreement;
+pub use maintenance::disk_usage::Usage;
+pub use maintenance::rescue::open_storage;
+pub use maintenance::reseal::RotationOrder;
 pub use node::Node;
 pub use observe::{Freshness, PeerView, Vitals};
 pub use stop_reason::StopReason;
-pub use upkeep::digest_vote::Agreement;
-pub use upkeep::disk_usage::Usage;
-pub use upkeep::rescue::open_storage;
-pub use upkeep::reseal::RotationOrder;
 
 /// Runs a long read of the store on a blocking thread. For a few rows, use [`Consensus::read_briefly`].
 pub(crate) async fn on_own_thread<T: Send + 'static>(

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::consensus::{Consensus, NodeOptions, check_start};
 use super::error::NodeError;
+use super::maintenance::{Maintenance, MaintenanceFiles};
 use super::membership::Membership;
 use super::storage::Storage;
-use super::upkeep::{Upkeep, UpkeepFiles};
 use crate::seal::NodeKey;
 use crate::store::directory::DataDir;
 use crate::tls::Tls;
@@ -19,7 +19,7 @@ pub struct Node {
     /// Changes the members and the leader.
     pub membership: Membership,
     /// The background tasks.
-    pub upkeep: Arc<Upkeep>,
+    pub upkeep: Arc<Maintenance>,
 }
 
 impl Deref for Node {
@@ -46,11 +46,11 @@ impl Node {
         // Checked before anything is written: the next log entry may be one that this release cannot apply.
         check_start(&storage, &options)?;
         // Opened before the core starts: a failed start must not leave a task that holds the storage.
-        let files = UpkeepFiles::open(&directory)?;
+        let files = MaintenanceFiles::open(&directory)?;
         let consensus = Consensus::start(options, directory, storage, tls, key).await?;
         let membership = Membership::start(&consensus);
-        let upkeep = Arc::new(Upkeep::start(&consensus, &membership, files));
-        Ok(Self { consensus, membership, upkeep })
+        let maintenance = Arc::new(Maintenance::start(&consensus, &membership, files));
+        Ok(Self { consensus, membership, upkeep: maintenance })
     }
 
     /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a

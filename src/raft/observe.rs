@@ -89,7 +89,7 @@ impl Node {
             last_log: metrics.last_log_index.unwrap_or(0),
             last_log_term: self.storage().last_log_term(),
             committed: metrics.local_committed.map_or(0, |id| id.index),
-            digest: self.storage().machine.digest(),
+            digest: self.storage().state_store.digest(),
             purged: metrics.purged.map_or(0, |id| id.index),
             snapshot: metrics.snapshot.map_or(0, |id| id.index),
         }

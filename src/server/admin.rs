@@ -8,7 +8,7 @@ use crate::domain::ids::Timestamp;
 use crate::domain::lookup;
 use crate::http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
-use crate::raft::upkeep::key_check::{CompletePass, Opening};
+use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
 use crate::service::{Service, now, wire};
@@ -59,7 +59,7 @@ impl Admin for AdminView {
         if let Some(why) = node.quarantine() {
             reasons.push(format!("quarantined: {why}"));
         }
-        if let Some(why) = node.doubt() {
+        if let Some(why) = node.shortfall() {
             reasons.push(format!("does not vote: {why}"));
         }
         if node.leader_in_contact().is_none() {
@@ -126,6 +126,7 @@ fn consensus(vitals: &Vitals) -> Vec<Metric> {
 fn usage(usage: &Usage) -> Vec<Metric> {
     let parts = [
         ("log", usage.log_bytes as f64),
+        // The label of the database is the name of its folder.
         ("base", usage.machine.base_bytes as f64),
         ("snapshots", usage.snapshot_bytes as f64),
     ];
@@ -221,7 +222,7 @@ impl AdminView {
             /// 1 while this node is quarantined because its state is wrong.
             strongroom_quarantined = node.quarantine().is_some();
             /// 1 while this node does not vote because its log lacks entries that it had acknowledged.
-            strongroom_in_doubt = node.doubt().is_some();
+            strongroom_in_doubt = node.shortfall().is_some();
             /// 1 while this node knows of a clone of a member, or of a second cluster with the same origin.
             strongroom_cluster_split = node.strays().is_split();
             /// Earlier states on this node's disk with keys that the cluster lost and that are being

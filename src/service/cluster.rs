@@ -130,7 +130,7 @@ impl Service {
         let (options, vitals) = (self.node.options(), self.node.vitals());
         // `None` if the node has just started or its disk does not answer; shown as zeros.
         let usage = self.node.upkeep.disk_usage.last();
-        let machine = usage.map(|usage| usage.machine);
+        let state = usage.map(|usage| usage.machine);
         let journal = self.node.upkeep.degraded_reveals.journal_stats();
         let (opening, salvage) = (self.node.upkeep.key_check.report(), self.node.upkeep.salvage.report());
         let status = NodeStatus {
@@ -150,7 +150,7 @@ impl Service {
             certificate_expires_at: self.tls.expires_at(),
             last_log_term: vitals.last_log_term,
             agreement: self.node.upkeep.divergence.agreement().to_string(),
-            doubt: self.node.doubt().map(|lack| lack.to_string()).unwrap_or_default(),
+            doubt: self.node.shortfall().map(|lack| lack.to_string()).unwrap_or_default(),
             states_set_aside: u32::try_from(salvage.states).unwrap_or(u32::MAX),
             keys_set_aside: salvage.left,
             quarantine: self.node.held_log().map(|held| held.to_string()).unwrap_or_default(),
@@ -162,8 +162,8 @@ impl Service {
             disk_free_bytes: usage.map_or(0, |usage| usage.space.free),
             disk_size_bytes: usage.map_or(0, |usage| usage.space.size),
             disk_used_bytes: usage.map_or(0, |usage| usage.disk_bytes()),
-            overlay_bytes: machine.map_or(0, |machine| machine.overlay_bytes as u64),
-            overlay_max_bytes: machine.map_or(0, |machine| machine.overlay_max_bytes as u64),
+            overlay_bytes: state.map_or(0, |state| state.overlay_bytes as u64),
+            overlay_max_bytes: state.map_or(0, |state| state.overlay_max_bytes as u64),
             journal_own: journal.own as u64,
             journal_told: journal.told as u64,
             journal_oldest_age_ms: journal.oldest.map(|at| now().0.saturating_sub(at.0)),

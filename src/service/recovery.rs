@@ -19,7 +19,7 @@ use crate::metrics::RevealOutcome;
 use crate::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
-use crate::raft::upkeep::degraded_reveals::DegradedOutcome;
+use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
 use crate::seal::{Keyring, Part, context_of};
 use crate::secret::Secret;

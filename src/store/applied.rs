@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::digest::{Digest, DigestValue, MILESTONE_EVERY, MILESTONES_MAX};
-use super::overlay::Changes;
+use super::memtable::Changes;
 use crate::domain::records::LogPosition;
 
 /// The position and digest of the state. Written in the same batch as the rows it describes: kept apart, a
@@ -12,7 +12,7 @@ use crate::domain::records::LogPosition;
 pub struct Applied {
     /// The last entry applied.
     pub position: Option<LogPosition>,
-    /// The last membership applied and its entry; only the raft room decodes the bytes.
+    /// The last membership applied and its entry; only the `raft` module decodes the bytes.
     pub membership: Option<(LogPosition, Vec<u8>)>,
     /// The digest of all rows.
     pub digest: DigestValue,

@@ -18,8 +18,8 @@ pub struct LogMetrics {
 
 /// Metrics of the state. Clones share them.
 #[derive(Debug, Clone)]
-pub struct MachineMetrics {
-    /// Applying one entry, including the wait for room in the overlay.
+pub struct StateStoreMetrics {
+    /// Applying one entry, including the wait for space in the memtable.
     pub apply: Histogram,
     /// Writing a snapshot.
     pub snapshot_build: Histogram,
@@ -33,7 +33,7 @@ pub struct MachineMetrics {
     pub snapshot_failures: Counters<SnapshotAction>,
 }
 
-impl Default for MachineMetrics {
+impl Default for StateStoreMetrics {
     fn default() -> Self {
         Self {
             apply: Histogram::of_short_times(),

@@ -4,6 +4,7 @@
 
 mod admin;
 mod browser;
+mod database;
 mod disk;
 mod held;
 mod load;
@@ -37,8 +38,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
 
 pub use self::admin::*;
-pub use self::base::*;
 pub use self::browser::*;
+pub use self::database::*;
 pub use self::disk::*;
 pub use self::held::*;
 pub use self::load::*;

@@ -74,7 +74,7 @@ impl Disk {
     }
 
     /// Frees the disk space again.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         // Whoever killed the node may have freed the disk space already.
         let _ = fs::remove_file(self.filler());
     }

@@ -57,7 +57,6 @@
 mod asking;
 mod clients;
 mod disk;
-mod doubt;
 mod faults;
 mod host;
 mod ledger;
@@ -68,6 +67,7 @@ mod mutation;
 mod older;
 mod opening;
 mod oracle;
+mod recovering;
 mod replica;
 mod run;
 mod salvage;

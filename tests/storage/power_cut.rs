@@ -103,7 +103,7 @@ async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     let options = || StorageOptions { machine: undrained(), ..small() };
     let mut node = Node::begin(&root, options()).await;
     node.escrow(0, 60).await;
-    let snapshot = node.storage.machine.snapshot().await.unwrap();
+    let snapshot = node.storage.state_store.snapshot().await.unwrap();
     node.storage.log.purge(snapshot.position().unwrap()).await.unwrap();
     node.escrow(60, 80).await;
     node.storage.log.sync().await.unwrap();
@@ -114,7 +114,7 @@ async fn the_snapshot_of_a_purged_log_survives_a_power_cut() {
     forget_boot(&root);
     let node = Node::open(&root, options()).await.unwrap();
     assert_same(&node.storage, &expected);
-    node.storage.machine.scrub().await.unwrap();
+    node.storage.state_store.scrub().await.unwrap();
 }
 
 /// A full disk stops the flush halfway. The kernel may or may not have written sled's file by then.
@@ -127,7 +127,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
         let options = || StorageOptions { machine: undrained(), log: LogOptions::default(), ..small() };
         let mut node = Node::begin(&root, options()).await;
         node.escrow(0, 20).await;
-        node.storage.machine.snapshot().await.unwrap();
+        node.storage.state_store.snapshot().await.unwrap();
         for first in (100..100 + KEYS).step_by(50) {
             let group: Vec<_> = (first..first + 50).map(|number| incompressible(number, ROW_BYTES)).collect();
             node.apply_group(&group.iter().collect::<Vec<_>>()).await;
@@ -135,7 +135,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
         node.storage.log.sync().await.unwrap();
         // Disk space for the file of the flush, and for half of its blocks.
         disk.fill_but(KEYS * ROW_BYTES * 7 / 4);
-        node.storage.machine.drain().await.unwrap_err();
+        node.storage.state_store.drain().await.unwrap_err();
         let run = files(&root, |name| name == "run").pop().expect("the run has begun");
         assert!(fs::metadata(&run).unwrap().len() > KEYS * ROW_BYTES, "its file is whole");
         if is_written {
@@ -145,7 +145,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
         let expected = node.expected.clone();
         drop(node);
         disk.put_copy_in_place();
-        disk.make_room();
+        disk.free_space();
         forget_boot(&root);
         if is_written {
             let data = DataDir::open_or_create(&root).unwrap();
@@ -155,7 +155,7 @@ async fn a_power_cut_during_a_large_flush_loses_nothing() {
         }
         let node = Node::open(&root, options()).await.unwrap();
         assert_same(&node.storage, &expected);
-        node.storage.machine.scrub().await.unwrap();
+        node.storage.state_store.scrub().await.unwrap();
     }
 }
 

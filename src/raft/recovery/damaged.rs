@@ -10,7 +10,8 @@ use crate::store::quarantine::QuarantineNote;
 use crate::store::remains::Remains;
 
 impl Survivor {
-    /// Describes what is readable of the node `id`. It is in doubt: it cannot start, so it is part of no quorum.
+    /// Describes what is readable of the node `id`. It counts as recovering: it cannot start, so it is part
+    /// of no quorum.
     ///
     /// # Errors
     /// [`NodeError::Store`], [`NodeError::State`] if that cannot be read.

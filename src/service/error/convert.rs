@@ -27,7 +27,7 @@ impl From<NodeError> for ServiceError {
                 Obstacle::NotFound => ErrorKind::NotFound,
                 Obstacle::Unavailable => ErrorKind::Unavailable,
             },
-            NodeError::NoRoom(_) | NodeError::Overloaded { .. } => ErrorKind::ResourceExhausted,
+            NodeError::DiskFull(_) | NodeError::Overloaded { .. } => ErrorKind::ResourceExhausted,
             NodeError::Peer(PeerError::Decode(_) | PeerError::TooLarge { .. }) => ErrorKind::InvalidArgument,
             NodeError::Peer(PeerError::Imposter { .. }) => ErrorKind::PermissionDenied,
             NodeError::Behind { .. }
@@ -39,14 +39,14 @@ impl From<NodeError> for ServiceError {
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)
             | NodeError::Quarantined(_)
-            | NodeError::Peer(PeerError::Handover(_) | PeerError::InDoubt | PeerError::Transfer(_))
+            | NodeError::Peer(PeerError::Handover(_) | PeerError::Recovering | PeerError::Transfer(_))
             | NodeError::Stopped(_)
             | NodeError::Unconfirmed(_)
             | NodeError::Fatal(_) => ErrorKind::Unavailable,
             // There is no disk space or slot for a report or a backup now.
-            NodeError::Store(StoreError::Crowded | StoreError::NoRoom { .. } | StoreError::SpoolFull(_)) => {
-                ErrorKind::ResourceExhausted
-            }
+            NodeError::Store(
+                StoreError::Crowded | StoreError::DiskFull { .. } | StoreError::SpoolFull(_),
+            ) => ErrorKind::ResourceExhausted,
             NodeError::Store(StoreError::Abandoned | StoreError::Busy | StoreError::Closed) => {
                 ErrorKind::Unavailable
             }
@@ -66,7 +66,7 @@ impl From<NodeError> for ServiceError {
                 "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
             ),
             NodeError::NoCluster => failure.with_hint("add this node with: strongroom member add"),
-            NodeError::NoRoom(_) => {
+            NodeError::DiskFull(_) => {
                 failure.with_hint("make room on these disks; writes resume by themselves")
             }
             NodeError::Clock(_)

@@ -61,7 +61,7 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
 
     // Disk space comes back; the service manager does the rest.
     for node in [first, second] {
-        trial.disks[&node].make_room();
+        trial.disks[&node].free_space();
         trial.test.cluster.start(node).await.expect("it starts, now that there is room");
     }
     let again = trial.test.client("importer", &ALL);
@@ -147,11 +147,11 @@ async fn low_disk_space_blocks_machines_but_not_people() {
         assert_eq!(shown.details.freshness.expect("said").consistency, "quorum", "and are on record");
     }
 
-    [1, 2].iter().for_each(|node| trial.disks[node].make_room());
+    [1, 2].iter().for_each(|node| trial.disks[node].free_space());
     let again = ALL.map(|node| trial.test.client("importer", &[node]));
     each_takes_a_key(&again).await;
     assert!(trial.test.cluster.ended().now_or_never().is_none(), "no node has ended");
-    trial.disks[&3].make_room();
+    trial.disks[&3].free_space();
     trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
@@ -189,7 +189,7 @@ async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
         ];
     }
 
-    trial.disks.values().for_each(|disk| disk.make_room());
+    trial.disks.values().for_each(|disk| disk.free_space());
     let each = ALL.map(|node| trial.test.client("importer", &[node]));
     tokio::select! {
         () = unit.keeps_running(&mut trial, down) => {}

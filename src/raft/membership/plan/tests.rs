@@ -400,7 +400,7 @@ proptest! {
 }
 
 #[test]
-fn a_voter_in_doubt_does_not_count_for_the_quorum_and_cannot_lead() {
+fn a_recovering_voter_does_not_count_for_the_quorum_and_cannot_lead() {
     let four = with(cluster(&[1, 2, 3, 4], &[]), 2, MemberHealth { in_doubt: true, ..HEALTHY });
     refused(&four, ResolvedChange::Remove(4), "node 2 does not vote until it has caught up");
     refused(&four, ResolvedChange::Transfer(Some(2)), "node 2");

@@ -140,7 +140,7 @@ fn a_node_with_a_wrong_state_is_refused() {
 }
 
 #[test]
-fn a_voter_in_doubt_does_not_count_for_the_quorum() {
+fn a_recovering_voter_does_not_count_for_the_quorum() {
     let mut survey = survey(1, 3, &[(1, (4, 90)), (2, (4, 90))]);
     assert_eq!(objections(&survey), [Objection::Quorum(BTreeSet::from([1, 2]))]);
     survey.asked.get_mut(&2).unwrap().found.as_mut().unwrap().in_doubt = true;

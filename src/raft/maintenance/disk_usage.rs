@@ -14,7 +14,7 @@ use crate::raft::every;
 use crate::raft::storage::Storage;
 use crate::store::StoreError;
 use crate::store::directory::Space;
-use crate::store::machine::MachineStats;
+use crate::store::state_store::StateStoreStats;
 use crate::task::spawn_blocking;
 
 /// Between two measurements.
@@ -30,7 +30,7 @@ pub struct Usage {
     /// Size of the newest snapshot.
     pub snapshot_bytes: u64,
     /// Size of the state, in memory and on the disk.
-    pub machine: MachineStats,
+    pub machine: StateStoreStats,
     /// When this was measured.
     pub at: Instant,
 }
@@ -46,8 +46,8 @@ impl Usage {
         Ok(Self {
             space: Space::of(directory)?,
             log_bytes: storage.log.bytes_on_disk().map_err(StoreError::Log)?,
-            snapshot_bytes: storage.machine.snapshots().newest().map_or(0, |file| file.bytes()),
-            machine: storage.machine.stats()?,
+            snapshot_bytes: storage.state_store.snapshots().newest().map_or(0, |file| file.bytes()),
+            machine: storage.state_store.stats()?,
             at: Instant::now(),
         })
     }
