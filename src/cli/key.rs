@@ -18,7 +18,7 @@ pub(super) enum KeyCommand {
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         to: MachineId,
     },
-    /// Put a disputed or withdrawn key into use, under the id that it came with. The key that had this id is withdrawn.
+    /// Put a disputed, withdrawn or salvaged key into use, under the id that it came with. The key that had this id is withdrawn.
     Restore(KeyArgs),
     /// Take a wrong key out of use. Only the advanced help desk still gets it.
     Withdraw {

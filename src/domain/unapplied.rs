@@ -1,22 +1,21 @@
 //! Keys in log entries that were never applied in their place: Raft cut them off, or entries before them are lost.
 //!
 //! Such a key may have been acknowledged, so it must not be lost. It may also have been refused, so it must not count
-//! as a key of its machine unless that is certain. Every key that is in doubt is offered as disputed.
+//! as a key of its machine unless that is certain. Every uncertain key is offered as disputed. Who gets the others is
+//! decided as for every salvaged key.
 
 use serde::{Deserialize, Serialize};
 
-use super::access::MachineAccess;
 use super::apply::{missing, package_bytes};
 use super::command::{Action, Command, Escrow, SalvagedKey};
 use super::filing::Filing;
 use super::ids::UserName;
 use super::lookup;
-use super::names::{domain_by, speaks_for};
+use super::names::speaks_for;
 use super::policy::{Operation, allows};
 use super::records::{KeyRecord, KeyState, KeyringRecord, LogPosition};
 use super::sources::SecretRecord;
 use super::state::{Rows, StateError};
-use super::tally::DAY_MS;
 
 /// The keys of some commands, and the keyrings that may open them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,7 +119,7 @@ impl UnappliedKey {
         if secret.is_purged() {
             return Ok(None);
         }
-        let mut is_contested = !is_allowed || id != key.id || may_be_of_another(rows, key)?;
+        let mut is_contested = !is_allowed || id != key.id;
         for copy in &secret.keys {
             let Some(copy) = lookup::key(rows, *copy)? else { continue };
             if copy.machine == key.machine && key.id.is_derived() && key.sealed_package.is_none() {
@@ -142,19 +141,6 @@ impl UnappliedKey {
     }
 }
 
-/// Whether the name of the key's machine may mean another computer now, or that computer may have another user.
-fn may_be_of_another<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
-    let now = lookup::heads(rows)?.last_stamp;
-    let Some(machine) = lookup::machine(rows, &key.machine)? else {
-        // Salvage stores no domain, so a namesake could take the machine over. An old key may be of a purged machine.
-        let loses_domain = key.machine.parts().1.is_empty() && !domain_by(&key.escrowed_by, "").is_empty();
-        return Ok(loses_domain || now.0.saturating_sub(key.escrowed_at.0) > DAY_MS);
-    };
-    let access = MachineAccess::read(rows, &machine, now)?;
-    Ok(access.new_volume_at > key.escrowed_at
-        || access.current().any(|own| own.rights_from > key.escrowed_at))
-}
-
 /// The state of a key that is in doubt. A withdrawn key stays withdrawn.
 pub fn disputed(state: KeyState) -> KeyState {
     if state.is_aside() { state } else { KeyState::Disputed }
@@ -168,7 +154,7 @@ mod tests {
     use crate::domain::command::BatchedEscrow;
     use crate::domain::features::FeatureLevel;
     use crate::domain::filing::Correction;
-    use crate::domain::ids::{KeyId, RequestId, Role, Timestamp};
+    use crate::domain::ids::{KeyId, RequestId, Role};
     use crate::domain::records::Fingerprint;
     use crate::domain::tests::replica::{TestReplica, command, escrow};
 
@@ -201,16 +187,5 @@ mod tests {
         let moved = Correction::MoveKey { key_id: escrow(1).key_id, to: "PC-0003".parse().unwrap() };
         replica.apply(Role::Officer, Action::Filing(Filing::Correct(moved), Vec::new()));
         assert_eq!(direct(&replica, escrow(1)), None, "it stays where it was moved");
-    }
-
-    #[test]
-    fn a_late_key_goes_to_no_later_user_and_brings_no_machine_back_into_use() {
-        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
-        let later = Escrow { user: Some(r"CORP\bob".parse().unwrap()), ..escrow(1) };
-        replica.apply_at(Role::Importer, Timestamp(2 * DAY_MS), Action::Escrow(later));
-        let unknown = Escrow { machine: "PC-0002".parse().unwrap(), ..escrow(3) };
-        for late in [escrow(2), unknown] {
-            assert_eq!(offered(&replica, Role::Importer, Action::Escrow(late)), Some(KeyState::Disputed));
-        }
     }
 }

@@ -140,10 +140,18 @@ impl MachineAccess {
     }
 
     /// Keeps `keys` from all users but those of the devices that have proved them.
-    pub(super) fn withhold(&mut self, keys: &[KeyId]) {
+    pub(in crate::domain) fn withhold(&mut self, keys: &[KeyId]) {
         self.withheld.retain(|key| !keys.contains(key));
         self.withheld.extend(keys);
         self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
+    }
+
+    /// Lets a withheld key go to all users, and returns whether that changed anything. A key that a listed device has
+    /// sent stays withheld: it follows the standing of that device.
+    pub(in crate::domain) fn release_key(&mut self, key: KeyId) -> bool {
+        let is_of_device = self.devices.iter().any(|device| device.proved.contains(&key));
+        let place = self.withheld.iter().position(|withheld| *withheld == key && !is_of_device);
+        place.map(|place| self.withheld.remove(place)).is_some()
     }
 
     pub(super) fn standing(&self, device: Option<DeviceId>) -> Standing {

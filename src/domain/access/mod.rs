@@ -53,7 +53,8 @@ pub struct MachineAccess {
     /// The devices that have called under its name, the last caller at the end. Those with a certificate that was
     /// issued by hand are not listed.
     pub devices: Vec<KnownDevice>,
-    /// Keys that a device stored while it was not believed. They may be of another disk, so only its own users get them.
+    /// Keys that a device stored while it was not believed, and keys that were salvaged. They may be of another disk,
+    /// so they go only to the users of a device that has sent them.
     pub withheld: Vec<KeyId>,
     /// The sender of the stored compliance report, and when its users were last noted.
     pub reporter: Option<(Option<DeviceId>, Timestamp)>,

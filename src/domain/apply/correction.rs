@@ -1,6 +1,6 @@
 //! The corrections of an officer.
 
-use super::access::{AccessEdit, edit_id};
+use super::access::{AccessEdit, edit, edit_id};
 use super::refile::{self, Verdict};
 use super::{
     Halt, Turn, check_reason, disputes, erase, imports, life, machine, merge, requests, reveal, undo,
@@ -160,6 +160,11 @@ fn move_key<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord, to: &MachineId) -
 
 fn restore<S: State>(turn: &mut Turn<'_, S>, mut key: KeyRecord) -> Result<(), Halt> {
     if !key.state.is_aside() {
+        if release(turn, &key)? {
+            let KeyRecord { id: key_id, machine, state, .. } = key;
+            let reason = "it is no longer withheld".to_owned();
+            turn.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+        }
         return Ok(());
     }
     if let Some(id) = KeySources::read(turn.state, key.id)?.stands_for {
@@ -177,7 +182,13 @@ fn restore<S: State>(turn: &mut Turn<'_, S>, mut key: KeyRecord) -> Result<(), H
         key = stored(turn, id)?;
     }
     imports::vouch(turn, &key)?;
+    release(turn, &key)?;
     Ok(refile::judge(turn, key.id, Verdict::InUse, "")?)
+}
+
+/// Gives a salvaged key to the users of its machine. Returns whether it was withheld from them.
+fn release<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Result<bool, Halt> {
+    Ok(edit(turn, &known(turn, &key.machine)?, |access| access.release_key(key.id))?)
 }
 
 /// Asks for new keys in the way that every device knows: its keys count as seen.

@@ -1,8 +1,11 @@
 //! Storing keys again that the cluster had lost.
 //!
 //! If a disk lost data, or was replaced by an old copy, the cluster may go on without keys that it had
-//! acknowledged. A node that finds such keys on some other disk offers them again. That is always safe: a key
-//! never changes, and an extra one opens nothing that it did not open before.
+//! acknowledged. A node that finds such keys on some other disk offers them again.
+//!
+//! The cluster has lost what came with such a key too: the machine may have got another user or disk, or its name may
+//! mean another computer. So every key comes back [withheld](MachineAccess::withheld). Only the advanced help desk gets
+//! it, until its device shows that it has the key, or an officer restores it.
 //!
 //! A key comes back with its original time and log position. So its receipts stay valid, and a key that the
 //! device confirmed since still counts as newer. Each leaves an audit record. Stored keys are skipped, so
@@ -15,8 +18,9 @@ use crate::domain::access::assignments::Assignment;
 use crate::domain::command::{Refusal, Reply, SalvageOutcome, SalvagedKey};
 use crate::domain::digest::Canonical;
 use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Invalid, KeyId, Timestamp, UserName};
+use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use crate::domain::lookup;
+use crate::domain::names::domain_by;
 use crate::domain::policy::Operation;
 use crate::domain::records::{
     AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, KeyringRecord,
@@ -197,6 +201,7 @@ fn keep_machine<S: State>(
 ) -> Result<(), StateError> {
     let known = lookup::machine(turn.state, &key.machine)?;
     let edit = AccessEdit::begin(turn, &key.machine, known.as_ref())?;
+    let is_new = known.is_none();
     let mut machine = machine::known_or_new(turn, known, &key.machine, key.escrowed_at.min(turn.at))?;
     let now = turn.at;
     let seen = seen.iter().map(|(user, at)| (user.clone(), (*at).min(now)));
@@ -209,8 +214,22 @@ fn keep_machine<S: State>(
     };
     turn.state.put(&machine);
     let Some(mut edit) = edit else { return Ok(()) };
+    if is_new {
+        note_domain(turn, key)?;
+    }
+    edit.access.withhold(&[key.id]);
     seen.for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
     edit.access.check_volume_again();
     edit.access.life.got_key(now);
     edit.finish(turn)
+}
+
+/// Stores the domain in the certificate of the agent that escrowed `key`. Otherwise a namesake in another domain could
+/// take the machine over. A correction may have moved the key, and then the certificate is that of another machine.
+fn note_domain<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+    let KeyRecord { machine, escrowed_by, .. } = key;
+    if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|own| own.has_host_of(machine)) {
+        machine::note_domain(turn, machine, domain_by(escrowed_by, ""))?;
+    }
+    Ok(())
 }

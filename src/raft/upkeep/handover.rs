@@ -4,8 +4,9 @@
 //! lacks before it answers. Both steps can be repeated, so after any failure the old node begins again. Keys stay sealed
 //! on the way: the old keyring goes along, sealed to the receiver.
 //!
-//! Nothing that comes this way gives anybody a right. Keys come without the users of their machine, and a reveal cannot
-//! be repeated. Policies, approvals and corrections of the old cluster stay behind.
+//! Users, policies, approvals and corrections of the old cluster stay behind, so the successor may know only a former
+//! user of a machine. It therefore withholds each key from users, like every salvaged key. A reveal that comes this way
+//! cannot be repeated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -8,6 +8,7 @@ mod names;
 mod oracle;
 mod people;
 mod repeats;
+mod salvage;
 
 use uuid::Uuid;
 
