@@ -5,13 +5,17 @@ use std::fs;
 use strongroom::backup::{Backup, BackupContents};
 use strongroom::client::ClientError;
 use strongroom::domain::audit::ChainHead;
+use strongroom::domain::command::{Action, Command, Escrow};
 use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{ClusterId, NodeId};
-use strongroom::domain::records::KeyState;
+use strongroom::domain::ids::{ClusterId, NodeId, RequestId, Timestamp};
+use strongroom::domain::records::{Fingerprint, KeyState, LogPosition, Sealed, Source};
+use strongroom::domain::secrets::SecretKind;
+use strongroom::domain::unapplied::Unapplied;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::peer::{HandOverRequest, Introduction};
 use strongroom::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
 use strongroom::seal::{Keyring, NodeKey};
+use strongroom::store::format;
 use uuid::Uuid;
 
 use crate::agent::device::{Device, KEY_FILE};
@@ -128,6 +132,50 @@ async fn old_nodes_that_return_after_a_restore_serve_nobody_and_hand_over_keys_a
     test.cluster.form().await.expect("they join under their old ids");
     warned(&test, 2, "has one voter", 0).await;
     assert_all_readable(&test, 3, &kept[69..]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_node_with_keys_outside_its_state_asks_to_keep_its_disk() {
+    let mut test = three_nodes().await;
+    back_up(&test).await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    test.cluster.stop_all().await.expect("stopped");
+    let cut_off = trail::data(&test, 2).join("cut-off");
+    fs::create_dir_all(&cut_off).expect("a folder");
+    fs::write(cut_off.join("1.keys"), format::encode(&unapplied_escrow())).expect("written");
+    fs::create_dir(trail::data(&test, 3).join("base/replaced-99")).expect("a folder");
+
+    restore(&test, 1);
+    test.cluster.start(1).await.expect("started");
+    for (node, times) in [(2, 1), (3, 2)] {
+        test.cluster.start(node).await.expect("started");
+        warned(&test, 1, "could not hand over everything: keep its disk", times).await;
+    }
+}
+
+/// An escrow that no cluster has applied.
+fn unapplied_escrow() -> Unapplied {
+    let escrow = Escrow {
+        key_id: key(77),
+        key_id_given: true,
+        machine: "PC-77".parse().expect("a machine"),
+        volume: "C:".parse().expect("a volume"),
+        kind: SecretKind::BitlockerPassword,
+        sealed: Sealed { key_version: 1, nonce: [0; 12], ciphertext: vec![1; 20] },
+        sealed_package: None,
+        fingerprint: Fingerprint([7; 32]),
+        user: None,
+    };
+    let command = Command {
+        request: RequestId(Uuid::max()),
+        at: Timestamp(1),
+        by: "spiffe://acme/importer/import".parse().expect("an identity"),
+        source: Source { node: 2, address: String::new() },
+        action: Action::Escrow(escrow),
+    };
+    let mut unapplied = Unapplied::default();
+    unapplied.add(LogPosition::default(), &command);
+    unapplied
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,7 +38,9 @@ use crate::raft::storage::log_store::log_id;
 use crate::raft::types::Vote;
 use crate::raft::{on_own_thread, unexpected};
 use crate::seal::Resealed;
+use crate::store::cut_off::CutOff;
 use crate::store::journal::Journal;
+use crate::store::replaced::Replaced;
 use crate::store::{StoreError, format};
 
 /// Between two looks at whether anything waits to be handed over.
@@ -55,7 +57,7 @@ const NO_NODE: NodeId = 0;
 struct Sent {
     /// The successor. If another takes its place, everything is sent again.
     to: Option<ClusterId>,
-    /// The applied index of the state whose keys and audit trail were sent, and how many of them were not taken.
+    /// The applied index of the state whose keys and audit trail were sent, and how many were left behind.
     state: Option<(u64, u64)>,
     /// The hashes of the journal entries that were sent, and how many were not taken.
     entries: BTreeSet<[u8; 32]>,
@@ -95,7 +97,8 @@ async fn hand_over(consensus: &Consensus, journal: &Journal, sent: &mut Sent) ->
     // Keys first: a reveal marks its key as disclosed.
     let state_left = match state_left {
         Some(left) => left,
-        None => heir.send_keys().await? + heir.send_trail().await?,
+        // Counted first: a key that leaves those files meanwhile is in the state by then, and is sent.
+        None => count_set_aside(consensus).await? + heir.send_keys().await? + heir.send_trail().await?,
     };
     sent.state = Some((applied, state_left));
     for entries in entries.chunks(REVEALS_MAX) {
@@ -111,6 +114,27 @@ async fn hand_over(consensus: &Consensus, journal: &Journal, sent: &mut Sent) ->
     consensus.succession().set_left(successor.cluster, Some(left));
     tracing::warn!(successor = %successor.cluster, left, "the keys and reveals of this node are handed over");
     Ok(())
+}
+
+/// Counts the keys on this disk that are not sent, because they are not in the state: `salvage` must read them. A
+/// replaced state counts as one, and so does a file that cannot be read.
+async fn count_set_aside(consensus: &Consensus) -> Result<u64, NodeError> {
+    let consensus = consensus.clone();
+    on_own_thread(move || {
+        let mut count = Replaced::all(consensus.directory())?.len() as u64;
+        for file in CutOff::of(consensus.directory()).files()? {
+            let Ok(found) = CutOff::read(&file) else {
+                count += 1;
+                continue;
+            };
+            let view = consensus.view()?;
+            for offered in &found.keys {
+                count += u64::from(offered.judged(&view)?.is_some());
+            }
+        }
+        Ok(count)
+    })
+    .await
 }
 
 /// A node of the successor, as an old node talks to it.
