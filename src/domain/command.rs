@@ -16,7 +16,9 @@ use super::ids::{
 use super::inventory::ImportedMachine;
 use super::journal::JournalEntry;
 use super::recipients::RecipientChange;
-use super::records::{Fingerprint, KeyHistory, KeyRecord, KeyringRecord, NodeRecord, Sealed, Source};
+use super::records::{
+    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
+};
 use super::secrets::SecretKind;
 
 pub use reply::{
@@ -221,6 +223,31 @@ pub struct Escrow {
     pub fingerprint: Fingerprint,
     /// A user of the machine, if known.
     pub user: Option<UserName>,
+}
+
+impl Escrow {
+    /// The key as it is stored if `by` escrows it at the time `at`, in the log entry at `position`.
+    pub(super) fn to_record(
+        &self,
+        state: KeyState,
+        by: &Identity,
+        at: Timestamp,
+        position: LogPosition,
+    ) -> KeyRecord {
+        KeyRecord {
+            id: self.key_id,
+            machine: self.machine.clone(),
+            volume: self.volume.clone(),
+            kind: self.kind,
+            sealed: self.sealed.clone(),
+            sealed_package: self.sealed_package.clone(),
+            fingerprint: self.fingerprint,
+            state,
+            escrowed_at: at,
+            escrowed_by: by.clone(),
+            position,
+        }
+    }
 }
 
 /// One of many recovery keys to store.

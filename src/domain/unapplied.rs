@@ -42,20 +42,9 @@ impl Unapplied {
     pub fn add(&mut self, position: LogPosition, command: &Command) {
         self.add_keyring(command);
         let offered = |escrow: &Escrow, state| {
-            let key = KeyRecord {
-                id: escrow.key_id,
-                machine: escrow.machine.clone(),
-                volume: escrow.volume.clone(),
-                kind: escrow.kind,
-                sealed: escrow.sealed.clone(),
-                sealed_package: escrow.sealed_package.clone(),
-                fingerprint: escrow.fingerprint,
-                // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
-                state: if command.source.device().is_some() { KeyState::Disputed } else { state },
-                escrowed_at: command.at,
-                escrowed_by: command.by.clone(),
-                position,
-            };
+            // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
+            let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
+            let key = escrow.to_record(state, &command.by, command.at, position);
             UnappliedKey { key, user: escrow.user.clone(), is_salvaged: false }
         };
         // The import may be wrong, and undoing it would not reach a salvaged key.

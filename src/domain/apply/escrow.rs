@@ -311,20 +311,7 @@ pub(super) fn sealed_with_old_key<S: State>(
 
 /// The offer as a key that is stored now.
 pub(super) fn record_of<S: State>(turn: &Turn<'_, S>, offer: &Offer<'_>) -> KeyRecord {
-    let Offer { escrow, state, .. } = *offer;
-    KeyRecord {
-        id: escrow.key_id,
-        machine: escrow.machine.clone(),
-        volume: escrow.volume.clone(),
-        kind: escrow.kind,
-        sealed: escrow.sealed.clone(),
-        sealed_package: escrow.sealed_package.clone(),
-        fingerprint: escrow.fingerprint,
-        state,
-        escrowed_at: turn.at,
-        escrowed_by: turn.by().clone(),
-        position: turn.position,
-    }
+    offer.escrow.to_record(offer.state, turn.by(), turn.at, turn.position)
 }
 
 /// Writes a new key, and every row by which it is found.

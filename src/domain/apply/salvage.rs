@@ -46,6 +46,20 @@ impl KeyId {
     }
 }
 
+impl SalvagedKey {
+    /// `key` with its history from `rows`, where it was found.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn without_users<R: Rows>(rows: &R, key: KeyRecord) -> Result<Self, StateError> {
+        let history = match key.state {
+            KeyState::Active => None,
+            _ => Some(lookup::history(rows, key.id)?),
+        };
+        Ok(Self { key, history, seen: Vec::new(), instead_of: None })
+    }
+}
+
 /// Whether the cluster has a key that was found on some disk.
 enum Presence {
     Kept,
@@ -104,10 +118,6 @@ fn presence<R: Rows>(
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
-    let history = match key.state {
-        KeyState::Active => None,
-        _ => Some(lookup::history(rows, key.id)?),
-    };
     let mut seen = Vec::new();
     if let Some(machine) = lookup::machine(rows, &key.machine)? {
         // They come back as users of all its keys, so those of a self-named device must be reported again.
@@ -116,7 +126,7 @@ pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateE
         access.assignments = access.assignments.iter().filter(|own| is_trusted(own)).cloned().collect();
         seen = access.users();
     }
-    Ok(SalvagedKey { history, seen, instead_of: None, key })
+    Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
 
 pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, keys: &[SalvagedKey]) -> Result<Reply, Halt> {

@@ -14,6 +14,7 @@
 //! The keys of entries that Raft has removed from the log are returned too: see `cut_off`.
 
 mod cut_off;
+pub(in crate::raft) mod lost_key;
 pub(in crate::raft) mod reveals;
 
 use std::collections::BTreeMap;
@@ -23,22 +24,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::domain::apply::{
-    self, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, package_bytes, sealed_bytes,
-};
-use crate::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use crate::domain::apply::{self, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
+use crate::domain::command::{SalvageOutcome, SalvagedKey};
 use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, MachineId};
+use crate::domain::ids::KeyId;
 use crate::domain::lookup;
-use crate::domain::names::sealed_for;
-use crate::domain::records::KeyRecord;
 use crate::domain::state::Rows;
-use crate::seal::{Keyring, Resealed};
+use crate::seal::Keyring;
 use crate::store::replaced::Replaced;
 
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
-use crate::raft::{on_own_thread, unexpected};
+use crate::raft::on_own_thread;
 
 /// Between two checks for replaced states.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -226,20 +223,23 @@ impl Salvager {
         let (mut bytes, count) = (0, keys.len());
         for key in keys {
             let id = key.id;
-            if let Some(new_id) = missing_id(&view, &key)? {
+            if let Some(place) = lost_key::place_in(&view, &key)? {
                 let next = sealed_bytes(&key.sealed, &key.sealed_package);
                 let is_full = step.missing.len() >= SALVAGED_PER_ENTRY_MAX
                     || bytes + next > SALVAGED_PER_ENTRY_MAX_BYTES;
                 if is_full && !step.missing.is_empty() {
                     return Ok(step);
                 }
-                let machine = sealed_for(&view, &key.machine, "")?;
-                match old.seal_again(&keyring, key, new_id, machine)? {
-                    Some(salvaged) => {
+                let found = apply::salvaged(&old.rows, key)?;
+                match lost_key::seal_again(&found, &place, &old.keyring, &keyring) {
+                    Ok(salvaged) => {
                         bytes += next;
                         step.missing.push(salvaged);
                     }
-                    None => step.unopened += 1,
+                    Err(error) => {
+                        tracing::error!(%error, key_id = %id, machine = %found.key.machine, "a lost key does not open");
+                        step.unopened += 1;
+                    }
                 }
             }
             step.last = Some(id);
@@ -253,17 +253,9 @@ impl Salvager {
     /// Proposes missing keys. Returns how many were accepted and how many refused; `None` if the
     /// data key was rotated meanwhile.
     async fn propose_keys(&self, keys: Vec<SalvagedKey>) -> Result<Option<(u64, u64)>, NodeError> {
-        let ids: Vec<KeyId> = keys.iter().map(|salvaged| salvaged.key.id).collect();
-        let committed = self.consensus.propose(&self.consensus.own_command(Action::Salvage(keys))).await?;
-        // The next step must find these keys in the replica.
-        self.consensus.wait_applied(committed.position.index).await?;
-        let outcomes = match committed.reply {
-            Reply::Salvaged(outcomes) => outcomes,
-            Reply::OldDataKey { .. } => return Ok(None),
-            other => return Err(unexpected(other)),
-        };
+        let Some(outcomes) = lost_key::propose(&self.consensus, keys).await? else { return Ok(None) };
         let (mut accepted, mut refused) = (0, 0);
-        for (key_id, outcome) in ids.into_iter().zip(outcomes) {
+        for (key_id, outcome) in outcomes {
             match outcome {
                 SalvageOutcome::Kept => accepted += 1,
                 SalvageOutcome::KnownBefore => {}
@@ -274,34 +266,5 @@ impl Salvager {
             }
         }
         Ok(Some((accepted, refused)))
-    }
-}
-
-/// The id under which the secret of `key` is missing in `rows`; `None` if `rows` have it. The id is a new one
-/// if `rows` have another secret under the old one.
-fn missing_id<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Option<KeyId>, NodeError> {
-    Ok(apply::missing(rows, key.id, &key.fingerprint, package_bytes(&key.sealed_package))?)
-}
-
-impl<R: Rows> ReplacedState<R> {
-    /// Seals `key` again with `keyring`, under a new `id` and `machine`. `None` if it does not open.
-    fn seal_again(
-        &self,
-        keyring: &Keyring,
-        key: KeyRecord,
-        id: KeyId,
-        machine: MachineId,
-    ) -> Result<Option<SalvagedKey>, NodeError> {
-        let Resealed { sealed, sealed_package } = match keyring.seal_from(&self.keyring, &key, id, &machine) {
-            Ok(resealed) => resealed,
-            Err(error) => {
-                tracing::error!(%error, key_id = %key.id, machine = %key.machine, "a lost key does not open");
-                return Ok(None);
-            }
-        };
-        let SalvagedKey { key, history, seen, .. } = apply::salvaged(&self.rows, key)?;
-        let instead_of = (id != key.id).then_some(key.id);
-        let key = KeyRecord { id, machine, sealed, sealed_package, ..key };
-        Ok(Some(SalvagedKey { key, history, seen, instead_of }))
     }
 }

@@ -8,17 +8,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{RETRY_AFTER, SalvageAttempt, Salvager, missing_id};
+use super::{RETRY_AFTER, SalvageAttempt, Salvager, lost_key};
 use crate::domain::command::SalvagedKey;
 use crate::domain::features::FeatureLevel;
 use crate::domain::lookup;
-use crate::domain::names::sealed_for;
-use crate::domain::records::KeyRecord;
 use crate::domain::unapplied::{Unapplied, UnappliedKey};
 use crate::raft::consensus::fatal;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use crate::seal::Resealed;
+use crate::seal::Keyring;
 use crate::store::cut_off::CutOff;
 
 /// How long the senders have to repeat their escrows. A repeated escrow stores more than salvage does.
@@ -104,21 +102,18 @@ impl Salvager {
 
     fn examine(&self, offered: &UnappliedKey, found: &Unapplied) -> Result<Finding, NodeError> {
         let view = self.consensus.view()?;
-        let (Some(judged), Some(id)) = (offered.judged(&view)?, missing_id(&view, &offered.key)?) else {
+        let (Some(judged), Some(place)) = (offered.judged(&view)?, lost_key::place_in(&view, &offered.key)?)
+        else {
             return Ok(Finding::NotMissing);
         };
-        let (key, current) = (judged.key, self.consensus.keyring_in(&view)?);
-        let machine = sealed_for(&view, &key.machine, "")?;
+        let current = self.consensus.keyring_in(&view)?;
+        let seal_from = |old: &Keyring| lost_key::seal_again(&judged, &place, old, &current).ok();
         let older = found.keyrings.iter().rev();
         let mut older = older.filter_map(|record| self.consensus.keyring_cache().open_another(record).ok());
-        let resealed = (current.seal_from(&current, &key, id, &machine).ok())
-            .or_else(|| older.find_map(|older| current.seal_from(&older, &key, id, &machine).ok()));
-        let Some(Resealed { sealed, sealed_package }) = resealed else {
-            tracing::error!(key_id = %key.id, machine = %key.machine, "a lost key does not open");
+        let Some(salvaged) = seal_from(&current).or_else(|| older.find_map(|older| seal_from(&older))) else {
+            tracing::error!(key_id = %judged.key.id, machine = %judged.key.machine, "a lost key does not open");
             return Ok(Finding::DoesNotOpen);
         };
-        let instead_of = (id != key.id).then_some(key.id);
-        let key = KeyRecord { id, machine, sealed, sealed_package, ..key };
-        Ok(Finding::Missing(Box::new(SalvagedKey { key, instead_of, ..judged })))
+        Ok(Finding::Missing(Box::new(salvaged)))
     }
 }
