@@ -2,6 +2,7 @@
 
 mod access;
 mod golden;
+mod levels;
 mod lineage;
 mod properties;
 mod recipients;
