@@ -13,8 +13,8 @@ use super::access::MachineAccess;
 use super::command::Refusal;
 use super::features::FeatureLevel;
 use super::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
+use super::legacy;
 use super::lookup;
-use super::names::{names_of, with_domain};
 use super::people::UserNames;
 use super::policy::document::{Policy, RevealLimits};
 use super::policy::patterns::PatternTargets;
@@ -164,7 +164,7 @@ pub fn assigned_since<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<Timestamp>, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    if lookup::feature_level(rows)? < FeatureLevel::VERSION_0_2 {
+    if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(policy.domains.have(&machine.users, user).then_some(Timestamp(0)));
     }
     let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
@@ -219,18 +219,18 @@ pub fn decide<R: Rows>(
         return denied(refusal, None);
     };
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    if may && must_name_user(role) && machine.users.is_empty() && grounds.level >= FeatureLevel::NAMES {
-        let why = "no user is on record for this machine yet, so role helpdesk cannot reveal its keys: ask somebody with the \
-                   role helpdesk-advanced, or import the machine's users";
-        let refusal = Refusal::Denied(why.to_owned());
-        return Ok(Disclosure::Denied { refusal, machine: Some(key.machine), is_no_fault: true });
-    }
     let assigned =
         asked.beneficiary().map(|user| assigned_since(rows, grounds.policy, &key, &user, asked.at));
+    let is_assigned = assigned.transpose()?.flatten().is_some();
+    if may && must_name_user(role) && (machine.users.is_empty() || !is_assigned) {
+        return Ok(deny_named_user(grounds.level, machine, asked));
+    }
+    // Naming another user does not help an end user.
+    let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
     let refusal = if !may {
         Some(may_not_recover(role))
-    } else if let Err(refusal) = check_user(grounds, asked, assigned.transpose()?.flatten().is_some()) {
-        Some(refusal)
+    } else if role == Role::SelfService && (!is_assigned || names_another) {
+        Some(not_your_machine())
     } else if role == Role::SelfService && is_lost(rows, &key)? {
         Some(Refusal::Denied(
             "this machine is reported lost, so role self-service may not reveal its keys: call the help desk"
@@ -302,22 +302,15 @@ fn needs_approval<R: Rows>(
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    if level >= FeatureLevel::VERSION_0_2 && policy.approval_patterns().next().is_some() {
-        let targets =
-            PatternTargets::read(rows, policy, &MachineAccess::read(rows, machine, at)?, key.escrowed_at)?;
-        return Ok(policy.approval_patterns().any(|pattern| targets.matches(pattern)));
+    if legacy::APPROVAL_BY_ID.holds_at(level) {
+        return legacy::needs_approval(rows, (policy, level), &machine.id);
     }
-    let machine = &machine.id;
-    if policy.needs_approval(machine) || level < FeatureLevel::MACHINES {
-        return Ok(policy.needs_approval(machine));
+    if policy.approval_patterns().next().is_none() {
+        return Ok(false);
     }
-    let mut names = names_of(rows, machine)?;
-    if level < FeatureLevel::SPOKEN_NAMES && with_domain(rows, machine)?.is_none() {
-        // Older releases also match a name that ends in a dot where there is no domain, and all members must
-        // decide alike.
-        names.extend(MachineId::try_from(format!("{}.", machine.parts().0)));
-    }
-    Ok(names.iter().any(|name| policy.needs_approval(name)))
+    let targets =
+        PatternTargets::read(rows, policy, &MachineAccess::read(rows, machine, at)?, key.escrowed_at)?;
+    Ok(policy.approval_patterns().any(|pattern| targets.matches(pattern)))
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
@@ -345,28 +338,21 @@ fn not_your_machine() -> Refusal {
     Refusal::Denied("there is no key of this id on a machine that you are recorded as a user of".to_owned())
 }
 
-fn check_user(
-    grounds: &RevealGrounds<'_>,
-    asked: &RevealRequest<'_>,
-    is_assigned: bool,
-) -> Result<(), Refusal> {
+/// Denies a request that must name a user who gets the key, and does not. This must not say which users the machine has.
+fn deny_named_user(level: FeatureLevel, machine: MachineRecord, asked: &RevealRequest<'_>) -> Disclosure {
     let role = asked.by.role;
-    if role == Role::SelfService {
-        let own = asked.by.user();
-        // Naming another user does not help.
-        let names_another = asked.user.is_some_and(|user| Some(user) != own.as_ref());
-        return if is_assigned && !names_another { Ok(()) } else { Err(not_your_machine()) };
-    }
-    if must_name_user(role) && !is_assigned {
-        let rule = format!("role {role} reveals a key only to a user of its machine, named as DOMAIN\\NAME");
-        // This must not say which users the machine has.
-        return Err(Refusal::Denied(match asked.user {
-            _ if grounds.level < FeatureLevel::NAMES => rule,
-            None => format!("no user was named: {rule}"),
-            Some(_) => format!("the user who was named is not on record for this machine: {rule}"),
-        }));
-    }
-    Ok(())
+    let rule = format!("role {role} reveals a key only to a user of its machine, named as DOMAIN\\NAME");
+    let (why, is_no_fault) = match asked.user {
+        _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => (rule, false),
+        _ if machine.users.is_empty() => {
+            let why = "no user is on record for this machine yet, so role helpdesk cannot reveal its keys: ask somebody with the \
+                       role helpdesk-advanced, or import the machine's users";
+            (why.to_owned(), true)
+        }
+        None => (format!("no user was named: {rule}"), false),
+        Some(_) => (format!("the user who was named is not on record for this machine: {rule}"), false),
+    };
+    Disclosure::Denied { refusal: Refusal::Denied(why), machine: Some(machine.id), is_no_fault }
 }
 
 fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Refusal> {

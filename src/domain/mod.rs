@@ -13,6 +13,7 @@
 //! | [`command`] | the replicated commands and their answers |
 //! | [`apply`] | the effect of each command on the state |
 //! | [`features`] | which commands every member can apply |
+//! | `legacy` | the rules of earlier feature levels, by which old logs replay |
 //! | [`state`] | the tables, as apply and lookups see them |
 //! | [`records`] | the stored records: machines, keys, nodes, the keyring |
 //! | [`rows`] | the table and the key of each record |
@@ -60,6 +61,7 @@ pub mod inventory;
 pub mod journal;
 pub mod json;
 pub mod key_requests;
+mod legacy;
 pub mod lineage;
 pub mod lookup;
 pub mod memory;

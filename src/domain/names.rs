@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use super::digest::Canonical;
 use super::features::FeatureLevel;
 use super::ids::{Identity, MachineId, Role};
+use super::legacy;
 use super::lookup;
 use super::policy::{Domains, Operation, allows};
 use super::records::MachineRecord;
@@ -108,10 +109,10 @@ impl MachineId {
     }
 
     /// The row by which the machine is found under the name that its device or an import uses. `None` if that
-    /// is its own name, or has spaces: members below [`FeatureLevel::SPOKEN_NAMES`] would not write such a
-    /// row.
+    /// is its own name, or if members at `level` would not write such a row.
     pub fn reported_name(&self, name: &str, level: FeatureLevel) -> Option<MachineName> {
-        let name = if level < FeatureLevel::SPOKEN_NAMES { name.parse() } else { Self::called(name) };
+        let name =
+            if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { Self::called(name) };
         let name = name.ok()?;
         let (host, own) = (name.parts().0, self.parts().0);
         (lower(host) != lower(own)).then(|| self.named(host, true))
@@ -234,10 +235,7 @@ fn choose<S: Rows>(
         Some(taken) if domains[taken].is_empty() => {
             return Ok(NamedMachine::OfNewDomain(known[taken].clone()));
         }
-        // Older releases give the name without a domain to the newcomer, and all members must decide alike.
-        None if lookup::feature_level(rows)? < FeatureLevel::VERSION_0_2
-            || Mutation::GiveNameToNewcomer.is_active() =>
-        {
+        None if legacy::NEWCOMER_TAKES_NAME.holds(rows)? || Mutation::GiveNameToNewcomer.is_active() => {
             return Ok(NamedMachine::New(name.clone()));
         }
         _ => {}
@@ -300,7 +298,7 @@ pub fn speaks_for<S: Rows>(
     if by.role != Role::Agent || by.name == machine.as_str() {
         return Ok(true);
     }
-    if lookup::feature_level(rows)? < FeatureLevel::MACHINES {
+    if legacy::EXACT_MACHINE_NAMES.holds(rows)? {
         return Ok(false);
     }
     let Ok(own) = MachineId::try_from(by.name.clone()) else { return Ok(false) };

@@ -10,6 +10,7 @@ use crate::domain::compliance::MachineReport;
 use crate::domain::compliance::record::in_order;
 use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{DeviceId, MachineId, Timestamp};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::{MachineName, reported_names};
 use crate::domain::records::{Fingerprint, KeyRecord, MachineRecord};
@@ -33,11 +34,10 @@ impl AccessEdit {
         id: &MachineId,
         known: Option<&MachineRecord>,
     ) -> Result<Option<Self>, StateError> {
-        if turn.has_level(FeatureLevel::VERSION_0_2)? {
-            Self::of(turn, id, known).map(Some)
-        } else {
-            Ok(None)
+        if legacy::NO_ASSIGNMENTS.holds(turn.state)? {
+            return Ok(None);
         }
+        Self::of(turn, id, known).map(Some)
     }
 
     /// As [`AccessEdit::begin`], in a command that only exists at that level.

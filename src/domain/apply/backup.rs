@@ -3,7 +3,7 @@
 use super::{APPROVALS_MAX, Halt, Turn, audit_expiry, nodes, recipients, reconcile, requests};
 use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
 use crate::domain::command::Reply;
-use crate::domain::features::FeatureLevel;
+use crate::domain::legacy;
 use crate::domain::lineage::{Fork, Lineage};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
@@ -62,7 +62,7 @@ fn begin_cluster<S: State>(
     if is_copy {
         // With the ancestors of the original it would be its rival.
         turn.state.delete::<Lineage>(ONLY_ROW);
-    } else if turn.has_level(FeatureLevel::VERSION_0_2)? {
+    } else if !legacy::NO_LINEAGE.holds(turn.state)? {
         let fork = Fork { cluster: stored.id, index: backup.index, at: turn.at };
         Lineage::extend(turn.state, fork, turn.command.request)?;
     }

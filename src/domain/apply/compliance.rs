@@ -20,8 +20,8 @@ use crate::domain::compliance::{
     ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
     MachineReport, Merged, ReportMerger,
 };
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, MachineId, Role};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::{domain_by, domain_of, speaks_for};
 use crate::domain::policy::Operation;
@@ -52,7 +52,7 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reports: &[MachineReport])
         // Or a device could name another domain in its first report, and put its users on a namesake there.
         if turn.by().role == Role::Agent
             && machine.parts().1.is_empty()
-            && turn.has_level(FeatureLevel::ENROLMENT)?
+            && !legacy::REPORTS_STORE_NO_DOMAIN.holds(turn.state)?
         {
             machine::note_domain(turn, &machine, domain)?;
         }
@@ -162,7 +162,7 @@ fn store<S: State>(
         machine = Some(rotation::settle_by_report(turn, known, edit.as_ref())?);
     }
     let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
-    if turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if !legacy::NO_ASSIGNMENTS.holds(turn.state)? {
         seen.clear();
     }
     machine::note_contact(turn, machine, id, seen, last)?;

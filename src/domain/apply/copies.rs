@@ -6,8 +6,8 @@
 use super::access::edit_id;
 use super::{Halt, Turn, reveal};
 use crate::domain::command::Reply;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{KeyId, Timestamp};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
 use crate::domain::records::{Fingerprint, KeyRecord, KeyState};
@@ -61,7 +61,7 @@ pub(super) fn disclose<S: State>(
     at: Timestamp,
 ) -> Result<(), StateError> {
     reveal::mark_seen(turn, key.id, at)?;
-    if !turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if legacy::NO_INDEX_OF_SECRETS.holds(turn.state)? {
         return Ok(());
     }
     let mut secret = SecretRecord::read(turn.state, key.fingerprint)?;

@@ -7,6 +7,7 @@
 
 use super::{Halt, Turn};
 use crate::domain::disclosure::{DENIALS_PER_HOUR_MAX, check_denials};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::records::{AuditEvent, DenialTally};
 use crate::domain::state::{State, StateError};
@@ -49,6 +50,9 @@ pub(super) fn count_no_fault<S: State>(turn: &mut Turn<'_, S>) -> Result<bool, S
 
 /// Counts a denial that was recorded.
 pub(super) fn count<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
+    if legacy::NO_TALLIES.holds(turn.state)? {
+        return Ok(());
+    }
     let mut tally = lookup::denials(turn.state, &turn.by().person())?;
     tally.slots.count(turn.at);
     tally.unrecorded = 0;

@@ -12,8 +12,8 @@ use crate::domain::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, devices_of, is_enrolled,
 };
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
 use crate::domain::policy::Operation;
@@ -110,16 +110,16 @@ pub(super) fn revoke_device<S: State>(
     turn: &mut Turn<'_, S>,
     device: DeviceRecord,
 ) -> Result<(), StateError> {
-    if turn.has_level(FeatureLevel::VERSION_0_2)? {
-        if let Some(machine) = machine_of(turn, &device)? {
-            let (id, at) = (Some(device.id()), turn.at);
-            edit(turn, &machine, |access| {
-                access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
-                access.check_volume_again();
-            })?;
+    if legacy::NO_ASSIGNMENTS.holds(turn.state)? {
+        if !legacy::USERS_OUTLAST_DEVICES.holds(turn.state)? {
+            machine::forget_users(turn, &resolve(turn.state, &device.machine, "")?.id())?;
         }
-    } else if turn.has_level(FeatureLevel::REVOKED_USERS)? {
-        machine::forget_users(turn, &resolve(turn.state, &device.machine, "")?.id())?;
+    } else if let Some(machine) = machine_of(turn, &device)? {
+        let (id, at) = (Some(device.id()), turn.at);
+        edit(turn, &machine, |access| {
+            access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
+            access.check_volume_again();
+        })?;
     }
     if device.is_revoked {
         return Ok(());
@@ -174,7 +174,7 @@ fn enrol<S: State>(
         return Err(Refusal::Denied(why).into());
     }
     let is_named =
-        matches!(key.scope, EnrolmentScope::Machine(_)) && turn.has_level(FeatureLevel::VERSION_0_2)?;
+        matches!(key.scope, EnrolmentScope::Machine(_)) && !legacy::NO_ASSIGNMENTS.holds(turn.state)?;
     for replaced in namesakes {
         if is_named && replaced.public_key != *public_key {
             replace_computer(turn, &replaced)?;
@@ -219,7 +219,7 @@ fn denial<S: State>(
         is_taken |= other.is_revoked || other.has_access(turn.state)?;
     }
     let mut advice = format!("it needs an enrolment key that was made with --machine {machine}");
-    if turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if !legacy::SHORT_ENROLMENT_ADVICE.holds(turn.state)? {
         advice = format!(
             "if this is that computer, reinstalled, {advice}; if it is another computer, give it a name of its own, \
              because such a key would revoke the first one"
@@ -241,8 +241,8 @@ fn namesakes<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<Vec<De
     let is_same_row =
         |device: &DeviceRecord| DeviceRecord::row_key(&device.machine) == DeviceRecord::row_key(machine);
     // Enrolled devices must not push an imported namesake out of the machines that a name is looked up in.
-    let has_assignments = turn.has_level(FeatureLevel::VERSION_0_2)?;
-    let most = if has_assignments { CALLED_MAX / 2 } else { CALLED_MAX };
+    let is_by_host_only = legacy::NAMESAKES_BY_HOST_ONLY.holds(turn.state)?;
+    let most = if is_by_host_only { CALLED_MAX } else { CALLED_MAX / 2 };
     if devices.len() >= most && !devices.iter().any(is_same_row) {
         return Err(Refusal::Conflict(format!(
             "{most} devices have the host name of {machine}, which is the most"
@@ -261,7 +261,7 @@ fn namesakes<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<Vec<De
             namesakes.push(device);
         }
     }
-    if has_assignments {
+    if !is_by_host_only {
         let by_serial =
             devices_of(turn.state, &meant)?.into_iter().filter(|device| !namesakes.contains(device));
         namesakes.extend(by_serial.collect::<Vec<_>>());

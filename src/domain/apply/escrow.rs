@@ -11,13 +11,15 @@
 //! A key that a device is about to use is stored as pending, beside the key in use. An escrow of a stored key
 //! never changes its state. Only the device's confirmation does (`rotation.rs`).
 
+mod earlier;
+
 use super::access::AccessEdit;
 use super::{Halt, Turn, denials, disputes, imports, life, machine, requests, room, rotation};
 use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::domain::digest::Canonical;
-use crate::domain::features::FeatureLevel;
 use crate::domain::filing::RowNotes;
 use crate::domain::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::{self, domain_by, speaks_for};
 use crate::domain::policy::Operation;
@@ -81,21 +83,11 @@ impl<'a> Offer<'a> {
 
 /// Stores a key.
 pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Reply, Halt> {
-    let knows_machines = turn.has_level(FeatureLevel::MACHINES)?;
-    let domain = if knows_machines { domain_by(turn.by(), offer.domain).to_owned() } else { String::new() };
-    let offer = &Offer { domain: &domain, ..*offer };
-    let escrow = offer.escrow;
-    if !speaks_for(turn.state, turn.by(), Operation::Escrow, &escrow.machine)? {
-        let why = format!("{} may not escrow keys of machine {}", turn.by(), escrow.machine);
-        return Err(Refusal::Denied(why).into());
+    if legacy::NO_DISPUTES.holds(turn.state)? {
+        return earlier::apply(turn, offer);
     }
-    check_size("secret", &escrow.sealed)?;
-    if let Some(package) = &escrow.sealed_package {
-        check_size("package", package)?;
-    }
-    if !turn.has_level(FeatureLevel::VERSION_0_2)? {
-        return store(turn, offer);
-    }
+    check(turn, offer.escrow)?;
+    let offer = &Offer { domain: domain_by(turn.by(), offer.domain), ..*offer };
     let reply = match disputes::prepare(turn, offer)? {
         Some(reply) => reply,
         None => store(turn, offer)?,
@@ -106,55 +98,50 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Resu
     Ok(reply)
 }
 
+/// Checks the caller's right to the machine, and the sizes.
+fn check<S: State>(turn: &Turn<'_, S>, escrow: &Escrow) -> Result<(), Halt> {
+    if !speaks_for(turn.state, turn.by(), Operation::Escrow, &escrow.machine)? {
+        let why = format!("{} may not escrow keys of machine {}", turn.by(), escrow.machine);
+        return Err(Refusal::Denied(why).into());
+    }
+    check_size("secret", &escrow.sealed)?;
+    if let Some(package) = &escrow.sealed_package {
+        check_size("package", package)?;
+    }
+    Ok(())
+}
+
 fn store<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Reply, Halt> {
-    let (Offer { escrow, state, .. }, knows_machines) = (*offer, turn.has_level(FeatureLevel::MACHINES)?);
-    let stored: Option<KeyRecord> = turn.state.row(&escrow.key_id.row_key())?;
-    // A derived id may have been replaced by the key's own.
-    let is_replaced =
-        |stored: &KeyRecord| knows_machines && !escrow.key_id_given && stored.state == KeyState::Retired;
-    if let Some(stored) = stored.as_ref().filter(|stored| !is_replaced(stored)) {
-        if differences(stored, escrow, false).is_empty() {
-            return Ok(already_escrowed(turn, stored, offer)?);
-        }
-        if turn.has_level(FeatureLevel::NAMES)?
-            && differences(stored, escrow, true).is_empty()
-            && let Some(reply) = adopt(turn, stored, offer)?
-        {
-            return Ok(reply);
-        }
+    let Offer { escrow, state, .. } = *offer;
+    let stored = lookup::key(turn.state, escrow.key_id)?;
+    if let Some(stored) = stored.as_ref().filter(|stored| !is_replaced(stored, escrow))
+        && let Some(reply) = adopt(turn, stored, offer)?
+    {
+        return Ok(reply);
     }
     let machine: Option<MachineRecord> = turn.state.row(&escrow.machine.row_key())?;
     if let Some(reply) = sealed_for_another_name(turn, offer, machine.is_some())? {
         return Ok(reply);
     }
-    // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at the index.
-    let mut keys: Vec<MachineKey> = match machine {
-        Some(_) => turn.state.rows(&MachineKey::prefix(&escrow.machine), None, KEYS_PER_MACHINE_MAX)?,
-        None => Vec::new(),
-    };
+    let mut keys = listed_keys(turn, machine.as_ref())?;
     if !escrow.key_id_given
         && let Some(same) = same_key(turn, &keys, escrow)?
     {
         return Ok(already_escrowed(turn, &same, offer)?);
     }
     if let Some(stored) = stored {
-        if is_replaced(&stored)
-            && differences(&stored, escrow, true).is_empty()
+        if is_replaced(&stored, escrow)
             && let Some(reply) = adopt(turn, &stored, offer)?
         {
             return Ok(reply);
         }
-        if is_moved(turn, &stored, escrow)? {
-            return Ok(already_escrowed(turn, &stored, offer)?);
-        }
-        if Mutation::AcknowledgeConflict.is_active() {
+        if is_moved(turn, &stored, escrow)? || Mutation::AcknowledgeConflict.is_active() {
             return Ok(already_escrowed(turn, &stored, offer)?);
         }
         return conflict(turn, &stored, offer);
     }
     if !room::make(turn, &mut keys)? {
-        let why = format!("machine {} has {KEYS_PER_MACHINE_MAX} keys, which is the most", escrow.machine);
-        return Err(Refusal::Conflict(why).into());
+        return Err(machine_is_full(&escrow.machine).into());
     }
     if let Some(reply) = sealed_with_old_key(turn, escrow)? {
         return Ok(reply);
@@ -163,12 +150,31 @@ fn store<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Reply, H
     if state == KeyState::Pending {
         rotation::displace(turn, &keys, escrow, edit.as_ref())?;
     }
-    let keys_left = (!knows_machines).then_some(KEYS_PER_MACHINE_MAX - keys.len() - 1);
     let key = keep(turn, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
         retire_derived_ids(turn, &keys, &key)?;
     }
-    Ok(Reply::Escrowed(Escrowed { keys_left, ..escrowed(&key, false) }))
+    Ok(Reply::Escrowed(escrowed(&key, false)))
+}
+
+/// Whether `escrow` derives the id of `stored`, which may have been replaced by the key's own id.
+fn is_replaced(stored: &KeyRecord, escrow: &Escrow) -> bool {
+    !escrow.key_id_given && stored.state == KeyState::Retired
+}
+
+/// The keys of a machine that an escrow looks at.
+fn listed_keys<S: State>(
+    turn: &Turn<'_, S>,
+    machine: Option<&MachineRecord>,
+) -> Result<Vec<MachineKey>, StateError> {
+    // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at the index.
+    let Some(machine) = machine else { return Ok(Vec::new()) };
+    turn.state.rows(&MachineKey::prefix(&machine.id), None, KEYS_PER_MACHINE_MAX)
+}
+
+/// The refusal of a key for which its machine has no free place.
+pub(super) fn machine_is_full(machine: &MachineId) -> Refusal {
+    Refusal::Conflict(format!("machine {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the most"))
 }
 
 /// Stores a key whose id is free, whatever other keys there are. `None` if its machine has no room.
@@ -217,23 +223,26 @@ pub(super) fn sealed_for_another_name<S: State>(
 /// Whether the key has already moved to another machine: two machines are being joined, and their keys move
 /// in several steps.
 fn is_moved<S: State>(turn: &Turn<'_, S>, stored: &KeyRecord, escrow: &Escrow) -> Result<bool, StateError> {
-    if stored.machine == escrow.machine || !turn.has_level(FeatureLevel::SPOKEN_NAMES)? {
+    if stored.machine == escrow.machine {
         return Ok(false);
     }
     let moved = Escrow { machine: stored.machine.clone(), ..escrow.clone() };
-    Ok(differences(stored, &moved, true).is_empty()
+    Ok(differences(stored, &moved).is_empty()
         && names::duplicate_of(turn.state, &escrow.machine)?.as_ref() == Some(&stored.machine))
 }
 
 /// Takes over what the escrow of a stored key adds: the device's own name for a volume that a directory had
-/// named, or a key package. `None` if the package would be lost, since it is sealed for another name of the
-/// volume.
+/// named, or a key package. `None` if the escrow contradicts the key, or if the package would be lost, since it is
+/// sealed for another name of the volume.
 fn adopt<S: State>(
     turn: &mut Turn<'_, S>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Option<Reply>, Halt> {
     let escrow = offer.escrow;
+    if !differences(stored, escrow).is_empty() {
+        return Ok(None);
+    }
     let names_better = stored.volume.is_of_directory() && !escrow.volume.is_of_directory();
     let brings_package = stored.sealed_package.is_none() && escrow.sealed_package.is_some();
     let loses_package = stored.sealed_package.is_some() && escrow.sealed_package.is_none();
@@ -266,7 +275,7 @@ fn retire_derived_ids<S: State>(
 ) -> Result<(), StateError> {
     let is_same = |row: &&MachineKey| row.fingerprint == key.fingerprint && row.key_id.is_derived();
     let same: Vec<&MachineKey> = keys.iter().filter(is_same).collect();
-    if same.is_empty() || key.kind != SecretKind::BitlockerPassword || !turn.has_level(FeatureLevel::NAMES)? {
+    if same.is_empty() || key.kind != SecretKind::BitlockerPassword {
         return Ok(());
     }
     for row in same {
@@ -296,10 +305,6 @@ pub(super) fn sealed_with_old_key<S: State>(
         [Some(&escrow.sealed), escrow.sealed_package.as_ref()].map(|sealed| sealed.map(|s| s.key_version));
     let mut versions = versions.into_iter().flatten();
     if versions.clone().all(|version| version == current) {
-        return Ok(None);
-    }
-    // Releases of the first level store it, and every replica must do the same.
-    if !turn.has_level(FeatureLevel::DEPARTURES)? {
         return Ok(None);
     }
     if versions.any(|version| version > current) {
@@ -431,39 +436,38 @@ fn conflict<S: State>(turn: &mut Turn<'_, S>, stored: &KeyRecord, offer: &Offer<
     if let Some(reply) = requests::answered(turn)? {
         return Ok(reply);
     }
-    let escrow = offer.escrow;
-    let differing = differences(stored, escrow, turn.has_level(FeatureLevel::NAMES)?).join(", ");
-    let differing = if differing.is_empty() { "volume".to_owned() } else { differing };
-    let refusal = if turn.has_level(FeatureLevel::VERSION_0_2)? {
-        if let Some(reply) = sealed_with_old_key(turn, escrow)? {
-            return Ok(reply);
-        }
-        disputes::refuse(turn, offer, stored, &differing)?
-    } else {
-        Refusal::Conflict(format!(
-            "key {} is already kept with another {differing}; nothing was changed",
-            stored.id
-        ))
-    };
-    let event = AuditEvent::EscrowConflict { key_id: stored.id, machine: escrow.machine.clone() };
-    if !turn.has_level(FeatureLevel::DESK)? {
-        turn.audit(event);
-    } else if !denials::record(turn, event)? {
+    if let Some(reply) = sealed_with_old_key(turn, offer.escrow)? {
+        return Ok(reply);
+    }
+    let refusal = disputes::refuse(turn, offer, stored, &in_words(&differences(stored, offer.escrow)))?;
+    record_conflict(turn, offer.escrow, refusal)
+}
+
+fn record_conflict<S: State>(
+    turn: &mut Turn<'_, S>,
+    escrow: &Escrow,
+    refusal: Refusal,
+) -> Result<Reply, Halt> {
+    let event = AuditEvent::EscrowConflict { key_id: escrow.key_id, machine: escrow.machine.clone() };
+    if !denials::record(turn, event)? {
         return Err(refusal.into());
     }
     requests::remember(turn, Reply::Refused(refusal))
 }
 
-/// The fields in which an escrow contradicts a stored key. From [`FeatureLevel::NAMES`] on the same secret
-/// under the same id is the same key whatever its volume is called, and a package may come later.
-fn differences(stored: &KeyRecord, escrow: &Escrow, knows_names: bool) -> Vec<&'static str> {
-    let package_came_later = knows_names && stored.sealed_package.is_none();
+/// The differing `fields`, for a refusal. If there are none, a package came for another name of the volume.
+fn in_words(fields: &[&str]) -> String {
+    if fields.is_empty() { "volume".to_owned() } else { fields.join(", ") }
+}
+
+/// The fields in which an escrow contradicts a stored key. The same secret under the same id is the same key whatever
+/// its volume is called, and a package may come later.
+fn differences(stored: &KeyRecord, escrow: &Escrow) -> Vec<&'static str> {
     let fields = [
         ("machine", stored.machine == escrow.machine),
-        ("volume", knows_names || stored.volume == escrow.volume),
         ("kind", stored.kind == escrow.kind),
         ("secret", stored.fingerprint == escrow.fingerprint),
-        ("package", package_came_later || has_package(stored, escrow)),
+        ("package", stored.sealed_package.is_none() || has_package(stored, escrow)),
     ];
     fields.into_iter().filter(|(_, same)| !same).map(|(field, _)| field).collect()
 }
@@ -493,12 +497,8 @@ fn same_key<S: State>(
     keys: &[MachineKey],
     escrow: &Escrow,
 ) -> Result<Option<KeyRecord>, StateError> {
-    let knows_names = turn.has_level(FeatureLevel::NAMES)?;
-    let is_of_volume = |volume: &VolumeId| {
-        *volume == escrow.volume
-            || (knows_names && (volume.is_same(&escrow.volume) || volume.is_of_directory()))
-    };
-    let rank = |key: &KeyRecord| (knows_names && key.state == KeyState::Retired, key.position);
+    let is_of_volume = |volume: &VolumeId| volume.is_same(&escrow.volume) || volume.is_of_directory();
+    let rank = |key: &KeyRecord| (key.state == KeyState::Retired, key.position);
     let mut first: Option<KeyRecord> = None;
     for row in keys.iter().filter(|row| row.fingerprint == escrow.fingerprint) {
         let key: KeyRecord = turn.state.required(&row.key_id.row_key())?;

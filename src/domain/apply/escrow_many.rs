@@ -9,9 +9,9 @@ use super::{Halt, Turn, check_count, imports};
 use crate::domain::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply,
 };
-use crate::domain::features::FeatureLevel;
 use crate::domain::filing::{RowNotes, SealingRequest};
 use crate::domain::ids::{Invalid, RequestId};
+use crate::domain::legacy;
 use crate::domain::policy::Operation;
 use crate::domain::records::KeyState;
 use crate::domain::state::{State, StateError};
@@ -25,8 +25,7 @@ pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, escrows: &[BatchedEscrow]) -> Result<Reply, Halt> {
     check(turn, escrows.iter().map(|one| &one.escrow))?;
     imports::begin(turn)?;
-    // Older releases count an import as a contact of the device.
-    let import = turn.has_level(FeatureLevel::NAMES)?.then_some(turn.command.request);
+    let import = (!legacy::IMPORT_IS_CONTACT.holds(turn.state)?).then_some(turn.command.request);
     let answers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
         apply_one(turn, *request, &Offer { import, ..Offer::direct(escrow, KeyState::Active) })
     });

@@ -5,9 +5,9 @@ use super::escrow::Offer;
 use super::refile::{self, Verdict};
 use super::{Halt, Turn, copies, disputes, life};
 use crate::domain::access::imports::ImportStatement;
-use crate::domain::features::FeatureLevel;
 use crate::domain::filing::{KeyPlace, RowNotes};
 use crate::domain::ids::{KeyId, MachineId, Timestamp, UserName};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::records::{AuditEvent, KeyOrigin, KeyRecord};
 use crate::domain::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
@@ -17,7 +17,7 @@ use crate::domain::state::{State, StateError};
 /// counts as new.
 pub(super) fn begin<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
     let id = turn.command.request;
-    if !turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if legacy::NO_IMPORT_LOG.holds(turn.state)? {
         return Ok(());
     }
     turn.import = Some(id);

@@ -3,9 +3,9 @@
 use super::Turn;
 use crate::domain::access::MachineAccess;
 use crate::domain::compliance::{ComplianceRecord, LastContact, LastReport};
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{MachineId, Timestamp, UserName};
 use crate::domain::inventory::InventoryRecord;
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
@@ -25,14 +25,14 @@ pub(super) fn known_or_new<S: State>(
         return Ok(known);
     }
     // A name without a domain goes to no new machine while another has it.
-    if !id.parts().1.is_empty() && turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if !id.parts().1.is_empty() && !legacy::NEWCOMER_TAKES_NAME.holds(turn.state)? {
         let earlier_namesakes = machines_of_host(turn.state, id.parts().0)?.len();
         if earlier_namesakes > 0 {
             turn.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
         }
     }
     if let Some(name) = id.name()
-        && turn.has_level(FeatureLevel::MACHINES)?
+        && !legacy::EXACT_MACHINE_NAMES.holds(turn.state)?
     {
         turn.state.put_new(&name);
     }
@@ -46,7 +46,7 @@ pub(super) fn addressed<S: State>(
     name: &MachineId,
     domain: &str,
 ) -> Result<MachineId, StateError> {
-    if !turn.has_level(FeatureLevel::MACHINES)?
+    if legacy::EXACT_MACHINE_NAMES.holds(turn.state)?
         || (domain.is_empty() && lookup::machine(turn.state, name)?.is_some())
     {
         return Ok(name.clone());
@@ -66,7 +66,7 @@ pub(super) fn note_reported_name<S: State>(
     before: &str,
     after: &str,
 ) -> Result<(), StateError> {
-    if before == after || !turn.has_level(FeatureLevel::MACHINES)? {
+    if before == after || legacy::EXACT_MACHINE_NAMES.holds(turn.state)? {
         return Ok(());
     }
     let names = reported_names(turn.state, machine)?;

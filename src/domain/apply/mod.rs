@@ -10,7 +10,7 @@
 //! second record.
 //!
 //! Replicas of two releases run side by side. A release that changes what a command does, or the text of a
-//! refusal that is stored, needs a new [feature level](super::features).
+//! refusal that is stored, needs a new [feature level](super::features). The old rule then goes into `legacy.rs`.
 
 mod access;
 mod approval;
@@ -55,10 +55,8 @@ use super::access::changes::AccessAction;
 use super::audit::ChainHead;
 use super::command::{Action, Command, Refusal, Reply};
 use super::credential::SUBJECT_MAX_BYTES;
-use super::features::FeatureLevel;
 use super::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
 use super::ids::{Identity, Invalid, RequestId, Timestamp};
-use super::lookup;
 use super::policy::{Operation, allows};
 use super::records::{AuditEvent, AuditRecord, ClusterRecord, KeyState, LogPosition, Source};
 use super::rows::{Heads, ONLY_ROW};
@@ -239,11 +237,6 @@ impl<'a, S: State> Turn<'a, S> {
 
     fn by(&self) -> &'a Identity {
         &self.command.by
-    }
-
-    /// Whether the feature level of the cluster is `level` or above.
-    fn has_level(&self, level: FeatureLevel) -> Result<bool, StateError> {
-        Ok(lookup::feature_level(self.state)? >= level)
     }
 
     /// Refuses a role that may not do `operation`. The refusal reads "role agent", and then `verdict`.

@@ -9,8 +9,8 @@
 
 use super::{Halt, Turn, requests};
 use crate::domain::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, NodeId};
+use crate::domain::legacy;
 use crate::domain::lineage::{Fork, Lineage};
 use crate::domain::lookup;
 use crate::domain::policy::Operation;
@@ -113,7 +113,7 @@ pub(super) fn recover<S: State>(turn: &mut Turn<'_, S>, recover: &RecoverCluster
     }
     check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
     let lost = members_without(turn, *survivor)?;
-    if turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if !legacy::NO_LINEAGE.holds(turn.state)? {
         let fork = Fork { cluster: stored.id, index: turn.position.index, at: turn.at };
         Lineage::extend(turn.state, fork, turn.command.request)?;
     }

@@ -8,10 +8,9 @@
 use super::{Halt, Turn, approval, copies, denials, requests, rotation};
 use crate::domain::command::{Refusal, Reply, Reveal, Revealed};
 use crate::domain::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
+use crate::domain::legacy;
 use crate::domain::lookup;
-use crate::domain::policy::document::Policy;
 use crate::domain::policy::{Operation, allows};
 use crate::domain::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
 use crate::domain::state::{State, StateError};
@@ -21,10 +20,7 @@ pub const REASON_MAX_BYTES: usize = 1_000;
 
 pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result<Reply, Halt> {
     let reason = check_reason(&reveal.reason)?;
-    // Releases below this level know neither policies nor tallies.
-    let level = lookup::feature_level(turn.state)?;
-    let desk = level >= FeatureLevel::DESK;
-    let policy = if desk { lookup::policy(turn.state)? } else { Policy::default() };
+    let (level, policy) = (lookup::feature_level(turn.state)?, lookup::policy(turn.state)?);
     let asked = RevealRequest {
         by: turn.by(),
         key_id: reveal.key_id,
@@ -32,7 +28,7 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result
         reason,
         at: turn.at,
     };
-    let answered = repeatable(turn, &asked, level)?;
+    let answered = repeatable(turn, &asked)?;
     // A node without a quorum denied the same request. It is decided anew, and leaves no second denial.
     let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
     if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
@@ -42,9 +38,7 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result
     if allows(turn.by().role, Operation::Recover) {
         policy.reasons.admit(reason)?;
     }
-    if desk {
-        denials::admit(turn)?;
-    }
+    denials::admit(turn)?;
     let grounds = RevealGrounds {
         policy: &policy,
         person: lookup::reveals(turn.state, Some(turn.by().person()))?,
@@ -55,17 +49,13 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result
     let deny = |machine, refusal: Refusal, turn: &mut Turn<'_, S>| -> Result<Reply, StateError> {
         if !denial_is_on_record {
             record(turn, reveal, reason, machine, Some(refusal.to_string()));
-            if desk {
-                denials::count(turn)?;
-            }
+            denials::count(turn)?;
         }
         Ok(Reply::Refused(refusal))
     };
     let reply = match disclosure::decide(turn.state, &grounds, &asked)? {
         Disclosure::Granted(granted) => {
-            if desk {
-                count(turn, turn.by(), turn.at)?;
-            }
+            count(turn, turn.by(), turn.at)?;
             return grant(turn, reveal, reason, *granted);
         }
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
@@ -90,15 +80,11 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result
 }
 
 /// The remembered answer to this request, unless it is a reveal that may not be repeated any more.
-fn repeatable<S: State>(
-    turn: &Turn<'_, S>,
-    asked: &RevealRequest<'_>,
-    level: FeatureLevel,
-) -> Result<Option<Reply>, Halt> {
+fn repeatable<S: State>(turn: &Turn<'_, S>, asked: &RevealRequest<'_>) -> Result<Option<Reply>, Halt> {
     let (shown, limit) = match requests::answered(turn)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
         // From before the upgrade.
-        Some(Reply::Revealed(shown)) if level >= FeatureLevel::VERSION_0_2 => {
+        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(turn.state)? => {
             let policy = lookup::policy_record(turn.state)?.filter(|policy| policy.set_at <= shown.at);
             let policy_version = policy.map_or(0, |policy| policy.version);
             (shown.clone(), RepeatLimit { shown_at: shown.at, approved_until: None, policy_version })
@@ -114,8 +100,10 @@ pub(super) fn to_remember<S: State>(
     shown: Revealed,
     limit: RepeatLimit,
 ) -> Result<Reply, StateError> {
-    let has_limits = turn.has_level(FeatureLevel::VERSION_0_2)?;
-    Ok(if has_limits { Reply::Repeatable(shown, limit) } else { Reply::Revealed(shown) })
+    if legacy::UNLIMITED_REPEATS.holds(turn.state)? {
+        return Ok(Reply::Revealed(shown));
+    }
+    Ok(Reply::Repeatable(shown, limit))
 }
 
 /// Records that the key is shown, and what follows from it.
@@ -149,6 +137,9 @@ pub(super) fn count<S: State>(
     by: &Identity,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
+    if legacy::NO_TALLIES.holds(turn.state)? {
+        return Ok(());
+    }
     for person in [Some(by.person()), None] {
         let mut tally = lookup::reveals(turn.state, person)?;
         tally.slots.count_late(shown_at, turn.at);

@@ -1,4 +1,4 @@
-//! Migration of machines that releases below [`FeatureLevel::MACHINES`] stored.
+//! Migration of machines that releases below feature level 7 stored.
 //!
 //! Those releases knew a machine by its id alone. A machine with two names was stored as two, and none has
 //! rows for its other names. The leader goes over all machines once, works out the
@@ -13,9 +13,9 @@ use super::{Halt, Turn, compliance, labels, machine, reseal, room};
 use crate::domain::access::MachineAccess;
 use crate::domain::command::{Reply, ResealedKey, ReviewedMachine};
 use crate::domain::compliance::Exemption;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, MachineId};
 use crate::domain::inventory::InventoryRecord;
+use crate::domain::legacy;
 use crate::domain::lookup::{self, FIND_ROWS_MAX};
 use crate::domain::names::{self, MachineName};
 use crate::domain::policy::Operation;
@@ -137,7 +137,7 @@ pub(super) fn join_rest<S: State>(
         turn.state.delete::<MachineName>(&name.key());
     }
     let mut machine: MachineRecord = turn.state.required(&into.row_key())?;
-    let has_assignments = turn.has_level(FeatureLevel::VERSION_0_2)?;
+    let has_assignments = !legacy::NO_ASSIGNMENTS.holds(turn.state)?;
     let mut edit = has_assignments.then(|| AccessEdit::without_caller(turn, &machine)).transpose()?;
     if let Some(edit) = &mut edit {
         let theirs = MachineAccess::read(turn.state, &from, turn.at)?;

@@ -10,8 +10,8 @@
 //! A device that stores new keys without end is stopped all the same, by a limit per day.
 
 use super::Turn;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{KeyId, MachineId, Timestamp};
+use crate::domain::legacy;
 use crate::domain::records::KEYS_PER_MACHINE_MAX;
 use crate::domain::rotation::{MachineKeyState, key_of};
 use crate::domain::rows::{MachineKey, OlderKey};
@@ -30,7 +30,7 @@ pub(super) fn make<S: State>(turn: &mut Turn<'_, S>, keys: &mut Vec<MachineKey>)
     let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
         return Ok(has_room(keys));
     };
-    if !turn.has_level(FeatureLevel::MACHINES)? {
+    if legacy::FIXED_NUMBER_OF_KEYS.holds(turn.state)? {
         return Ok(has_room(keys));
     }
     let id = first.machine.clone();

@@ -5,8 +5,8 @@ use super::access::AccessEdit;
 use super::{Halt, Turn, machine, requests};
 use crate::domain::command::{ConfirmKey, Escrow, KeyConfirmed, Refusal, Reply};
 use crate::domain::compliance::VolumeReport;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{KeyId, Timestamp, VolumeId};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::speaks_for;
 use crate::domain::policy::Operation;
@@ -115,9 +115,9 @@ pub(super) fn displace<S: State>(
     edit: Option<&AccessEdit>,
 ) -> Result<(), StateError> {
     let mut pending = Vec::new();
-    let knows_names = turn.has_level(FeatureLevel::NAMES)?;
+    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(turn.state)?;
     let is_of_volume =
-        |volume: &VolumeId| *volume == escrow.volume || (knows_names && volume.is_same(&escrow.volume));
+        |volume: &VolumeId| if is_exact { *volume == escrow.volume } else { volume.is_same(&escrow.volume) };
     for row in keys {
         let key: KeyRecord = turn.state.required(&row.key_id.row_key())?;
         if key.state == KeyState::Pending
@@ -138,14 +138,13 @@ pub(super) fn displace<S: State>(
     Ok(())
 }
 
-/// Stores when `key` was first revealed, once the feature level has room for that. For keys revealed before,
-/// the machine has the time.
+/// Stores when `key` was first revealed.
 pub(super) fn note_disclosure<S: State>(
     turn: &mut Turn<'_, S>,
     key: &KeyRecord,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if key.state == KeyState::Disclosed || !turn.has_level(FeatureLevel::DESK)? {
+    if key.state == KeyState::Disclosed || legacy::NO_REVEAL_TIME_OF_KEYS.holds(turn.state)? {
         return Ok(());
     }
     let history = lookup::history(turn.state, key.id)?;
@@ -175,17 +174,15 @@ fn bring_into_use<S: State>(turn: &mut Turn<'_, S>, confirmed: &mut MachineKeySt
     }
 }
 
-/// The volumes in the last report of the device. Empty below [`FeatureLevel::NAMES`], where they are not
-/// looked at.
+/// The volumes in the last report of the device.
 fn reported_volumes<S: State>(
     turn: &Turn<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Vec<VolumeReport>, StateError> {
-    let report = if turn.has_level(FeatureLevel::NAMES)? {
-        lookup::compliance(turn.state, &machine.id)?
-    } else {
-        None
-    };
+    if legacy::ROTATION_IGNORES_REPORTS.holds(turn.state)? {
+        return Ok(Vec::new());
+    }
+    let report = lookup::compliance(turn.state, &machine.id)?;
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
 
@@ -241,7 +238,7 @@ fn retire_older<S: State>(
     volume: &VolumeId,
     may_go: impl Fn(&KeyRecord) -> bool,
 ) -> Result<Vec<KeyId>, StateError> {
-    let knows_names = turn.has_level(FeatureLevel::NAMES)?;
+    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(turn.state)?;
     let known = keys_of(turn.state, machine)?;
     let older = || known.iter().filter(|other| confirmed.follows(other));
     let has_named = older().any(|other| other.key.volume.is_same(volume));
@@ -252,11 +249,11 @@ fn retire_older<S: State>(
     };
     let is_replaced = |other: &&MachineKeyState| {
         let key = &other.key;
-        let is_of_volume = key.volume == *volume
-            || (knows_names
-                && (key.volume.is_same(volume)
-                    || (key.volume.is_of_directory()
-                        && (other.owes_since(machine).is_some() || is_only_one(key)))));
+        if is_exact {
+            return key.volume == *volume && may_go(key);
+        }
+        let is_of_volume = key.volume.is_same(volume)
+            || (key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one(key)));
         is_of_volume && may_go(key)
     };
     let replaced: Vec<MachineKeyState> = older().filter(is_replaced).cloned().collect();

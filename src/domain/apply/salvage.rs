@@ -15,10 +15,10 @@ use super::access::AccessEdit;
 use super::{Halt, Turn, check_count, copies, escrow, machine, room, rotation};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::assignments::Assignment;
-use crate::domain::command::{Refusal, Reply, SalvageOutcome, SalvagedKey};
+use crate::domain::command::{Reply, SalvageOutcome, SalvagedKey};
 use crate::domain::digest::Canonical;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use crate::domain::legacy;
 use crate::domain::lookup;
 use crate::domain::names::domain_by;
 use crate::domain::policy::Operation;
@@ -172,8 +172,7 @@ fn keep<S: State>(turn: &mut Turn<'_, S>, salvaged: &SalvagedKey) -> Result<Salv
     let mut keys: Vec<MachineKey> =
         turn.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
     if !room::make(turn, &mut keys)? {
-        let why = format!("machine {} has {KEYS_PER_MACHINE_MAX} keys, which is the most", key.machine);
-        return Err(Refusal::Conflict(why).into());
+        return Err(escrow::machine_is_full(&key.machine).into());
     }
     // Clocks differ, and no stored key may be from the future.
     let escrowed_at = key.escrowed_at.min(turn.at);
@@ -184,7 +183,7 @@ fn keep<S: State>(turn: &mut Turn<'_, S>, salvaged: &SalvagedKey) -> Result<Salv
         turn.state.put(&KeyHistory { key_id, ..history.clone() });
     }
     keep_machine(turn, key, seen)?;
-    if turn.has_level(FeatureLevel::VERSION_0_2)? {
+    if !legacy::NO_INDEX_OF_SECRETS.holds(turn.state)? {
         copies::note(turn, key_id, fingerprint)?;
         if let Some(id) = *instead_of {
             copies::replace(turn, &KeyRecord { id, ..key.clone() }, None)?;

@@ -3,8 +3,8 @@
 
 use super::Query;
 use crate::domain::access::MachineAccess;
-use crate::domain::features::FeatureLevel;
 use crate::domain::ids::{Timestamp, UserName};
+use crate::domain::legacy;
 use crate::domain::people::UserNames;
 use crate::domain::records::MachineRecord;
 use crate::domain::rotation::MachineKeyState;
@@ -30,8 +30,7 @@ impl UserFilter {
         let (asked, own) = (names(&query.user).transpose()?, names(&query.seen_by).transpose()?);
         let names_another =
             own.as_ref().zip(query.user.as_ref()).is_some_and(|(own, user)| !own.contains(user));
-        let has_assignments =
-            (asked.is_some() || own.is_some()) && super::feature_level(rows)? >= FeatureLevel::VERSION_0_2;
+        let has_assignments = (asked.is_some() || own.is_some()) && !legacy::NO_ASSIGNMENTS.holds(rows)?;
         Ok(Self { asked, own, names_another, at: has_assignments.then_some(at), access: None })
     }
 
