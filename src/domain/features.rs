@@ -42,7 +42,7 @@ impl FeatureLevel {
     pub const SALVAGE: Self = Self(5);
     /// Volumes and users are compared under all their names.
     pub const NAMES: Self = Self(6);
-    /// Machines are known under all their names, there is always room for the next key of a machine, and
+    /// Machines are known under all their names, there is always a place for the next key of a machine, and
     /// imported keys have a time of making.
     pub const MACHINES: Self = Self(7);
     /// Machines are found by names with spaces. In the policy, a pattern such as `PC-1.*` no longer matches a

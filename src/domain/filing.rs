@@ -134,7 +134,7 @@ impl Action {
 impl SealingRequest {
     /// About how much its answer adds to a command.
     pub fn bytes(&self) -> usize {
-        /// Room for the ids, the names and the digest.
+        /// Space for the ids, the names and the digest.
         const FIELDS_BYTES: usize = 320;
         FIELDS_BYTES + sealed_bytes(&self.key.sealed, &self.key.sealed_package)
     }

@@ -1,4 +1,4 @@
-//! Reads from the state, at whatever index it is given: single rows for the rooms above, and the
+//! Reads from the state, at whatever index it is given: single rows for the modules above, and the
 //! [search](mod@find) for keys. Nothing here shows a secret: key records hold it sealed.
 
 pub mod find;

@@ -130,7 +130,7 @@ impl UnappliedKey {
     }
 }
 
-/// The state of a key that is in doubt. A withdrawn key stays withdrawn.
+/// The state of an uncertain key. A withdrawn key stays withdrawn.
 pub fn disputed(state: KeyState) -> KeyState {
     if state.is_aside() { state } else { KeyState::Disputed }
 }

@@ -18,7 +18,7 @@ use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::{Rows, StateError};
 use crate::mutation::Mutation;
 
-/// Most devices of a machine. The one that has not called for longest makes room, and can prove its keys again.
+/// Most devices of a machine. The one that has not called for longest loses its slot, and can prove its keys again.
 pub const DEVICES_MAX: usize = 16;
 /// Most keys that are remembered of one device; the oldest is forgotten first.
 pub const PROVED_KEYS_MAX: usize = 256;

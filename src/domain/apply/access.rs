@@ -2,7 +2,7 @@
 //!
 //! The users in the machine's own record are a copy of the current assignments, for lists and for the search by user.
 
-use super::{Turn, copies};
+use super::{ApplyContext, copies};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::assignments::EndCause;
 use crate::domain::access::labels::NAMES_MAX;
@@ -30,53 +30,56 @@ pub(super) struct AccessEdit {
 impl AccessEdit {
     /// For the machine `id`, whose record is `known` unless it is new. `None` below the feature level of assignments.
     pub fn begin<S: State>(
-        turn: &Turn<'_, S>,
+        context: &ApplyContext<'_, S>,
         id: &MachineId,
         known: Option<&MachineRecord>,
     ) -> Result<Option<Self>, StateError> {
-        if legacy::NO_ASSIGNMENTS.holds(turn.state)? {
+        if legacy::NO_ASSIGNMENTS.holds(context.state)? {
             return Ok(None);
         }
-        Self::of(turn, id, known).map(Some)
+        Self::of(context, id, known).map(Some)
     }
 
     /// As [`AccessEdit::begin`], in a command that only exists at that level.
     pub fn of<S: State>(
-        turn: &Turn<'_, S>,
+        context: &ApplyContext<'_, S>,
         id: &MachineId,
         known: Option<&MachineRecord>,
     ) -> Result<Self, StateError> {
         let (stored, mut access) = match known {
             Some(machine) => {
-                let stored = lookup::access(turn.state, id)?;
-                (stored.clone(), MachineAccess::from_stored(turn.state, stored, machine, turn.at)?)
+                let stored = lookup::access(context.state, id)?;
+                (stored.clone(), MachineAccess::from_stored(context.state, stored, machine, context.at)?)
             }
             None => (None, MachineAccess::none(id.clone())),
         };
-        let device = turn.command.source.device();
+        let device = context.command.source.device();
         if let Some(device) = device.filter(|device| !access.hear_again(*device)) {
-            let keys = known.map(|machine| keys_of(turn.state, machine)).transpose()?.unwrap_or_default();
-            access.meet(turn.state, (device, turn.by()), &keys, turn.at)?;
+            let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
+            access.meet(context.state, (device, context.by()), &keys, context.at)?;
         }
         Ok(Self { access, device, stored })
     }
 
     /// For a machine that the caller does not speak for: a device that calls is not noted there.
-    pub fn without_caller<S: State>(turn: &Turn<'_, S>, machine: &MachineRecord) -> Result<Self, StateError> {
-        let stored = lookup::access(turn.state, &machine.id)?;
-        let access = MachineAccess::from_stored(turn.state, stored.clone(), machine, turn.at)?;
+    pub fn without_caller<S: State>(
+        context: &ApplyContext<'_, S>,
+        machine: &MachineRecord,
+    ) -> Result<Self, StateError> {
+        let stored = lookup::access(context.state, &machine.id)?;
+        let access = MachineAccess::from_stored(context.state, stored.clone(), machine, context.at)?;
         Ok(Self { access, device: None, stored })
     }
 
     /// Notes that the caller has sent the secret of `key`, which was stored before.
     pub fn sent_again<S: State>(
         &mut self,
-        turn: &Turn<'_, S>,
+        context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
         key: &KeyRecord,
     ) -> Result<(), StateError> {
         if self.access.is_new_proof(self.device, key.id) {
-            self.access.sent_again(turn.state, self.device, key, &keys_of(turn.state, machine)?)?;
+            self.access.sent_again(context.state, self.device, key, &keys_of(context.state, machine)?)?;
         }
         Ok(())
     }
@@ -90,25 +93,30 @@ impl AccessEdit {
     /// `at`.
     pub fn reported<S: State>(
         &mut self,
-        turn: &Turn<'_, S>,
+        context: &ApplyContext<'_, S>,
         machine: Option<&MachineRecord>,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         let Self { access, device, .. } = self;
         access.saw_only(*device, &report.users);
-        in_order(&report.users, at).for_each(|(user, seen)| access.saw(*device, user, seen, turn.at));
-        access.reporter = Some((*device, turn.at));
+        in_order(&report.users, at).for_each(|(user, seen)| access.saw(*device, user, seen, context.at));
+        access.reporter = Some((*device, context.at));
         if access.speaks(*device) {
             access.share_keys(*device);
             access.note_name(&report.name);
-            let new = MachineRecord::first_heard_of(access.machine.clone(), turn.at);
-            access.check_volume(turn.state, (machine.unwrap_or(&new), *device), (report, at), turn.at)?;
+            let new = MachineRecord::first_heard_of(access.machine.clone(), context.at);
+            access.check_volume(
+                context.state,
+                (machine.unwrap_or(&new), *device),
+                (report, at),
+                context.at,
+            )?;
         }
         Ok(())
     }
 
     /// Takes in the stored report again if its sender has just come to be believed: it may tell of a new disk.
-    fn reconsider_report<S: State>(&mut self, turn: &Turn<'_, S>) -> Result<(), StateError> {
+    fn reconsider_report<S: State>(&mut self, context: &ApplyContext<'_, S>) -> Result<(), StateError> {
         let reporter = |access: &MachineAccess| {
             let device = access.device(access.reporter?.0?)?;
             Some((device.id, device.standing))
@@ -120,35 +128,35 @@ impl AccessEdit {
         if now.0 == id
             && now.1 != was
             && self.access.speaks(Some(id))
-            && let Some(stored) = lookup::compliance(turn.state, &self.access.machine)?
+            && let Some(stored) = lookup::compliance(context.state, &self.access.machine)?
         {
-            let machine = lookup::machine(turn.state, &self.access.machine)?;
+            let machine = lookup::machine(context.state, &self.access.machine)?;
             self.device = Some(id);
-            self.reported(turn, machine.as_ref(), (&stored.report, stored.at))?;
+            self.reported(context, machine.as_ref(), (&stored.report, stored.at))?;
         }
         Ok(())
     }
 
     /// Writes what has changed. The machine's record must be written by now.
-    pub fn finish<S: State>(mut self, turn: &mut Turn<'_, S>) -> Result<(), StateError> {
-        self.reconsider_report(turn)?;
+    pub fn finish<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+        self.reconsider_report(context)?;
         let Self { mut access, stored, .. } = self;
         let id = access.machine.clone();
         if stored.is_none() && access == MachineAccess::none(id.clone()) {
             return Ok(());
         }
-        access.end_lapsed(turn.state, turn.at)?;
+        access.end_lapsed(context.state, context.at)?;
         if access.life.retirement().is_some() || id.is_stand_in() {
-            access.end(turn.at, EndCause::Retired, |_| true);
+            access.end(context.at, EndCause::Retired, |_| true);
         }
-        let unshared = unshare(turn, &mut access)?;
+        let unshared = unshare(context, &mut access)?;
         access.bound_assignments();
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
-            let in_use = reported_names(turn.state, &id)?;
-            for name in access.bound_names(&lookup::policy(turn.state)?) {
+            let in_use = reported_names(context.state, &id)?;
+            for name in access.bound_names(&lookup::policy(context.state)?) {
                 let row =
                     id.reported_name(&name, FeatureLevel::VERSION_0_2).filter(|row| !in_use.contains(row));
-                row.iter().for_each(|row| turn.state.delete::<MachineName>(&row.key()));
+                row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }
         }
         if stored.as_ref() == Some(&access) {
@@ -157,19 +165,22 @@ impl AccessEdit {
         // This was written with the record of a new machine.
         if stored.is_none() && !id.parts().1.is_empty() {
             access.earlier_namesakes =
-                lookup::access(turn.state, &id)?.map_or(0, |row| row.earlier_namesakes);
+                lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
-        turn.state.put(&access);
-        copy_users(turn, &access)?;
-        unshared.into_iter().try_for_each(|fingerprint| copies::review(turn, fingerprint))
+        context.state.put(&access);
+        copy_users(context, &access)?;
+        unshared.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))
     }
 }
 
 /// Takes the mark off shared keys that are no longer in use here, and returns their secrets.
-fn unshare<S: State>(turn: &Turn<'_, S>, access: &mut MachineAccess) -> Result<Vec<Fingerprint>, StateError> {
+fn unshare<S: State>(
+    context: &ApplyContext<'_, S>,
+    access: &mut MachineAccess,
+) -> Result<Vec<Fingerprint>, StateError> {
     let mut ended = Vec::new();
     for id in std::mem::take(&mut access.shared) {
-        match lookup::key(turn.state, id)? {
+        match lookup::key(context.state, id)? {
             Some(key) if copies::is_live(&key) && access.life.retirement().is_none() => {
                 access.shared.push(id)
             }
@@ -181,36 +192,36 @@ fn unshare<S: State>(turn: &Turn<'_, S>, access: &mut MachineAccess) -> Result<V
 
 /// Changes the access of a known machine in one step.
 pub(super) fn edit<S: State, T>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     change: impl FnOnce(&mut MachineAccess) -> T,
 ) -> Result<T, StateError> {
-    let mut edit = AccessEdit::without_caller(turn, machine)?;
+    let mut edit = AccessEdit::without_caller(context, machine)?;
     let result = change(&mut edit.access);
-    edit.finish(turn)?;
+    edit.finish(context)?;
     Ok(result)
 }
 
 /// As [`edit`], by the id of the machine.
 pub(super) fn edit_id<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     change: impl FnOnce(&mut MachineAccess),
 ) -> Result<(), StateError> {
-    edit(turn, &turn.state.required(&id.row_key())?, change)
+    edit(context, &context.state.required(&id.row_key())?, change)
 }
 
-fn copy_users<S: State>(turn: &mut Turn<'_, S>, access: &MachineAccess) -> Result<(), StateError> {
-    let machine: MachineRecord = turn.state.required(&access.machine.row_key())?;
+fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAccess) -> Result<(), StateError> {
+    let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
     let (users, users_seen_at): (Vec<_>, Vec<_>) = access.users().into_iter().unzip();
     for gone in machine.users.iter().filter(|user| !users.contains(user)) {
-        turn.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
+        context.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
     }
     for new in users.iter().filter(|user| !machine.users.contains(user)) {
-        turn.state.put_new(&UserMachine { user: new.clone(), machine: machine.id.clone() });
+        context.state.put_new(&UserMachine { user: new.clone(), machine: machine.id.clone() });
     }
     if (&machine.users, &machine.users_seen_at) != (&users, &users_seen_at) {
-        turn.state.put(&MachineRecord { users, users_seen_at, ..machine });
+        context.state.put(&MachineRecord { users, users_seen_at, ..machine });
     }
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use data_encoding::HEXLOWER;
 
-use super::{Halt, Turn};
+use super::{ApplyContext, ApplyError};
 use crate::domain::audit::ChainHead;
 use crate::domain::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
 use crate::domain::command::{Refusal, Reply};
@@ -16,36 +16,40 @@ use crate::domain::rows::number_key;
 use crate::domain::state::{State, StateError};
 use crate::domain::tally::DAY_MS;
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>) -> Result<Reply, Halt> {
-    let role = turn.by().role;
+pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+    let role = context.by().role;
     if role != Role::Node {
         return Err(Refusal::Denied(format!("role {role} does not delete audit records")).into());
     }
-    // Not `turn.at`: after one stamp from a clock that ran ahead, that stays in the future.
-    let now = turn.command.at;
-    let mut expiry = lookup::audit_expiry(turn.state)?;
-    if let Some((record, audit_days)) = expiry::due(turn.state, now)? {
+    // Not `context.at`: after one stamp from a clock that ran ahead, that stays in the future.
+    let now = context.command.at;
+    let mut expiry = lookup::audit_expiry(context.state)?;
+    if let Some((record, audit_days)) = expiry::due(context.state, now)? {
         let (last, last_at) = (ChainHead::of(&record), record.at);
         let last_hash = HEXLOWER.encode(&last.hash);
-        let evidence =
-            turn.audit(AuditEvent::AuditExpired { last_seq: last.sequence, last_hash, last_at, audit_days });
+        let evidence = context.audit(AuditEvent::AuditExpired {
+            last_seq: last.sequence,
+            last_hash,
+            last_at,
+            audit_days,
+        });
         let paused_until = Timestamp(now.0.saturating_add(EXPIRY_EVERY_MS));
         expiry = AuditExpiry { last, last_at, evidence, paused_until, ..expiry };
     }
     if expiry.has_rows_left() {
         let deleted_to = expiry.last.sequence.min(expiry.deleted_to + DELETED_PER_ENTRY_MAX);
         for sequence in expiry.deleted_to + 1..=deleted_to {
-            turn.state.delete::<AuditRecord>(&number_key(sequence));
+            context.state.delete::<AuditRecord>(&number_key(sequence));
         }
-        turn.state.put(&AuditExpiry { deleted_to, ..expiry });
+        context.state.put(&AuditExpiry { deleted_to, ..expiry });
     }
     Ok(Reply::AuditExpired)
 }
 
 /// Lets no further record expire for [`GRACE_DAYS`].
-pub(super) fn pause<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
-    let paused_until = Timestamp(turn.at.0.saturating_add(GRACE_DAYS * DAY_MS));
-    let expiry = lookup::audit_expiry(turn.state)?;
-    turn.state.put(&AuditExpiry { paused_until, ..expiry });
+pub(super) fn pause<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
+    let expiry = lookup::audit_expiry(context.state)?;
+    context.state.put(&AuditExpiry { paused_until, ..expiry });
     Ok(())
 }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, life, machine, rotation};
+use super::{ApplyContext, ApplyError, life, machine, rotation};
 use crate::domain::command::{Contact, Refusal, Reply, UploadOutcome};
 use crate::domain::compliance::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::domain::compliance::history::HistoryWrites;
@@ -31,46 +31,50 @@ use crate::domain::state::{State, StateError};
 pub const COMPLIANCE_BATCH_MAX: usize = 256;
 
 /// Stores whole reports.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reports: &[MachineReport]) -> Result<Reply, Halt> {
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reports: &[MachineReport],
+) -> Result<Reply, ApplyError> {
     check_batch("reports", reports.len())?;
     let mut outcomes: Vec<Option<UploadOutcome>> = vec![None; reports.len()];
     // Grouped by machine, so that the rows of a machine are read and written once for the whole batch.
     let mut by_machine: BTreeMap<(&MachineId, &str), Vec<(usize, MachineReport)>> = BTreeMap::new();
     for (place, report) in reports.iter().enumerate() {
-        match checked(turn, report) {
+        match checked(context, report) {
             Ok(checked) => {
-                let name = (&report.machine, domain_by(turn.by(), &report.domain));
+                let name = (&report.machine, domain_by(context.by(), &report.domain));
                 by_machine.entry(name).or_default().push((place, checked));
             }
-            Err(halt) => outcomes[place] = Some(UploadOutcome::Refused(halt.into_refusal()?)),
+            Err(error) => outcomes[place] = Some(UploadOutcome::Refused(error.into_refusal()?)),
         }
     }
     for ((name, domain), reports) in by_machine {
         let (places, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
         // Looked up one by one: a machine that the batch has just created may also have the next name.
-        let machine = machine::addressed(turn, name, domain)?;
+        let machine = machine::addressed(context, name, domain)?;
         // Or a device could name another domain in its first report, and put its users on a namesake there.
-        if turn.by().role == Role::Agent
+        if context.by().role == Role::Agent
             && machine.parts().1.is_empty()
-            && !legacy::REPORTS_STORE_NO_DOMAIN.holds(turn.state)?
+            && !legacy::REPORTS_STORE_NO_DOMAIN.holds(context.state)?
         {
-            machine::note_domain(turn, &machine, domain)?;
+            machine::note_domain(context, &machine, domain)?;
         }
-        let mut edit = AccessEdit::begin(turn, &machine, lookup::machine(turn.state, &machine)?.as_ref())?;
+        let mut edit =
+            AccessEdit::begin(context, &machine, lookup::machine(context.state, &machine)?.as_ref())?;
         if let Some(edit) = &mut edit
             && let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
             // An importer may send the last report of a scrapped laptop every night.
-            && (turn.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
+            && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
         {
-            life::bring_back(turn, edit, false);
+            life::bring_back(context, edit, false);
         }
         let mut reports: Vec<_> =
             reports.into_iter().map(|report| MachineReport { machine: machine.clone(), ..report }).collect();
         if let Some(edit) = edit.as_mut().filter(|edit| !edit.access.speaks(edit.device)) {
             reports.iter().for_each(|report| edit.access.claim_name(&report.name));
-            keep_names(turn, &machine, &mut reports)?;
+            keep_names(context, &machine, &mut reports)?;
         }
-        for (place, outcome) in places.into_iter().zip(store(turn, &machine, reports, edit)?) {
+        for (place, outcome) in places.into_iter().zip(store(context, &machine, reports, edit)?) {
             outcomes[place] = Some(outcome);
         }
     }
@@ -80,25 +84,29 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reports: &[MachineReport])
 
 /// Gives reports the name and the domain that `machine` has: their sender may not change those.
 fn keep_names<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     machine: &MachineId,
     reports: &mut [MachineReport],
 ) -> Result<(), StateError> {
-    let name = lookup::compliance(turn.state, machine)?.map(|stored| stored.report.name).unwrap_or_default();
-    let domain = domain_of(turn.state, machine)?;
+    let name =
+        lookup::compliance(context.state, machine)?.map(|stored| stored.report.name).unwrap_or_default();
+    let domain = domain_of(context.state, machine)?;
     reports.iter_mut().for_each(|report| (report.name, report.domain) = (name.clone(), domain.clone()));
     Ok(())
 }
 
 /// Stores confirmations of reports that are stored already. If the machine has no report or another one, the
 /// answer asks for the whole report.
-pub(super) fn apply_contacts<S: State>(turn: &mut Turn<'_, S>, contacts: &[Contact]) -> Result<Reply, Halt> {
+pub(super) fn apply_contacts<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    contacts: &[Contact],
+) -> Result<Reply, ApplyError> {
     check_batch("contacts", contacts.len())?;
     let mut outcomes = Vec::with_capacity(contacts.len());
     for contact in contacts {
-        outcomes.push(match may(turn, &contact.machine) {
-            Ok(()) => confirm(turn, contact)?,
-            Err(halt) => UploadOutcome::Refused(halt.into_refusal()?),
+        outcomes.push(match may(context, &contact.machine) {
+            Ok(()) => confirm(context, contact)?,
+            Err(error) => UploadOutcome::Refused(error.into_refusal()?),
         });
     }
     Ok(Reply::ComplianceNoted(outcomes))
@@ -111,28 +119,32 @@ fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
     Err(Invalid::new(field, format!("1 to {COMPLIANCE_BATCH_MAX} of them, not {length}")))
 }
 
-fn may<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<(), Halt> {
-    if speaks_for(turn.state, turn.by(), Operation::ReportCompliance, machine)? {
+fn may<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    if speaks_for(context.state, context.by(), Operation::ReportCompliance, machine)? {
         return Ok(());
     }
-    Err(Refusal::Denied(format!("{} may not report the compliance of machine {machine}", turn.by())).into())
+    Err(Refusal::Denied(format!("{} may not report the compliance of machine {machine}", context.by()))
+        .into())
 }
 
-fn checked<S: State>(turn: &Turn<'_, S>, report: &MachineReport) -> Result<MachineReport, Halt> {
-    may(turn, &report.machine)?;
+fn checked<S: State>(
+    context: &ApplyContext<'_, S>,
+    report: &MachineReport,
+) -> Result<MachineReport, ApplyError> {
+    may(context, &report.machine)?;
     Ok(report.clone().checked()?)
 }
 
 /// Stores the reports of one machine, in the order of the batch.
 fn store<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     reports: Vec<MachineReport>,
     mut edit: Option<AccessEdit>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
-    let mut machine = lookup::machine(turn.state, id)?;
-    let stamp = turn.command.at;
-    let mut merger = ReportMerger::new(&*turn.state, id, lookup::last_report(turn.state, id)?);
+    let mut machine = lookup::machine(context.state, id)?;
+    let stamp = context.command.at;
+    let mut merger = ReportMerger::new(&*context.state, id, lookup::last_report(context.state, id)?);
     let mut merged = Vec::with_capacity(reports.len());
     for report in reports {
         let copy = edit.as_ref().map(|_| report.clone());
@@ -140,102 +152,106 @@ fn store<S: State>(
         merged.push(outcome);
         let (Some(edit), Some(report), Some(last)) = (&mut edit, copy, &merger.last) else { continue };
         if outcome != Merged::Superseded {
-            edit.reported(turn, machine.as_ref(), (&report, last.at))?;
+            edit.reported(context, machine.as_ref(), (&report, last.at))?;
         } else if credible_time(report.at, stamp) == report.at {
             in_order(&report.users, report.at)
-                .for_each(|(user, seen)| edit.access.saw_earlier(edit.device, user, seen, turn.at));
+                .for_each(|(user, seen)| edit.access.saw_earlier(edit.device, user, seen, context.at));
         }
     }
     let ReportMerger { mut last, mut seen, record, name_before, is_replaced, history, .. } = merger;
     let writes = history.map(ComplianceHistory::into_writes);
     if let Some(record) = record.filter(|_| is_replaced) {
-        turn.state.put(&record);
-        machine::note_reported_name(turn, id, &name_before, &record.report.name)?;
+        context.state.put(&record);
+        machine::note_reported_name(context, id, &name_before, &record.report.name)?;
     }
     if let Some(writes) = writes {
-        write(turn, id, writes);
+        write(context, id, writes);
     }
     if let Some(last) = &mut last {
-        settle_confirmations(turn, id, last)?;
+        settle_confirmations(context, id, last)?;
     }
     if let Some(known) = machine {
-        machine = Some(rotation::settle_by_report(turn, known, edit.as_ref())?);
+        machine = Some(rotation::settle_by_report(context, known, edit.as_ref())?);
     }
     let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
-    if !legacy::NO_ASSIGNMENTS.holds(turn.state)? {
+    if !legacy::NO_ASSIGNMENTS.holds(context.state)? {
         seen.clear();
     }
-    machine::note_contact(turn, machine, id, seen, last)?;
-    edit.map(|edit| edit.finish(turn)).transpose()?;
+    machine::note_contact(context, machine, id, seen, last)?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
     let taken = merged.into_iter().map(|merged| UploadOutcome::Taken { merged, rotation_owed_since });
     Ok(taken.collect())
 }
 
-fn confirm<S: State>(turn: &mut Turn<'_, S>, contact: &Contact) -> Result<UploadOutcome, StateError> {
-    let known = lookup::last_report(turn.state, &contact.machine)?;
+fn confirm<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    contact: &Contact,
+) -> Result<UploadOutcome, StateError> {
+    let known = lookup::last_report(context.state, &contact.machine)?;
     let changed = UploadOutcome::Taken { merged: Merged::Changed, rotation_owed_since: None };
     // The whole report follows, and updates the last contact.
     let Some(mut last) = known else { return Ok(changed) };
-    let merged = last.confirm(contact.at, turn.command.at, &contact.digest);
+    let merged = last.confirm(contact.at, context.command.at, &contact.digest);
     if merged == Merged::Changed {
         return Ok(changed);
     }
-    let machine = lookup::machine(turn.state, &contact.machine)?;
-    let mut edit = AccessEdit::begin(turn, &contact.machine, machine.as_ref())?;
+    let machine = lookup::machine(context.state, &contact.machine)?;
+    let mut edit = AccessEdit::begin(context, &contact.machine, machine.as_ref())?;
     if let Some(edit) = &mut edit
         && edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since)
     {
-        life::bring_back(turn, edit, false);
+        life::bring_back(context, edit, false);
     }
     // The users are noted twice a day, and for each device that sends this report.
     if let Some(edit) = &mut edit
-        && (!edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), turn.at))
+        && (!edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at))
     {
-        let stored: ComplianceRecord = turn.state.required(&contact.machine.row_key())?;
-        edit.reported(turn, machine.as_ref(), (&stored.report, last.at))?;
+        let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
+        edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
     }
-    settle_confirmations(turn, &contact.machine, &mut last)?;
-    let machine = machine.map(|known| rotation::settle_by_report(turn, known, edit.as_ref())).transpose()?;
+    settle_confirmations(context, &contact.machine, &mut last)?;
+    let machine =
+        machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
     let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
-    machine::note_contact(turn, machine, &contact.machine, Vec::new(), Some(last))?;
-    edit.map(|edit| edit.finish(turn)).transpose()?;
+    machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(UploadOutcome::Taken { merged, rotation_owed_since })
 }
 
 /// Adds the waiting confirmations to their run once there are many, and drops runs that they make too old.
 fn settle_confirmations<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     last: &mut LastReport,
 ) -> Result<(), StateError> {
     if last.again.len() <= CONFIRMATIONS_MAX {
         return Ok(());
     }
-    let mut history = ComplianceHistory::read(&*turn.state, id)?;
+    let mut history = ComplianceHistory::read(&*context.state, id)?;
     history.add_repeats(last.run, last.again.drain(..))?;
     history.bound(last.at)?;
     last.dropped = history.floor().map(|floor| floor.at);
     let writes = history.into_writes();
-    write(turn, id, writes);
+    write(context, id, writes);
     Ok(())
 }
 
 /// Merges the reports of `from` with those of `into`, which is the same machine.
 pub(super) fn join<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     from: &MachineId,
     into: &MachineId,
 ) -> Result<(), StateError> {
-    let contacts = [lookup::last_contact(turn.state, from)?, lookup::last_contact(turn.state, into)?];
+    let contacts = [lookup::last_contact(context.state, from)?, lookup::last_contact(context.state, into)?];
     let last_contact = contacts.iter().flatten().map(|contact| contact.at).max();
-    let changes = lookup::compliance_changes(turn.state, from)?;
-    if let Some(ComplianceRecord { report, .. }) = lookup::compliance(turn.state, from)? {
-        store(turn, into, vec![MachineReport { machine: into.clone(), ..report }], None)?;
+    let changes = lookup::compliance_changes(context.state, from)?;
+    if let Some(ComplianceRecord { report, .. }) = lookup::compliance(context.state, from)? {
+        store(context, into, vec![MachineReport { machine: into.clone(), ..report }], None)?;
     }
-    let mut last = lookup::last_report(turn.state, into)?;
+    let mut last = lookup::last_report(context.state, into)?;
     if let Some(last) = &mut last {
         // With the times of arrival as they are stored: reports that were in time stay in time.
-        let mut history = ComplianceHistory::read(&*turn.state, into)?;
+        let mut history = ComplianceHistory::read(&*context.state, into)?;
         history.add_repeats(last.run, last.again.drain(..))?;
         for change in &changes {
             change.report_times().try_for_each(|time| history.add(time, &change.state))?;
@@ -244,36 +260,36 @@ pub(super) fn join<S: State>(
         last.run = history.newest().unwrap_or(last.run);
         last.dropped = history.floor().map(|floor| floor.at);
         let writes = history.into_writes();
-        write(turn, into, writes);
+        write(context, into, writes);
     }
     if let Some(at) = last_contact {
-        turn.state.put(&LastContact { machine: into.clone(), at, said: last });
+        context.state.put(&LastContact { machine: into.clone(), at, said: last });
     }
-    delete(turn, from)
+    delete(context, from)
 }
 
 /// Deletes the reports and the contact of a machine.
-pub(super) fn delete<S: State>(turn: &mut Turn<'_, S>, id: &MachineId) -> Result<(), StateError> {
-    for change in lookup::compliance_changes(turn.state, id)? {
-        turn.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
+pub(super) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+    for change in lookup::compliance_changes(context.state, id)? {
+        context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
     }
-    turn.state.delete::<HistoryIndex>(&id.row_key());
-    turn.state.delete::<ComplianceRecord>(&id.row_key());
-    turn.state.delete::<LastContact>(&id.row_key());
+    context.state.delete::<HistoryIndex>(&id.row_key());
+    context.state.delete::<ComplianceRecord>(&id.row_key());
+    context.state.delete::<LastContact>(&id.row_key());
     Ok(())
 }
 
 /// Writes the changed rows of a history.
-fn write<S: State>(turn: &mut Turn<'_, S>, id: &MachineId, writes: HistoryWrites) {
+fn write<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId, writes: HistoryWrites) {
     let HistoryWrites { index, changed, gone } = writes;
     for first in gone {
-        turn.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, first));
+        context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, first));
     }
     for run in &changed {
-        turn.state.put(run);
+        context.state.put(run);
     }
     if let Some(index) = index {
-        turn.state.put(&index);
+        context.state.put(&index);
     }
 }
 

@@ -4,7 +4,7 @@
 //! Call these functions while no [`AccessEdit`](super::access::AccessEdit) is open.
 
 use super::access::edit_id;
-use super::{Halt, Turn, reveal};
+use super::{ApplyContext, ApplyError, reveal};
 use crate::domain::command::Reply;
 use crate::domain::ids::{KeyId, Timestamp};
 use crate::domain::legacy;
@@ -23,29 +23,29 @@ const INDEXED_PER_ENTRY: usize = 512;
 
 /// The newest keys that have `secret`.
 pub(super) fn newest<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     secret: &SecretRecord,
 ) -> Result<Vec<KeyRecord>, StateError> {
     let ids = &secret.keys[secret.keys.len().saturating_sub(COMPARED_MAX)..];
-    ids.iter().map(|id| turn.state.required(&id.row_key())).collect()
+    ids.iter().map(|id| context.state.required(&id.row_key())).collect()
 }
 
 /// Notes a key that was stored, or sent again. If a person has seen its secret, the key counts as seen.
 pub(super) fn note<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: KeyId,
     fingerprint: Fingerprint,
 ) -> Result<(), StateError> {
-    let mut secret = SecretRecord::read(turn.state, fingerprint)?;
+    let mut secret = SecretRecord::read(context.state, fingerprint)?;
     let is_new = !secret.keys.contains(&id);
     if is_new {
         add(&mut secret, id);
-        turn.state.put(&secret);
+        context.state.put(&secret);
     }
     if let Some(seen_at) = secret.seen_at {
-        reveal::mark_seen(turn, id, seen_at)?;
+        reveal::mark_seen(context, id, seen_at)?;
     }
-    if is_new && secret.keys.len() > 1 { review(turn, fingerprint) } else { Ok(()) }
+    if is_new && secret.keys.len() > 1 { review(context, fingerprint) } else { Ok(()) }
 }
 
 fn add(secret: &mut SecretRecord, id: KeyId) {
@@ -56,34 +56,38 @@ fn add(secret: &mut SecretRecord, id: KeyId) {
 
 /// Notes that a person saw the secret of `key` at the time `at`, under every id that it has.
 pub(super) fn disclose<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    reveal::mark_seen(turn, key.id, at)?;
-    if legacy::NO_INDEX_OF_SECRETS.holds(turn.state)? {
+    reveal::mark_seen(context, key.id, at)?;
+    if legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
         return Ok(());
     }
-    let mut secret = SecretRecord::read(turn.state, key.fingerprint)?;
+    let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
     if secret.seen_at.is_none() {
         secret.seen_at = Some(at);
-        turn.state.put(&secret);
+        context.state.put(&secret);
     }
-    secret.keys.iter().filter(|copy| **copy != key.id).try_for_each(|copy| reveal::mark_seen(turn, *copy, at))
+    secret
+        .keys
+        .iter()
+        .filter(|copy| **copy != key.id)
+        .try_for_each(|copy| reveal::mark_seen(context, *copy, at))
 }
 
 /// Notes that `key` has the id `new` now; `None` if it is purged.
 pub(super) fn replace<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     new: Option<KeyId>,
 ) -> Result<(), StateError> {
-    let mut secret = SecretRecord::read(turn.state, key.fingerprint)?;
+    let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
     secret.keys.retain(|id| *id != key.id);
     secret.former_ids.push(key.id);
     secret.former_ids.drain(..secret.former_ids.len().saturating_sub(COPIES_MAX));
     new.into_iter().for_each(|new| add(&mut secret, new));
-    turn.state.put(&secret);
+    context.state.put(&secret);
     Ok(())
 }
 
@@ -93,10 +97,13 @@ pub(super) fn is_live(key: &KeyRecord) -> bool {
 }
 
 /// Marks the copies of a secret that are in use on two machines, and unmarks the others.
-pub(super) fn review<S: State>(turn: &mut Turn<'_, S>, fingerprint: Fingerprint) -> Result<(), StateError> {
+pub(super) fn review<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    fingerprint: Fingerprint,
+) -> Result<(), StateError> {
     let mut copies = Vec::new();
-    for key in newest(turn, &SecretRecord::read(turn.state, fingerprint)?)? {
-        let access = lookup::access(turn.state, &key.machine)?;
+    for key in newest(context, &SecretRecord::read(context.state, fingerprint)?)? {
+        let access = lookup::access(context.state, &key.machine)?;
         let is_used =
             is_live(&key) && access.as_ref().is_none_or(|access| access.life.retirement().is_none());
         let is_marked = access.is_some_and(|access| access.shared.contains(&key.id));
@@ -106,7 +113,7 @@ pub(super) fn review<S: State>(turn: &mut Turn<'_, S>, fingerprint: Fingerprint)
         let is_shared =
             *is_used && copies.iter().any(|(other, is_used, _)| *is_used && other.machine != key.machine);
         if is_shared != *is_marked {
-            edit_id(turn, &key.machine, |access| {
+            edit_id(context, &key.machine, |access| {
                 access.shared.retain(|id| *id != key.id);
                 access.shared.extend(is_shared.then_some(key.id));
             })?;
@@ -117,29 +124,32 @@ pub(super) fn review<S: State>(turn: &mut Turn<'_, S>, fingerprint: Fingerprint)
 
 /// Adds the next keys of older releases to the index. It changes no key: a reveal from before the upgrade marks a copy
 /// when that is next sent.
-pub(super) fn index<S: State>(turn: &mut Turn<'_, S>, after: Option<KeyId>) -> Result<(), StateError> {
-    let keys = lookup::keys_after(turn.state, after, INDEXED_PER_ENTRY)?;
+pub(super) fn index<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    after: Option<KeyId>,
+) -> Result<(), StateError> {
+    let keys = lookup::keys_after(context.state, after, INDEXED_PER_ENTRY)?;
     match keys.get(INDEXED_PER_ENTRY - 1) {
-        Some(last) => turn.state.put(&IndexProgress { after: last.id }),
-        None => turn.state.delete::<IndexProgress>(ONLY_ROW),
+        Some(last) => context.state.put(&IndexProgress { after: last.id }),
+        None => context.state.delete::<IndexProgress>(ONLY_ROW),
     }
     for key in keys {
-        let mut secret = SecretRecord::read(turn.state, key.fingerprint)?;
-        let MachineKeyState { key, history } = MachineKeyState::of(turn.state, key)?;
-        let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(turn.at));
+        let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
+        let MachineKeyState { key, history } = MachineKeyState::of(context.state, key)?;
+        let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(context.at));
         secret.seen_at = secret.seen_at.or(seen_at);
         if !secret.keys.contains(&key.id) {
             add(&mut secret, key.id);
         }
-        turn.state.put(&secret);
+        context.state.put(&secret);
     }
     Ok(())
 }
 
 /// Goes on with the index, if it is not complete.
-pub(super) fn index_more<S: State>(turn: &mut Turn<'_, S>) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Reseal, "does not index secrets")?;
-    let Some(IndexProgress { after }) = turn.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };
-    index(turn, Some(after))?;
+pub(super) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not index secrets")?;
+    let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };
+    index(context, Some(after))?;
     Ok(Reply::Unfinished)
 }

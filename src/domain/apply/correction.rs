@@ -3,7 +3,8 @@
 use super::access::{AccessEdit, edit, edit_id};
 use super::refile::{self, Verdict};
 use super::{
-    Halt, Turn, check_reason, disputes, erase, imports, life, machine, merge, requests, reveal, undo,
+    ApplyContext, ApplyError, check_reason, disputes, erase, imports, life, machine, merge, requests, reveal,
+    undo,
 };
 use crate::domain::access::life::RetiredBy;
 use crate::domain::command::{Refusal, Reply};
@@ -17,54 +18,59 @@ use crate::domain::rotation::{keys_of, recent_keys_of};
 use crate::domain::sources::{KeySources, Withdrawal};
 use crate::domain::state::State;
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, correction: &Correction) -> Result<Reply, Halt> {
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    correction: &Correction,
+) -> Result<Reply, ApplyError> {
     check(correction)?;
     if let Correction::UndoImport { import, keys, machines } = correction {
-        return undo::apply(turn, *import, keys, machines);
+        return undo::apply(context, *import, keys, machines);
     }
-    turn.check_role(Operation::Correct, "may not correct or erase machines, keys and people")?;
-    if let Some(reply) = requests::answered(turn)? {
+    context.check_role(Operation::Correct, "may not correct or erase machines, keys and people")?;
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
     match correction {
-        Correction::Rename { machine, to } => rename(turn, machine, to)?,
+        Correction::Rename { machine, to } => rename(context, machine, to)?,
         Correction::Merge { machine, into } if machine == into => {
             return Err(Invalid::new("into", format!("another machine than {machine}")).into());
         }
         Correction::Merge { machine, into } => {
-            merge::join(turn, &known(turn, machine)?.id, &known(turn, into)?.id)?
+            merge::join(context, &known(context, machine)?.id, &known(context, into)?.id)?
         }
-        Correction::MoveKey { key_id, to } => move_key(turn, &stored(turn, *key_id)?, to)?,
+        Correction::MoveKey { key_id, to } => move_key(context, &stored(context, *key_id)?, to)?,
         Correction::WithdrawKey { key_id, reason } => {
             refile::judge(
-                turn,
-                stored(turn, *key_id)?.id,
+                context,
+                stored(context, *key_id)?.id,
                 Verdict::Withdrawn(Withdrawal::ByOfficer),
                 reason,
             )?;
         }
-        Correction::RestoreKey { key_id } => restore(turn, stored(turn, *key_id)?)?,
+        Correction::RestoreKey { key_id } => restore(context, stored(context, *key_id)?)?,
         Correction::Retire { machine, reason } => {
-            change(turn, machine, |turn, edit| Ok(life::retire(turn, edit, RetiredBy::Officer, reason)?))?;
+            change(context, machine, |context, edit| {
+                Ok(life::retire(context, edit, RetiredBy::Officer, reason)?)
+            })?;
         }
         Correction::Lose { machine, reason, at } => {
-            change(turn, machine, |turn, edit| life::lose(turn, edit, reason, *at))?
+            change(context, machine, |context, edit| life::lose(context, edit, reason, *at))?
         }
-        Correction::Reactivate { machine } => change(turn, machine, |turn, edit| {
-            life::reactivate(turn, edit);
+        Correction::Reactivate { machine } => change(context, machine, |context, edit| {
+            life::reactivate(context, edit);
             Ok(())
         })?,
-        Correction::Rotate { machine } => rotate(turn, &known(turn, machine)?)?,
+        Correction::Rotate { machine } => rotate(context, &known(context, machine)?)?,
         Correction::Purge { machine } => {
-            if erase::purge(turn, &known(turn, machine)?)? == Reply::Unfinished {
+            if erase::purge(context, &known(context, machine)?)? == Reply::Unfinished {
                 return Ok(Reply::Unfinished);
             }
         }
         // These come in steps, and repeating one changes nothing.
-        Correction::Forget { name, machines } => return erase::forget(turn, name, machines),
+        Correction::Forget { name, machines } => return erase::forget(context, name, machines),
         Correction::UndoImport { .. } => {}
     }
-    requests::remember(turn, Reply::Corrected)
+    requests::remember(context, Reply::Corrected)
 }
 
 fn check(correction: &Correction) -> Result<(), Invalid> {
@@ -83,39 +89,43 @@ fn check(correction: &Correction) -> Result<(), Invalid> {
     if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
 }
 
-fn known<S: State>(turn: &Turn<'_, S>, id: &MachineId) -> Result<MachineRecord, Halt> {
-    Ok(lookup::machine(turn.state, id)?
+fn known<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
+    Ok(lookup::machine(context.state, id)?
         .ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")))?)
 }
 
-fn stored<S: State>(turn: &Turn<'_, S>, id: KeyId) -> Result<KeyRecord, Halt> {
-    Ok(lookup::key(turn.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
+fn stored<S: State>(context: &ApplyContext<'_, S>, id: KeyId) -> Result<KeyRecord, ApplyError> {
+    Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
 }
 
 fn change<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    change: impl FnOnce(&mut Turn<'_, S>, &mut AccessEdit) -> Result<(), Halt>,
-) -> Result<(), Halt> {
-    let mut edit = AccessEdit::without_caller(turn, &known(turn, id)?)?;
-    change(turn, &mut edit)?;
-    Ok(edit.finish(turn)?)
+    change: impl FnOnce(&mut ApplyContext<'_, S>, &mut AccessEdit) -> Result<(), ApplyError>,
+) -> Result<(), ApplyError> {
+    let mut edit = AccessEdit::without_caller(context, &known(context, id)?)?;
+    change(context, &mut edit)?;
+    Ok(edit.finish(context)?)
 }
 
-fn rename<S: State>(turn: &mut Turn<'_, S>, id: &MachineId, to: &MachineId) -> Result<(), Halt> {
-    known(turn, id)?;
+fn rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
+    known(context, id)?;
     to.check_is_one()?;
     if to.is_stand_in() {
         return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
     }
-    let other = match resolve(turn.state, to, "")? {
+    let other = match resolve(context.state, to, "")? {
         NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
             Some(other).filter(|other| other != id)
         }
         NamedMachine::New(_) => None,
     };
     // A machine with many keys is renamed in several entries.
-    let has_begun = disputes::access_of(turn, to)?.absorbing.as_ref() == Some(id);
+    let has_begun = disputes::access_of(context, to)?.absorbing.as_ref() == Some(id);
     match other {
         _ if id == to => Ok(()),
         Some(other) if !has_begun => {
@@ -124,32 +134,36 @@ fn rename<S: State>(turn: &mut Turn<'_, S>, id: &MachineId, to: &MachineId) -> R
             );
             Err(Refusal::Conflict(why).into())
         }
-        _ => merge::rename(turn, id, to),
+        _ => merge::rename(context, id, to),
     }
 }
 
-fn move_key<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord, to: &MachineId) -> Result<(), Halt> {
+fn move_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
     to.check_is_one()?;
-    let machine = machine::addressed(turn, to, "")?;
+    let machine = machine::addressed(context, to, "")?;
     if machine == key.machine {
         return Ok(());
     }
     // The device that has the disk may have sent the key already, with its own name for the volume.
     let mut copies = Vec::new();
-    for known in recent_keys_of(turn.state, &machine)?
+    for known in recent_keys_of(context.state, &machine)?
         .into_iter()
         .filter(|known| known.key.fingerprint == key.fingerprint)
     {
-        let is_rival = KeySources::read(turn.state, known.key.id)?.stands_for == Some(key.id);
+        let is_rival = KeySources::read(context.state, known.key.id)?.stands_for == Some(key.id);
         copies.extend((is_rival && known.key.state == KeyState::Disputed).then_some(known.key));
     }
     let volume = copies.first().unwrap_or(key).volume.clone();
-    let moved = refile::to_place(turn, key, KeyPlace { key_id: key.id, machine, volume })?;
-    imports::vouch(turn, &moved)?;
+    let moved = refile::to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
+    imports::vouch(context, &moved)?;
     for copy in copies {
-        edit_id(turn, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
+        edit_id(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
         refile::judge(
-            turn,
+            context,
             copy.id,
             Verdict::Withdrawn(Withdrawal::ByOfficer),
             "the key itself has moved to its machine",
@@ -158,50 +172,50 @@ fn move_key<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord, to: &MachineId) -
     Ok(())
 }
 
-fn restore<S: State>(turn: &mut Turn<'_, S>, mut key: KeyRecord) -> Result<(), Halt> {
+fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> Result<(), ApplyError> {
     if !key.state.is_aside() {
-        if release(turn, &key)? {
+        if release(context, &key)? {
             let KeyRecord { id: key_id, machine, state, .. } = key;
             let reason = "it is no longer withheld".to_owned();
-            turn.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+            context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
         }
         return Ok(());
     }
-    if let Some(id) = KeySources::read(turn.state, key.id)?.stands_for {
-        if let Some(holder) = lookup::key(turn.state, id)? {
-            let loser = refile::displace(turn, &holder, Some(&key))?;
+    if let Some(id) = KeySources::read(context.state, key.id)?.stands_for {
+        if let Some(holder) = lookup::key(context.state, id)? {
+            let loser = refile::displace(context, &holder, Some(&key))?;
             refile::judge(
-                turn,
+                context,
                 loser.id,
                 Verdict::Withdrawn(Withdrawal::ByOfficer),
                 "another key of its id is restored",
             )?;
         } else {
-            refile::to_place(turn, &key, KeyPlace { key_id: id, ..key.place() })?;
+            refile::to_place(context, &key, KeyPlace { key_id: id, ..key.place() })?;
         }
-        key = stored(turn, id)?;
+        key = stored(context, id)?;
     }
-    imports::vouch(turn, &key)?;
-    release(turn, &key)?;
-    Ok(refile::judge(turn, key.id, Verdict::InUse, "")?)
+    imports::vouch(context, &key)?;
+    release(context, &key)?;
+    Ok(refile::judge(context, key.id, Verdict::InUse, "")?)
 }
 
 /// Gives a salvaged key to the users of its machine. Returns whether it was withheld from them.
-fn release<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Result<bool, Halt> {
-    Ok(edit(turn, &known(turn, &key.machine)?, |access| access.release_key(key.id))?)
+fn release<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, ApplyError> {
+    Ok(edit(context, &known(context, &key.machine)?, |access| access.release_key(key.id))?)
 }
 
 /// Asks for new keys in the way that every device knows: its keys count as seen.
-fn rotate<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord) -> Result<(), Halt> {
-    let (access, keys) = (disputes::access_of(turn, &machine.id)?, keys_of(turn.state, machine)?);
+fn rotate<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineRecord) -> Result<(), ApplyError> {
+    let (access, keys) = (disputes::access_of(context, &machine.id)?, keys_of(context.state, machine)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|known| known.key.id).collect();
     if to_rotate.is_empty() {
         return Err(
             Refusal::Conflict(format!("{} has no key in use that could be replaced", machine.id)).into()
         );
     }
-    let now = turn.at;
-    to_rotate.iter().try_for_each(|key| reveal::mark_seen(turn, *key, now))?;
-    turn.audit(AuditEvent::RotationRequested { machine: machine.id.clone(), to_rotate });
+    let now = context.at;
+    to_rotate.iter().try_for_each(|key| reveal::mark_seen(context, *key, now))?;
+    context.audit(AuditEvent::RotationRequested { machine: machine.id.clone(), to_rotate });
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! first one, the tenth, the hundredth and so on. So the trail shows how many there were, even if the person
 //! then stops.
 
-use super::{Halt, Turn};
+use super::{ApplyContext, ApplyError};
 use crate::domain::disclosure::{DENIALS_PER_HOUR_MAX, check_denials};
 use crate::domain::legacy;
 use crate::domain::lookup;
@@ -14,59 +14,62 @@ use crate::domain::state::{State, StateError};
 use crate::domain::tally::HOUR_MS;
 
 /// Refuses a request of a caller who was denied too often of late.
-pub(super) fn admit<S: State>(turn: &mut Turn<'_, S>) -> Result<(), Halt> {
-    let tally = lookup::denials(turn.state, &turn.by().person())?;
-    let Err(refusal) = check_denials(&tally.slots, turn.at) else { return Ok(()) };
-    count_unrecorded(turn, tally);
+pub(super) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+    let tally = lookup::denials(context.state, &context.by().person())?;
+    let Err(refusal) = check_denials(&tally.slots, context.at) else { return Ok(()) };
+    count_unrecorded(context, tally);
     Err(refusal.into())
 }
 
 /// Records and counts a conflict with the state, unless the caller was denied too often of late. Returns
 /// whether it was recorded.
-pub(super) fn record<S: State>(turn: &mut Turn<'_, S>, event: AuditEvent) -> Result<bool, StateError> {
-    let tally = lookup::denials(turn.state, &turn.by().person())?;
-    if check_denials(&tally.slots, turn.at).is_err() {
-        count_unrecorded(turn, tally);
+pub(super) fn record<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    event: AuditEvent,
+) -> Result<bool, StateError> {
+    let tally = lookup::denials(context.state, &context.by().person())?;
+    if check_denials(&tally.slots, context.at).is_err() {
+        count_unrecorded(context, tally);
         return Ok(false);
     }
-    turn.audit(event);
-    count(turn)?;
+    context.audit(event);
+    count(context)?;
     Ok(true)
 }
 
 /// Counts a denial that the caller could not avoid, in a tally of its own, so that it blocks no other
 /// request. Returns whether it is to be recorded.
-pub(super) fn count_no_fault<S: State>(turn: &mut Turn<'_, S>) -> Result<bool, StateError> {
+pub(super) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
     // The name of a person has no space.
-    let person = format!("{} without fault", turn.by().person());
-    let mut tally = lookup::denials(turn.state, &person)?;
-    let has_room = check_denials(&tally.slots, turn.at).is_ok();
+    let person = format!("{} without fault", context.by().person());
+    let mut tally = lookup::denials(context.state, &person)?;
+    let has_room = check_denials(&tally.slots, context.at).is_ok();
     if has_room {
-        tally.slots.count(turn.at);
-        turn.state.put(&tally);
+        tally.slots.count(context.at);
+        context.state.put(&tally);
     }
     Ok(has_room)
 }
 
 /// Counts a denial that was recorded.
-pub(super) fn count<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
-    if legacy::NO_TALLIES.holds(turn.state)? {
+pub(super) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    if legacy::NO_TALLIES.holds(context.state)? {
         return Ok(());
     }
-    let mut tally = lookup::denials(turn.state, &turn.by().person())?;
-    tally.slots.count(turn.at);
+    let mut tally = lookup::denials(context.state, &context.by().person())?;
+    tally.slots.count(context.at);
     tally.unrecorded = 0;
-    turn.state.put(&tally);
+    context.state.put(&tally);
     Ok(())
 }
 
-fn count_unrecorded<S: State>(turn: &mut Turn<'_, S>, tally: DenialTally) {
+fn count_unrecorded<S: State>(context: &mut ApplyContext<'_, S>, tally: DenialTally) {
     let count = tally.unrecorded + 1;
     if is_power_of_ten(count) {
-        let until = tally.slots.free_at(HOUR_MS, turn.at, DENIALS_PER_HOUR_MAX);
-        turn.audit(AuditEvent::DenialsUnrecorded { count, until });
+        let until = tally.slots.free_at(HOUR_MS, context.at, DENIALS_PER_HOUR_MAX);
+        context.audit(AuditEvent::DenialsUnrecorded { count, until });
     }
-    turn.state.put(&DenialTally { unrecorded: count, ..tally });
+    context.state.put(&DenialTally { unrecorded: count, ..tally });
 }
 
 /// Whether `count` is 1, 10, 100 and so on. Events that a caller can repeat without end are recorded at these

@@ -13,7 +13,7 @@
 
 use super::escrow::{self, Offer};
 use super::refile::{self, Verdict};
-use super::{Halt, Turn, copies, imports, merge};
+use super::{ApplyContext, ApplyError, copies, imports, merge};
 use crate::domain::access::MachineAccess;
 use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::domain::filing::{KeyPlace, Renaming, RowNotes};
@@ -28,12 +28,15 @@ use crate::domain::state::{State, StateError};
 pub const DISPUTED_MAX: usize = 8;
 
 /// Clears the way for `offer`. Returns the answer, unless the ordinary rules of an escrow give it.
-pub(super) fn prepare<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Option<Reply>, Halt> {
+pub(super) fn prepare<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+) -> Result<Option<Reply>, ApplyError> {
     let escrow = offer.escrow;
     let (holder, secret) =
-        (lookup::key(turn.state, escrow.key_id)?, SecretRecord::read(turn.state, escrow.fingerprint)?);
+        (lookup::key(context.state, escrow.key_id)?, SecretRecord::read(context.state, escrow.fingerprint)?);
     if offer.import.is_some()
-        && (secret.is_purged() || (holder.is_none() && is_purged_copy(turn, escrow.key_id, &secret)?))
+        && (secret.is_purged() || (holder.is_none() && is_purged_copy(context, escrow.key_id, &secret)?))
     {
         return Err(
             Refusal::NotFound("this secret was purged, so no import brings it back".to_owned()).into()
@@ -51,37 +54,38 @@ pub(super) fn prepare<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Re
     if is_plain {
         return Ok(None);
     }
-    let is_known = lookup::machine(turn.state, &escrow.machine)?.is_some();
-    if let Some(reply) = escrow::sealed_for_another_name(turn, offer, is_known)? {
+    let is_known = lookup::machine(context.state, &escrow.machine)?.is_some();
+    if let Some(reply) = escrow::sealed_for_another_name(context, offer, is_known)? {
         return Ok(Some(reply));
     }
-    let mut copies = copies::newest(turn, &secret)?;
+    let mut copies = copies::newest(context, &secret)?;
     copies
         .extend(holder.filter(|key| key.fingerprint == escrow.fingerprint && !secret.keys.contains(&key.id)));
     copies.retain(|copy| copy.kind == escrow.kind);
     for copy in copies.iter().filter(|copy| copy.machine != escrow.machine && !copy.state.is_aside()) {
         // An earlier copy may have taken this one along.
-        let Some(copy) = lookup::key(turn.state, copy.id)?.filter(|now| now.machine == copy.machine) else {
+        let Some(copy) = lookup::key(context.state, copy.id)?.filter(|now| now.machine == copy.machine)
+        else {
             continue;
         };
-        if let Some(reply) = meet_elsewhere(turn, offer, &copy)? {
+        if let Some(reply) = meet_elsewhere(context, offer, &copy)? {
             return Ok(Some(reply));
         }
     }
-    let own = own_copies(turn, escrow)?;
-    match lookup::key(turn.state, escrow.key_id)? {
+    let own = own_copies(context, escrow)?;
+    match lookup::key(context.state, escrow.key_id)? {
         Some(holder) if escrow.key_id_given && !is_same(&holder, escrow) => {
-            contest(turn, offer, &holder, &own)
+            contest(context, offer, &holder, &own)
         }
-        Some(holder) if escrow.key_id_given => take_over(turn, offer, holder).map(|_| None),
-        holder => match (same_key(turn, offer, own)?, holder) {
+        Some(holder) if escrow.key_id_given => take_over(context, offer, holder).map(|_| None),
+        holder => match (same_key(context, offer, own)?, holder) {
             (Some(key), _) => {
-                let key = take_over(turn, offer, key)?;
+                let key = take_over(context, offer, key)?;
                 let answers = !escrow.key_id_given && escrow::has_package(&key, escrow);
-                Ok(answers.then(|| escrow::already_escrowed(turn, &key, offer)).transpose()?)
+                Ok(answers.then(|| escrow::already_escrowed(context, &key, offer)).transpose()?)
             }
             (None, Some(holder)) if !is_same(&holder, escrow) => {
-                contest(turn, offer, &holder, &own_copies(turn, escrow)?)
+                contest(context, offer, &holder, &own_copies(context, escrow)?)
             }
             (None, _) => Ok(None),
         },
@@ -90,12 +94,12 @@ pub(super) fn prepare<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Re
 
 /// Whether `secret` had the free id `id`, and has not merely been put aside under another.
 fn is_purged_copy<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     id: KeyId,
     secret: &SecretRecord,
 ) -> Result<bool, StateError> {
     Ok(secret.former_ids.contains(&id)
-        && !KeySources::read(turn.state, id)?.rivals.iter().any(|rival| secret.keys.contains(rival)))
+        && !KeySources::read(context.state, id)?.rivals.iter().any(|rival| secret.keys.contains(rival)))
 }
 
 fn is_same(key: &KeyRecord, escrow: &Escrow) -> bool {
@@ -103,8 +107,11 @@ fn is_same(key: &KeyRecord, escrow: &Escrow) -> bool {
 }
 
 /// The keys of the offer's machine that have its secret, the oldest first.
-fn own_copies<S: State>(turn: &Turn<'_, S>, escrow: &Escrow) -> Result<Vec<KeyRecord>, StateError> {
-    let mut copies = escrow::keys_with_secret(turn, escrow)?;
+fn own_copies<S: State>(
+    context: &ApplyContext<'_, S>,
+    escrow: &Escrow,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let mut copies = escrow::keys_with_secret(context, escrow)?;
     copies.retain(|key| key.kind == escrow.kind);
     copies.sort_by_key(|key| (key.state.is_aside(), key.state == KeyState::Retired, key.position));
     Ok(copies)
@@ -113,15 +120,15 @@ fn own_copies<S: State>(turn: &Turn<'_, S>, escrow: &Escrow) -> Result<Vec<KeyRe
 /// The one of `own` that the offer means under another id. Between an import and a device, the name of the volume does
 /// not matter. Between two of one sort it does: one passphrase may open two volumes.
 fn same_key<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     mut own: Vec<KeyRecord>,
 ) -> Result<Option<KeyRecord>, StateError> {
-    let (escrow, access) = (offer.escrow, access_of(turn, &offer.escrow.machine)?);
+    let (escrow, access) = (offer.escrow, access_of(context, &offer.escrow.machine)?);
     // A key with an id of its own is another key, and stays aside if this one is.
     own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_aside()));
     let is_of_other_sort = |key: &KeyRecord| match access.is_only_imported(key) {
-        true => offer.is_of_device(turn),
+        true => offer.is_of_device(context),
         false => offer.import.is_some(),
     };
     let found = (own.iter().position(|key| key.volume.is_same(&escrow.volume)))
@@ -131,14 +138,14 @@ fn same_key<S: State>(
 
 /// Lets the offer speak for `key`, which has its secret: the key gets its volume, and is put back into use.
 fn take_over<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     mut key: KeyRecord,
-) -> Result<KeyRecord, Halt> {
+) -> Result<KeyRecord, ApplyError> {
     let (escrow, access, device) =
-        (offer.escrow, access_of(turn, &key.machine)?, turn.command.source.device());
-    let sources = KeySources::read(turn.state, key.id)?;
-    let names_volume = match offer.is_of_device(turn) {
+        (offer.escrow, access_of(context, &key.machine)?, context.command.source.device());
+    let sources = KeySources::read(context.state, key.id)?;
+    let names_volume = match offer.is_of_device(context) {
         true => access.is_only_imported(&key),
         false => is_wanted(offer, &sources) && access.rests_on_imports(&key),
     };
@@ -149,23 +156,23 @@ fn take_over<S: State>(
         && !escrow.volume.is_of_directory()
         && key.sealed_package.is_none();
     if names_volume && !is_adopted && escrow.volume.folded() != VolumeId::UNKNOWN {
-        imports::keep_first_place(turn, &key)?;
-        key = refile::to_place(turn, &key, KeyPlace { volume: escrow.volume.clone(), ..key.place() })?;
+        imports::keep_first_place(context, &key)?;
+        key = refile::to_place(context, &key, KeyPlace { volume: escrow.volume.clone(), ..key.place() })?;
     }
-    let verdict = match offer.is_of_device(turn) {
+    let verdict = match offer.is_of_device(context) {
         _ if !key.state.is_aside() || sources.stands_for.is_some() => None,
         true if access.speaks(device) => Some(Verdict::InUse),
         // It is acknowledged, so the key must not stay withdrawn. But it may be on another computer of this name.
         true if matches!(sources.withdrawal, Some(Withdrawal::Undone(_))) => {
             let has_others =
-                recent_keys_of(turn.state, &key.machine)?.iter().any(|own| copies::is_live(&own.key));
+                recent_keys_of(context.state, &key.machine)?.iter().any(|own| copies::is_live(&own.key));
             Some(if has_others { Verdict::Disputed } else { Verdict::InUse })
         }
         true => None,
         false => is_wanted(offer, &sources).then_some(Verdict::InUse),
     };
-    verdict.map(|verdict| imports::revive(turn, offer, key.id, verdict)).transpose()?;
-    Ok(turn.state.required(&key.id.row_key())?)
+    verdict.map(|verdict| imports::revive(context, offer, key.id, verdict)).transpose()?;
+    Ok(context.state.required(&key.id.row_key())?)
 }
 
 /// Whether an import puts a key back into use. One that only repeats itself does not undo a correction, and none
@@ -181,66 +188,66 @@ fn is_wanted(offer: &Offer<'_>, sources: &KeySources) -> bool {
 
 /// Handles a `copy` of the offered secret under another machine.
 fn meet_elsewhere<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     copy: &KeyRecord,
-) -> Result<Option<Reply>, Halt> {
-    let (escrow, other) = (offer.escrow, access_of(turn, &copy.machine)?);
+) -> Result<Option<Reply>, ApplyError> {
+    let (escrow, other) = (offer.escrow, access_of(context, &copy.machine)?);
     let is_same_id = copy.id == escrow.key_id || !escrow.key_id_given || copy.id.is_derived();
     let here = KeyPlace { machine: escrow.machine.clone(), ..copy.place() };
     let is_repeated = offer.import.is_some() && is_same_id && escrow::has_package(copy, escrow);
     let nameless = Offer { escrow: &without_user(escrow), ..*offer };
     if escrow.machine.is_stand_in() {
-        return Ok(is_repeated.then(|| escrow::already_escrowed(turn, copy, &nameless)).transpose()?);
+        return Ok(is_repeated.then(|| escrow::already_escrowed(context, copy, &nameless)).transpose()?);
     }
     // The source still has the mistake that an officer has corrected, so the row is about another machine.
     if is_repeated
         && copy.id == escrow.key_id
         && !copy.machine.is_stand_in()
-        && KeySources::read(turn.state, copy.id)?.is_vouched()
+        && KeySources::read(context.state, copy.id)?.is_vouched()
     {
         let notes = RowNotes { is_disclosed: offer.notes.is_disclosed, ..RowNotes::default() };
-        return Ok(Some(escrow::already_escrowed(turn, copy, &Offer { notes, ..nameless })?));
+        return Ok(Some(escrow::already_escrowed(context, copy, &Offer { notes, ..nameless })?));
     }
     if copy.machine.is_stand_in() && is_same_id {
         if offer.import.is_some() {
-            imports::claim_move(turn, offer, copy, here)?;
-        } else if access_of(turn, &escrow.machine)?.speaks(turn.command.source.device()) {
-            refile::to_place(turn, copy, here)?;
+            imports::claim_move(context, offer, copy, here)?;
+        } else if access_of(context, &escrow.machine)?.speaks(context.command.source.device()) {
+            refile::to_place(context, copy, here)?;
         }
         return Ok(None);
     }
     let Some(import) = offer.import else {
-        if offer.is_of_device(turn)
+        if offer.is_of_device(context)
             && other.is_only_imported(copy)
-            && is_other_record(turn, copy, &other, &escrow.machine)?
+            && is_other_record(context, copy, &other, &escrow.machine)?
         {
-            merge::join(turn, &copy.machine, &escrow.machine)?;
+            merge::join(context, &copy.machine, &escrow.machine)?;
         }
         return Ok(None);
     };
     let has_old_name = other.former_ids.iter().any(|former| former.has_host_of(&escrow.machine));
     if has_old_name && is_repeated && !offer.notes.overrules {
-        return Ok(Some(escrow::already_escrowed(turn, copy, offer)?));
+        return Ok(Some(escrow::already_escrowed(context, copy, offer)?));
     }
     if copy.id == escrow.key_id
         && !other.is_named_by(import)
-        && imports::is_new_machine(turn, &escrow.machine)?
+        && imports::is_new_machine(context, &escrow.machine)?
         // One misfiled key must not join a computer in use with another that has keys.
-        && (lookup::last_contact(turn.state, &copy.machine)?.is_none()
-            || recent_keys_of(turn.state, &escrow.machine)?.is_empty())
+        && (lookup::last_contact(context.state, &copy.machine)?.is_none()
+            || recent_keys_of(context.state, &escrow.machine)?.is_empty())
     {
         match offer.notes.rename {
             Renaming::Never => {}
             Renaming::Later => return Ok(Some(Reply::Unfinished)),
-            Renaming::Now => return merge::rename(turn, &copy.machine, &escrow.machine).map(|()| None),
+            Renaming::Now => return merge::rename(context, &copy.machine, &escrow.machine).map(|()| None),
         }
     }
-    if may_overrule(turn, offer, copy)? {
+    if may_overrule(context, offer, copy)? {
         if copy.id == escrow.key_id {
-            imports::claim_move(turn, offer, copy, here)?;
+            imports::claim_move(context, offer, copy, here)?;
         } else {
-            overrule(turn, copy, import)?;
+            overrule(context, copy, import)?;
         }
     }
     Ok(None)
@@ -249,45 +256,49 @@ fn meet_elsewhere<S: State>(
 /// Whether `other` is the record that an import made of `machine`: no device has called under it, it has the name of
 /// that one, and the caller has shown its secret `copy`, which no person has seen.
 fn is_other_record<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     copy: &KeyRecord,
     other: &MachineAccess,
     machine: &MachineId,
 ) -> Result<bool, StateError> {
-    let own = access_of(turn, machine)?;
-    let device = turn.command.source.device();
+    let own = access_of(context, machine)?;
+    let device = context.command.source.device();
     // A stranger must not give the keys of the other record to the users of a machine that is in use.
-    let is_believed = own.speaks(device) || lookup::last_contact(turn.state, machine)?.is_none();
+    let is_believed = own.speaks(device) || lookup::last_contact(context.state, machine)?.is_none();
     let has_name =
         other.names.iter().any(|name| MachineId::called(name).is_ok_and(|name| name.has_host_of(machine)));
     let serials_differ = own.serial.is_some() && other.serial.is_some() && own.serial != other.serial;
-    let is_proof =
-        copy.state == KeyState::Active && SecretRecord::read(turn.state, copy.fingerprint)?.seen_at.is_none();
+    let is_proof = copy.state == KeyState::Active
+        && SecretRecord::read(context.state, copy.fingerprint)?.seen_at.is_none();
     Ok(has_name
         && is_believed
         && is_proof
         && !serials_differ
-        && lookup::last_contact(turn.state, &other.machine)?.is_none())
+        && lookup::last_contact(context.state, &other.machine)?.is_none())
 }
 
 /// Whether the offer is an import that overrules `key`.
 fn may_overrule<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
     if !offer.notes.overrules || offer.notes.is_invalid {
         return Ok(false);
     }
-    let sources = KeySources::read(turn.state, key.id)?;
+    let sources = KeySources::read(context.state, key.id)?;
     let is_of_this_import = sources.ruling().is_some_and(|claim| claim.import == offer.import);
-    Ok(!is_of_this_import && !sources.is_vouched() && access_of(turn, &key.machine)?.rests_on_imports(key))
+    Ok(!is_of_this_import && !sources.is_vouched() && access_of(context, &key.machine)?.rests_on_imports(key))
 }
 
-fn overrule<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord, import: RequestId) -> Result<(), StateError> {
-    imports::keep_first_place(turn, key)?;
+fn overrule<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    import: RequestId,
+) -> Result<(), StateError> {
+    imports::keep_first_place(context, key)?;
     refile::judge(
-        turn,
+        context,
         key.id,
         Verdict::Withdrawn(Withdrawal::Overruled(import)),
         "a newer import overrules it",
@@ -296,23 +307,23 @@ fn overrule<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord, import: RequestId
 
 /// Decides between the offer and the `holder` of its id. `own` may have the offer from an earlier time.
 fn contest<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
     own: &[KeyRecord],
-) -> Result<Option<Reply>, Halt> {
-    let (escrow, rival) = (offer.escrow, rival_among(turn, offer.escrow, own)?);
-    if let Some(reply) = escrow::sealed_with_old_key(turn, escrow)? {
+) -> Result<Option<Reply>, ApplyError> {
+    let (escrow, rival) = (offer.escrow, rival_among(context, offer.escrow, own)?);
+    if let Some(reply) = escrow::sealed_with_old_key(context, escrow)? {
         return Ok(Some(reply));
     }
-    let access = access_of(turn, &holder.machine)?;
+    let access = access_of(context, &holder.machine)?;
     let is_own_import =
-        offer.is_of_device(turn) && holder.machine == escrow.machine && access.is_only_imported(holder);
+        offer.is_of_device(context) && holder.machine == escrow.machine && access.is_only_imported(holder);
     // An import repeats a row that was corrected. If an officer has thrown it out, it names no user either.
     for key in
         rival.iter().chain([holder]).filter(|key| offer.import.is_some() && key.state == KeyState::Withdrawn)
     {
-        let sources = KeySources::read(turn.state, key.id)?;
+        let sources = KeySources::read(context.state, key.id)?;
         let was_here =
             sources.is_vouched() || access.former_ids.iter().any(|id| id.has_host_of(&escrow.machine));
         let is_repeated = key.fingerprint == escrow.fingerprint && (key.id != holder.id || was_here);
@@ -320,13 +331,13 @@ fn contest<S: State>(
             let nameless = Offer { escrow: &without_user(escrow), notes: RowNotes::default(), ..*offer };
             let is_thrown_out = key.id == holder.id || sources.withdrawal == Some(Withdrawal::ByOfficer);
             return Ok(Some(escrow::already_escrowed(
-                turn,
+                context,
                 key,
                 if is_thrown_out { &nameless } else { offer },
             )?));
         }
     }
-    let overrules = may_overrule(turn, offer, holder)?;
+    let overrules = may_overrule(context, offer, holder)?;
     let gives_way = match holder.state {
         // A device must not take the id of another machine's key, which may yet be right.
         KeyState::Disputed => holder.machine == escrow.machine || offer.import.is_some(),
@@ -336,11 +347,12 @@ fn contest<S: State>(
         || overrules
         || (is_own_import
             && access.outranks_imports(
-                turn.command.source.device(),
-                &recent_keys_of(turn.state, &holder.machine)?,
+                context.command.source.device(),
+                &recent_keys_of(context.state, &holder.machine)?,
             ));
     if !wins {
-        let Some(kept) = is_own_import.then(|| keep_aside(turn, offer, rival.clone())).transpose()?.flatten()
+        let Some(kept) =
+            is_own_import.then(|| keep_aside(context, offer, rival.clone())).transpose()?.flatten()
         else {
             return Ok(None);
         };
@@ -348,30 +360,30 @@ fn contest<S: State>(
             let (key_id, machine, state) = (kept.key_id, kept.machine.clone(), KeyState::Disputed);
             let reason =
                 format!("a device that has proved no key sent it for the imported key {}", holder.id);
-            turn.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+            context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
         }
         return Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..kept })));
     }
-    let loser = refile::displace(turn, holder, rival.as_ref())?;
+    let loser = refile::displace(context, holder, rival.as_ref())?;
     match offer.import {
         _ if holder.state == KeyState::Withdrawn => {}
-        Some(import) if overrules => overrule(turn, &loser, import)?,
-        _ => refile::judge(turn, loser.id, Verdict::Disputed, "another secret came for its id")?,
+        Some(import) if overrules => overrule(context, &loser, import)?,
+        _ => refile::judge(context, loser.id, Verdict::Disputed, "another secret came for its id")?,
     }
     if rival.is_some() {
-        imports::revive(turn, offer, escrow.key_id, Verdict::InUse)?;
-        take_over(turn, offer, turn.state.required(&escrow.key_id.row_key())?)?;
+        imports::revive(context, offer, escrow.key_id, Verdict::InUse)?;
+        take_over(context, offer, context.state.required(&escrow.key_id.row_key())?)?;
     }
     Ok(None)
 }
 
 fn rival_among<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     escrow: &Escrow,
     own: &[KeyRecord],
 ) -> Result<Option<KeyRecord>, StateError> {
     for key in own.iter().filter(|key| escrow::has_package(key, escrow)) {
-        if KeySources::read(turn.state, key.id)?.stands_for == Some(escrow.key_id) {
+        if KeySources::read(context.state, key.id)?.stands_for == Some(escrow.key_id) {
             return Ok(Some(key.clone()));
         }
     }
@@ -384,18 +396,18 @@ fn without_user(escrow: &Escrow) -> Escrow {
 
 /// Keeps an offer that contradicts `holder`, and returns the refusal of it.
 pub(super) fn refuse<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
     differing: &str,
-) -> Result<Refusal, Halt> {
+) -> Result<Refusal, ApplyError> {
     let (escrow, id) = (offer.escrow, holder.id);
-    let rival = rival_among(turn, escrow, &own_copies(turn, escrow)?)?;
+    let rival = rival_among(context, escrow, &own_copies(context, escrow)?)?;
     // A row that is refused assigns nobody.
-    let kept = keep_aside(turn, &Offer { escrow: &without_user(escrow), ..*offer }, rival)?;
+    let kept = keep_aside(context, &Offer { escrow: &without_user(escrow), ..*offer }, rival)?;
     // A device must not learn the names of other machines.
     let is_named =
-        holder.machine != escrow.machine && turn.by().role != Role::Agent && !offer.is_of_device(turn);
+        holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
     let place = if is_named { format!(", under {}", holder.machine) } else { String::new() };
     let outcome = match &kept {
         Some(kept) => format!("this one is kept aside as {}", kept.key_id),
@@ -421,75 +433,80 @@ pub(super) fn refuse<S: State>(
 
 /// Stores the offer as a disputed key, unless it is stored as `rival`. `None` if its machine has too many of those.
 fn keep_aside<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     rival: Option<KeyRecord>,
-) -> Result<Option<Escrowed>, Halt> {
+) -> Result<Option<Escrowed>, ApplyError> {
     let escrow = offer.escrow;
     let (key, is_new) = match rival {
         Some(rival) => {
-            if matches!(KeySources::read(turn.state, rival.id)?.withdrawal, Some(Withdrawal::Undone(_))) {
-                imports::revive(turn, offer, rival.id, Verdict::Disputed)?;
+            if matches!(KeySources::read(context.state, rival.id)?.withdrawal, Some(Withdrawal::Undone(_))) {
+                imports::revive(context, offer, rival.id, Verdict::Disputed)?;
             }
-            escrow::already_escrowed(turn, &rival, offer)?;
+            escrow::already_escrowed(context, &rival, offer)?;
             (rival, false)
         }
         None => {
-            let keys = recent_keys_of(turn.state, &escrow.machine)?;
+            let keys = recent_keys_of(context.state, &escrow.machine)?;
             if keys.iter().filter(|known| known.key.state == KeyState::Disputed).count() >= DISPUTED_MAX {
                 return Ok(None);
             }
-            let offered = escrow::record_of(turn, offer);
+            let offered = escrow::record_of(context, offer);
             let aside =
-                refile::sealed_for(turn, vec![(&offered, refile::place_aside(turn, &offered)?)])?.remove(0);
+                refile::sealed_for(context, vec![(&offered, refile::place_aside(context, &offered)?)])?
+                    .remove(0);
             let KeyRecord { id: key_id, sealed, sealed_package, .. } = aside;
             let aside = Escrow { key_id, sealed, sealed_package, ..escrow.clone() };
             let Some(key) =
-                escrow::add(turn, &Offer { escrow: &aside, state: KeyState::Disputed, ..*offer })?
+                escrow::add(context, &Offer { escrow: &aside, state: KeyState::Disputed, ..*offer })?
             else {
                 return Ok(None);
             };
-            refile::link(turn, escrow.key_id, key_id)?;
+            refile::link(context, escrow.key_id, key_id)?;
             (key, true)
         }
     };
     let kept = escrow::escrowed(&key, !is_new);
-    finish(turn, offer, &kept)?;
+    finish(context, offer, &kept)?;
     Ok(Some(kept))
 }
 
 /// Notes what follows from an offer that is stored as `kept`.
 pub(super) fn finish<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     kept: &Escrowed,
 ) -> Result<(), StateError> {
-    let key: KeyRecord = turn.state.required(&kept.key_id.row_key())?;
+    let key: KeyRecord = context.state.required(&kept.key_id.row_key())?;
     // A disputed key is acknowledged under the id that it came with.
     if key.fingerprint != kept.fingerprint {
         return Ok(());
     }
-    copies::note(turn, key.id, key.fingerprint)?;
+    copies::note(context, key.id, key.fingerprint)?;
     let Some(import) = offer.import else { return Ok(()) };
-    imports::claim(turn, offer, &key, !kept.already_escrowed)?;
+    imports::claim(context, offer, &key, !kept.already_escrowed)?;
     // A correction also settles what earlier imports have disputed.
     let settles = offer.notes.overrules && !key.state.is_aside();
-    for rival in KeySources::read(turn.state, key.id)?.rivals.into_iter().filter(|_| settles) {
-        let Some(rival) = lookup::key(turn.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)
+    for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
+        let Some(rival) =
+            lookup::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)
         else {
             continue;
         };
-        if access_of(turn, &key.machine)?.rests_on_imports(&key) && may_overrule(turn, offer, &rival)? {
-            overrule(turn, &rival, import)?;
+        if access_of(context, &key.machine)?.rests_on_imports(&key) && may_overrule(context, offer, &rival)? {
+            overrule(context, &rival, import)?;
         }
     }
     Ok(())
 }
 
 /// The access of a machine, known or not.
-pub(super) fn access_of<S: State>(turn: &Turn<'_, S>, id: &MachineId) -> Result<MachineAccess, StateError> {
-    match lookup::machine(turn.state, id)? {
-        Some(machine) => MachineAccess::read(turn.state, &machine, turn.at),
+pub(super) fn access_of<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<MachineAccess, StateError> {
+    match lookup::machine(context.state, id)? {
+        Some(machine) => MachineAccess::read(context.state, &machine, context.at),
         None => Ok(MachineAccess::none(id.clone())),
     }
 }

@@ -2,7 +2,8 @@
 
 use super::access::{AccessEdit, edit};
 use super::{
-    APPROVALS_MAX, Halt, Turn, compliance, copies, enrolment, labels, machine, people, refile, review,
+    APPROVALS_MAX, ApplyContext, ApplyError, compliance, copies, enrolment, labels, machine, people, refile,
+    review,
 };
 use crate::domain::access::MachineAccess;
 use crate::domain::command::{Refusal, Reply};
@@ -23,12 +24,15 @@ use crate::domain::state::{Row, State, StateError};
 const PURGED_PER_ENTRY_MAX: usize = 256;
 
 /// Notes the request of the first officer, or deletes the machine for the second.
-pub(super) fn purge<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord) -> Result<Reply, Halt> {
-    let (id, life) = (&machine.id, MachineAccess::read(turn.state, machine, turn.at)?.life);
-    let days = lookup::policy(turn.state)?.retention.purge_after_days();
+pub(super) fn purge<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+) -> Result<Reply, ApplyError> {
+    let (id, life) = (&machine.id, MachineAccess::read(context.state, machine, context.at)?.life);
+    let days = lookup::policy(context.state)?.retention.purge_after_days();
     let why = match life.purge_from(days) {
         None => Some(format!("{id} is in use: run `strongroom machine retire {id}` first")),
-        Some(from) if turn.at < from => {
+        Some(from) if context.at < from => {
             Some(format!("{id} can be purged from {from}: the policy has it wait {days} days"))
         }
         Some(_) => None,
@@ -36,16 +40,16 @@ pub(super) fn purge<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord) -
     if let Some(why) = why {
         return Err(Refusal::Conflict(why).into());
     }
-    match life.purge_asked_by(turn.at) {
-        Some(first) if first.person() != turn.by().person() => {
-            hand_over_ids(turn, id)?;
-            return Ok(delete(turn, machine, first)?);
+    match life.purge_asked_by(context.at) {
+        Some(first) if first.person() != context.by().person() => {
+            hand_over_ids(context, id)?;
+            return Ok(delete(context, machine, first)?);
         }
         Some(_) => {}
         None => {
-            let request = (turn.by().clone(), turn.at);
-            edit(turn, machine, |access| access.life.purge_request = Some(request))?;
-            turn.audit(AuditEvent::PurgeRequested { machine: id.clone() });
+            let request = (context.by().clone(), context.at);
+            edit(context, machine, |access| access.life.purge_request = Some(request))?;
+            context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
         }
     }
     Ok(Reply::Corrected)
@@ -53,14 +57,14 @@ pub(super) fn purge<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord) -
 
 /// Gives the ids of the next keys that are purged to their rivals on other machines. A search for an id that no key has
 /// would not find those.
-fn hand_over_ids<S: State>(turn: &mut Turn<'_, S>, machine: &MachineId) -> Result<(), Halt> {
-    for key in first_keys_of(turn.state, machine, PURGED_PER_ENTRY_MAX)? {
-        for rival in KeySources::read(turn.state, key.id)?.rivals {
-            if let Some(rival) = lookup::key(turn.state, rival)?
+fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    for key in first_keys_of(context.state, machine, PURGED_PER_ENTRY_MAX)? {
+        for rival in KeySources::read(context.state, key.id)?.rivals {
+            if let Some(rival) = lookup::key(context.state, rival)?
                 .filter(|rival| rival.state == KeyState::Disputed && rival.machine != *machine)
             {
                 // It stays disputed: nobody has said that it is right.
-                refile::displace(turn, &key, Some(&rival))?;
+                refile::displace(context, &key, Some(&rival))?;
                 break;
             }
         }
@@ -69,89 +73,98 @@ fn hand_over_ids<S: State>(turn: &mut Turn<'_, S>, machine: &MachineId) -> Resul
 }
 
 fn delete<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     asked_by: &Identity,
 ) -> Result<Reply, StateError> {
-    let (id, keys) = (&machine.id, first_keys_of(turn.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
+    let (id, keys) = (&machine.id, first_keys_of(context.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
     for key in &keys {
-        let KeySources { rivals, .. } = KeySources::read(turn.state, key.id)?;
-        refile::unlist(turn, key)?;
-        refile::delete_rows(turn, key.id);
+        let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
+        refile::unlist(context, key)?;
+        refile::delete_rows(context, key.id);
         // The id may go to another secret while a reveal of this one can still be repeated.
-        turn.state.put(&KeySources { rivals, refiled_at: turn.position.index, ..KeySources::none(key.id) });
-        copies::replace(turn, key, None)?;
+        context.state.put(&KeySources {
+            rivals,
+            refiled_at: context.position.index,
+            ..KeySources::none(key.id)
+        });
+        copies::replace(context, key, None)?;
     }
     let ids = keys.iter().map(|key| key.id).collect();
-    turn.audit(AuditEvent::MachinePurged { machine: id.clone(), asked_by: asked_by.clone(), keys: ids });
+    context.audit(AuditEvent::MachinePurged { machine: id.clone(), asked_by: asked_by.clone(), keys: ids });
     if keys.len() == PURGED_PER_ENTRY_MAX {
         return Ok(Reply::Unfinished);
     }
-    for device in devices_of(turn.state, id)? {
+    for device in devices_of(context.state, id)? {
         let row = device.key();
-        enrolment::revoke_device(turn, device)?;
-        turn.state.delete::<DeviceRecord>(&row);
+        enrolment::revoke_device(context, device)?;
+        context.state.delete::<DeviceRecord>(&row);
     }
-    let mut access = MachineAccess::read(turn.state, machine, turn.at)?;
-    review::names_of(turn.state, id)?.iter().for_each(|name| turn.state.delete::<MachineName>(&name.key()));
-    forget_description(turn, &mut access)?;
-    compliance::delete(turn, id)?;
-    machine.users.iter().for_each(|user| turn.state.delete::<UserMachine>(&UserMachine::row_key(user, id)));
-    turn.state.delete::<Exemption>(&id.row_key());
-    turn.state.delete::<MachineAccess>(&id.row_key());
-    turn.state.delete::<MachineRecord>(&id.row_key());
+    let mut access = MachineAccess::read(context.state, machine, context.at)?;
+    review::names_of(context.state, id)?
+        .iter()
+        .for_each(|name| context.state.delete::<MachineName>(&name.key()));
+    forget_description(context, &mut access)?;
+    compliance::delete(context, id)?;
+    machine
+        .users
+        .iter()
+        .for_each(|user| context.state.delete::<UserMachine>(&UserMachine::row_key(user, id)));
+    context.state.delete::<Exemption>(&id.row_key());
+    context.state.delete::<MachineAccess>(&id.row_key());
+    context.state.delete::<MachineRecord>(&id.row_key());
     Ok(Reply::Corrected)
 }
 
 /// Deletes what imports say about a machine, with its further names and its serial number.
 pub(super) fn forget_description<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     access: &mut MachineAccess,
 ) -> Result<(), StateError> {
     let id = access.machine.clone();
-    for row in labels::name_rows(access).into_iter().chain(reported_names(turn.state, &id)?) {
-        turn.state.delete::<MachineName>(&row.key());
+    for row in labels::name_rows(access).into_iter().chain(reported_names(context.state, &id)?) {
+        context.state.delete::<MachineName>(&row.key());
     }
     (access.names, access.serial, access.former_ids) = (Vec::new(), None, Vec::new());
-    turn.state.delete::<InventoryRecord>(&id.row_key());
+    context.state.delete::<InventoryRecord>(&id.row_key());
     Ok(())
 }
 
 /// Removes the names of a person from `machines`. Without machines, it forgets the person.
 pub(super) fn forget<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     name: &UserName,
     machines: &[MachineId],
-) -> Result<Reply, Halt> {
-    let names = UserNames::of(turn.state, &lookup::policy(turn.state)?.domains, name)?;
+) -> Result<Reply, ApplyError> {
+    let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?;
     let names: Vec<UserName> = names.iter().cloned().collect();
     let mut changed = 0;
     for id in machines {
-        let Some(machine) = lookup::machine(turn.state, id)? else { continue };
-        let mut edit = AccessEdit::without_caller(turn, &machine)?;
+        let Some(machine) = lookup::machine(context.state, id)? else { continue };
+        let mut edit = AccessEdit::without_caller(context, &machine)?;
         let mut is_named = edit.access.mentions(&names);
         edit.access.forget(&names);
-        let record = turn.state.row::<ComplianceRecord>(&id.row_key())?;
+        let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
         if let Some(mut record) =
             record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))
         {
             record.report.users.retain(|user| !names.contains(user));
-            turn.state.put(&record);
-            machine::ask_for_whole_report(turn, id)?;
+            context.state.put(&record);
+            machine::ask_for_whole_report(context, id)?;
             is_named = true;
         }
-        edit.finish(turn)?;
+        edit.finish(context)?;
         changed += u64::from(is_named);
     }
-    let person = Person::named(turn.state, name)?.filter(|_| machines.is_empty());
+    let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
     if changed > 0 || person.is_some() {
-        turn.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+        context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
-    for approval in turn.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
+    for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {
-            turn.state.delete::<Approval>(&approval.key());
+            context.state.delete::<Approval>(&approval.key());
         }
     }
-    person.map(|person| people::delete(turn, person)).transpose()?;
+    person.map(|person| people::delete(context, person)).transpose()?;
     Ok(Reply::Corrected)
 }

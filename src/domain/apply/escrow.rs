@@ -14,7 +14,7 @@
 mod earlier;
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, denials, disputes, imports, life, machine, requests, room, rotation};
+use super::{ApplyContext, ApplyError, denials, disputes, imports, life, machine, requests, room, rotation};
 use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::domain::digest::Canonical;
 use crate::domain::filing::RowNotes;
@@ -33,7 +33,7 @@ use crate::domain::secrets::{SECRET_MAX_BYTES, SecretKind};
 use crate::domain::state::{State, StateError};
 use crate::mutation::Mutation;
 
-/// Most bytes that sealing adds to a secret: the tag, and room for a header or for padding.
+/// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;
 
 /// Names what is hashed. If it changed, secrets that came without an id would be stored a second time.
@@ -76,32 +76,36 @@ impl<'a> Offer<'a> {
     }
 
     /// Whether it comes from the computer that has the disk.
-    pub fn is_of_device<S: State>(&self, turn: &Turn<'_, S>) -> bool {
-        self.import.is_none() && (turn.by().role == Role::Agent || turn.command.source.device().is_some())
+    pub fn is_of_device<S: State>(&self, context: &ApplyContext<'_, S>) -> bool {
+        self.import.is_none()
+            && (context.by().role == Role::Agent || context.command.source.device().is_some())
     }
 }
 
 /// Stores a key.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Reply, Halt> {
-    if legacy::NO_DISPUTES.holds(turn.state)? {
-        return earlier::apply(turn, offer);
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+) -> Result<Reply, ApplyError> {
+    if legacy::NO_DISPUTES.holds(context.state)? {
+        return earlier::apply(context, offer);
     }
-    check(turn, offer.escrow)?;
-    let offer = &Offer { domain: domain_by(turn.by(), offer.domain), ..*offer };
-    let reply = match disputes::prepare(turn, offer)? {
+    check(context, offer.escrow)?;
+    let offer = &Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
+    let reply = match disputes::prepare(context, offer)? {
         Some(reply) => reply,
-        None => store(turn, offer)?,
+        None => store(context, offer)?,
     };
     if let Reply::Escrowed(kept) = &reply {
-        disputes::finish(turn, offer, kept)?;
+        disputes::finish(context, offer, kept)?;
     }
     Ok(reply)
 }
 
 /// Checks the caller's right to the machine, and the sizes.
-fn check<S: State>(turn: &Turn<'_, S>, escrow: &Escrow) -> Result<(), Halt> {
-    if !speaks_for(turn.state, turn.by(), Operation::Escrow, &escrow.machine)? {
-        let why = format!("{} may not escrow keys of machine {}", turn.by(), escrow.machine);
+fn check<S: State>(context: &ApplyContext<'_, S>, escrow: &Escrow) -> Result<(), ApplyError> {
+    if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
+        let why = format!("{} may not escrow keys of machine {}", context.by(), escrow.machine);
         return Err(Refusal::Denied(why).into());
     }
     check_size("secret", &escrow.sealed)?;
@@ -111,48 +115,48 @@ fn check<S: State>(turn: &Turn<'_, S>, escrow: &Escrow) -> Result<(), Halt> {
     Ok(())
 }
 
-fn store<S: State>(turn: &mut Turn<'_, S>, offer: &Offer<'_>) -> Result<Reply, Halt> {
+fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Result<Reply, ApplyError> {
     let Offer { escrow, state, .. } = *offer;
-    let stored = lookup::key(turn.state, escrow.key_id)?;
+    let stored = lookup::key(context.state, escrow.key_id)?;
     if let Some(stored) = stored.as_ref().filter(|stored| !is_replaced(stored, escrow))
-        && let Some(reply) = adopt(turn, stored, offer)?
+        && let Some(reply) = adopt(context, stored, offer)?
     {
         return Ok(reply);
     }
-    let machine: Option<MachineRecord> = turn.state.row(&escrow.machine.row_key())?;
-    if let Some(reply) = sealed_for_another_name(turn, offer, machine.is_some())? {
+    let machine: Option<MachineRecord> = context.state.row(&escrow.machine.row_key())?;
+    if let Some(reply) = sealed_for_another_name(context, offer, machine.is_some())? {
         return Ok(reply);
     }
-    let mut keys = listed_keys(turn, machine.as_ref())?;
+    let mut keys = listed_keys(context, machine.as_ref())?;
     if !escrow.key_id_given
-        && let Some(same) = same_key(turn, &keys, escrow)?
+        && let Some(same) = same_key(context, &keys, escrow)?
     {
-        return Ok(already_escrowed(turn, &same, offer)?);
+        return Ok(already_escrowed(context, &same, offer)?);
     }
     if let Some(stored) = stored {
         if is_replaced(&stored, escrow)
-            && let Some(reply) = adopt(turn, &stored, offer)?
+            && let Some(reply) = adopt(context, &stored, offer)?
         {
             return Ok(reply);
         }
-        if is_moved(turn, &stored, escrow)? || Mutation::AcknowledgeConflict.is_active() {
-            return Ok(already_escrowed(turn, &stored, offer)?);
+        if is_moved(context, &stored, escrow)? || Mutation::AcknowledgeConflict.is_active() {
+            return Ok(already_escrowed(context, &stored, offer)?);
         }
-        return conflict(turn, &stored, offer);
+        return conflict(context, &stored, offer);
     }
-    if !room::make(turn, &mut keys)? {
+    if !room::make(context, &mut keys)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
-    if let Some(reply) = sealed_with_old_key(turn, escrow)? {
+    if let Some(reply) = sealed_with_old_key(context, escrow)? {
         return Ok(reply);
     }
-    let edit = AccessEdit::begin(turn, &escrow.machine, machine.as_ref())?;
+    let edit = AccessEdit::begin(context, &escrow.machine, machine.as_ref())?;
     if state == KeyState::Pending {
-        rotation::displace(turn, &keys, escrow, edit.as_ref())?;
+        rotation::displace(context, &keys, escrow, edit.as_ref())?;
     }
-    let key = keep(turn, machine, offer, edit)?;
+    let key = keep(context, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
-        retire_derived_ids(turn, &keys, &key)?;
+        retire_derived_ids(context, &keys, &key)?;
     }
     Ok(Reply::Escrowed(escrowed(&key, false)))
 }
@@ -164,12 +168,12 @@ fn is_replaced(stored: &KeyRecord, escrow: &Escrow) -> bool {
 
 /// The keys of a machine that an escrow looks at.
 fn listed_keys<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
     // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at the index.
     let Some(machine) = machine else { return Ok(Vec::new()) };
-    turn.state.rows(&MachineKey::prefix(&machine.id), None, KEYS_PER_MACHINE_MAX)
+    context.state.rows(&MachineKey::prefix(&machine.id), None, KEYS_PER_MACHINE_MAX)
 }
 
 /// The refusal of a key for which its machine has no free place.
@@ -177,68 +181,72 @@ pub(super) fn machine_is_full(machine: &MachineId) -> Refusal {
     Refusal::Conflict(format!("machine {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the most"))
 }
 
-/// Stores a key whose id is free, whatever other keys there are. `None` if its machine has no room.
+/// Stores a key whose id is free, whatever other keys there are. `None` if its machine is full.
 pub(super) fn add<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let id = &offer.escrow.machine;
     let (machine, mut keys) = (
-        lookup::machine(turn.state, id)?,
-        turn.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)?,
+        lookup::machine(context.state, id)?,
+        context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)?,
     );
-    if !room::make(turn, &mut keys)? {
+    if !room::make(context, &mut keys)? {
         return Ok(None);
     }
-    let edit = AccessEdit::begin(turn, id, machine.as_ref())?;
-    keep(turn, machine, offer, edit).map(Some)
+    let edit = AccessEdit::begin(context, id, machine.as_ref())?;
+    keep(context, machine, offer, edit).map(Some)
 }
 
 /// The keys of the escrow's machine that have its secret.
 pub(super) fn keys_with_secret<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
     let keys: Vec<MachineKey> =
-        turn.state.rows(&MachineKey::prefix(&escrow.machine), None, KEYS_PER_MACHINE_MAX)?;
+        context.state.rows(&MachineKey::prefix(&escrow.machine), None, KEYS_PER_MACHINE_MAX)?;
     let same = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
-    same.map(|row| turn.state.required(&row.key_id.row_key())).collect()
+    same.map(|row| context.state.required(&row.key_id.row_key())).collect()
 }
 
 /// The answer to an escrow that is sealed for another name of its machine. The domain in the name is stored
 /// first, so that the node knows the machine when it seals again.
 pub(super) fn sealed_for_another_name<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     is_known: bool,
 ) -> Result<Option<Reply>, StateError> {
     let name = &offer.escrow.machine;
-    if (is_known && offer.domain.is_empty()) || machine::addressed(turn, name, offer.domain)? == *name {
+    if (is_known && offer.domain.is_empty()) || machine::addressed(context, name, offer.domain)? == *name {
         return Ok(None);
     }
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     Ok(Some(Reply::OldDataKey { current }))
 }
 
 /// Whether the key has already moved to another machine: two machines are being joined, and their keys move
 /// in several steps.
-fn is_moved<S: State>(turn: &Turn<'_, S>, stored: &KeyRecord, escrow: &Escrow) -> Result<bool, StateError> {
+fn is_moved<S: State>(
+    context: &ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    escrow: &Escrow,
+) -> Result<bool, StateError> {
     if stored.machine == escrow.machine {
         return Ok(false);
     }
     let moved = Escrow { machine: stored.machine.clone(), ..escrow.clone() };
     Ok(differences(stored, &moved).is_empty()
-        && names::duplicate_of(turn.state, &escrow.machine)?.as_ref() == Some(&stored.machine))
+        && names::duplicate_of(context.state, &escrow.machine)?.as_ref() == Some(&stored.machine))
 }
 
 /// Takes over what the escrow of a stored key adds: the device's own name for a volume that a directory had
 /// named, or a key package. `None` if the escrow contradicts the key, or if the package would be lost, since it is
 /// sealed for another name of the volume.
 fn adopt<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
-) -> Result<Option<Reply>, Halt> {
+) -> Result<Option<Reply>, ApplyError> {
     let escrow = offer.escrow;
     if !differences(stored, escrow).is_empty() {
         return Ok(None);
@@ -250,9 +258,9 @@ fn adopt<S: State>(
         return Ok(None);
     }
     if !brings_package && (!names_better || loses_package) {
-        return Ok(Some(already_escrowed(turn, stored, offer)?));
+        return Ok(Some(already_escrowed(context, stored, offer)?));
     }
-    if let Some(reply) = sealed_with_old_key(turn, escrow)? {
+    if let Some(reply) = sealed_with_old_key(context, escrow)? {
         return Ok(Some(reply));
     }
     // Sealed for the new name of the volume. By its fingerprint the secret is the same.
@@ -262,14 +270,14 @@ fn adopt<S: State>(
         sealed_package: escrow.sealed_package.clone(),
         ..stored.clone()
     };
-    turn.state.put(&key);
-    Ok(Some(already_escrowed(turn, &key, offer)?))
+    context.state.put(&key);
+    Ok(Some(already_escrowed(context, &key, offer)?))
 }
 
 /// Retires derived ids of `key`. A BitLocker key that came without its id is stored under a derived one,
 /// which no locked screen shows. Once the same secret comes with its id, that one counts.
 fn retire_derived_ids<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
     key: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -279,17 +287,17 @@ fn retire_derived_ids<S: State>(
         return Ok(());
     }
     for row in same {
-        let MachineKeyState { key: old, history } = key_of(turn.state, row.key_id)?;
+        let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
         let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
         if old.kind != key.kind || old.state.is_aside() || history.replaced_by.is_some() || loses_package {
             continue;
         }
         if old.state == KeyState::Disclosed || history.disclosed_at.is_some() {
-            turn.state.put(&KeyRecord { state: KeyState::Disclosed, ..key.clone() });
-            turn.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
+            context.state.put(&KeyRecord { state: KeyState::Disclosed, ..key.clone() });
+            context.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
         }
-        turn.state.put(&KeyHistory { retired_at: Some(turn.at), replaced_by: Some(key.id), ..history });
-        turn.state.put(&KeyRecord { state: KeyState::Retired, ..old });
+        context.state.put(&KeyHistory { retired_at: Some(context.at), replaced_by: Some(key.id), ..history });
+        context.state.put(&KeyRecord { state: KeyState::Retired, ..old });
     }
     Ok(())
 }
@@ -297,10 +305,10 @@ fn retire_derived_ids<S: State>(
 /// The answer to an escrow that is sealed under an old data key. It is not remembered, since the same request
 /// comes again.
 pub(super) fn sealed_with_old_key<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     escrow: &Escrow,
-) -> Result<Option<Reply>, Halt> {
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+) -> Result<Option<Reply>, ApplyError> {
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     let versions =
         [Some(&escrow.sealed), escrow.sealed_package.as_ref()].map(|sealed| sealed.map(|s| s.key_version));
     let mut versions = versions.into_iter().flatten();
@@ -315,78 +323,82 @@ pub(super) fn sealed_with_old_key<S: State>(
 }
 
 /// The offer as a key that is stored now.
-pub(super) fn record_of<S: State>(turn: &Turn<'_, S>, offer: &Offer<'_>) -> KeyRecord {
-    offer.escrow.to_record(offer.state, turn.by(), turn.at, turn.position)
+pub(super) fn record_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>) -> KeyRecord {
+    offer.escrow.to_record(offer.state, context.by(), context.at, context.position)
 }
 
 /// Writes a new key, and every row by which it is found.
 fn keep<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: Option<MachineRecord>,
     offer: &Offer<'_>,
     mut edit: Option<AccessEdit>,
 ) -> Result<KeyRecord, StateError> {
-    let (key, domain) = (record_of(turn, offer), offer.domain);
-    turn.state.put_new(&key);
-    turn.state.put_new(&MachineKey {
+    let (key, domain) = (record_of(context, offer), offer.domain);
+    context.state.put_new(&key);
+    context.state.put_new(&MachineKey {
         machine: key.machine.clone(),
         key_id: key.id,
         fingerprint: key.fingerprint,
     });
-    note_origin(turn, key.id, offer)?;
+    note_origin(context, key.id, offer)?;
     if machine.is_none() && !domain.is_empty() {
-        machine::note_domain(turn, &key.machine, domain)?;
+        machine::note_domain(context, &key.machine, domain)?;
     }
     if let Some(edit) = &mut edit {
         // An imported key that comes again with its own id is no new secret.
         let same = MachineKey::prefix(&key.machine);
         if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-            && let Some(copy) = (turn.state.rows::<MachineKey>(&same, None, KEYS_PER_MACHINE_MAX)?.iter())
+            && let Some(copy) = (context.state.rows::<MachineKey>(&same, None, KEYS_PER_MACHINE_MAX)?.iter())
                 .find(|row| row.fingerprint == key.fingerprint && row.key_id != key.id)
         {
-            edit.sent_again(turn, machine, &turn.state.required(&copy.key_id.row_key())?)?;
+            edit.sent_again(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
         }
         edit.access.stored_key(edit.device, &key);
-        edit.access.life.got_key(turn.at);
+        edit.access.life.got_key(context.at);
     }
-    note_machine(turn, machine, &key, (offer, true), edit)?;
+    note_machine(context, machine, &key, (offer, true), edit)?;
     Ok(key)
 }
 
 /// Stores when a key was made, unless that is known already and the offer does not overrule it.
-fn note_origin<S: State>(turn: &mut Turn<'_, S>, key_id: KeyId, offer: &Offer<'_>) -> Result<(), StateError> {
+fn note_origin<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key_id: KeyId,
+    offer: &Offer<'_>,
+) -> Result<(), StateError> {
     if let Some(made_at) = offer.made_at
-        && (offer.notes.overrules || lookup::origin(turn.state, key_id)?.is_none())
+        && (offer.notes.overrules || lookup::origin(context.state, key_id)?.is_none())
     {
-        turn.state.put(&KeyOrigin { key_id, made_at: made_at.min(turn.at) });
+        context.state.put(&KeyOrigin { key_id, made_at: made_at.min(context.at) });
     }
     Ok(())
 }
 
 /// Stores what an escrow says about the machine of `key`: the contact, and the user.
 fn note_machine<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     known: Option<MachineRecord>,
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),
     edit: Option<AccessEdit>,
 ) -> Result<(), StateError> {
-    let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), turn.at);
+    let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), context.at);
     let seen = users.iter().filter(|_| edit.is_none()).map(|user| (user.clone(), now)).collect();
     match (offer.import, &known) {
-        (Some(_), _) => machine::note_machine(turn, known, id, seen)?,
+        (Some(_), _) => machine::note_machine(context, known, id, seen)?,
         (None, Some(_)) => {
-            machine::note_contact(turn, known, id, seen, lookup::last_report(turn.state, id)?)?
+            machine::note_contact(context, known, id, seen, lookup::last_report(context.state, id)?)?
         }
-        (None, None) => machine::note_contact(turn, known, id, seen, None)?,
+        (None, None) => machine::note_contact(context, known, id, seen, None)?,
     }
     let Some(mut edit) = edit else { return Ok(()) };
     if offer.import.is_some() {
         let made_at = offer.made_at.map(|made_at| made_at.min(now));
-        imports::state_users(turn, &mut edit, (users, offer.notes), (made_at, has_new_key))?;
+        imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?;
     } else {
-        if offer.is_of_device(turn) {
-            life::bring_back(turn, &mut edit, false);
+        if offer.is_of_device(context) {
+            life::bring_back(context, &mut edit, false);
             edit.access.confirm(edit.device, key);
         }
         let AccessEdit { access, device, .. } = &mut edit;
@@ -399,22 +411,22 @@ fn note_machine<S: State>(
             access.reopen(key.id);
         }
     }
-    edit.finish(turn)
+    edit.finish(context)
 }
 
 /// Answers from the stored key. Only what is known of its machine moves on.
 pub(super) fn already_escrowed<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Reply, StateError> {
-    note_origin(turn, stored.id, offer)?;
-    let machine = turn.state.required(&stored.machine.row_key())?;
-    let mut edit = AccessEdit::begin(turn, &stored.machine, Some(&machine))?;
+    note_origin(context, stored.id, offer)?;
+    let machine = context.state.required(&stored.machine.row_key())?;
+    let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
     if let Some(edit) = &mut edit {
-        edit.sent_again(turn, &machine, stored)?;
+        edit.sent_again(context, &machine, stored)?;
     }
-    note_machine(turn, Some(machine), stored, (offer, false), edit)?;
+    note_machine(context, Some(machine), stored, (offer, false), edit)?;
     Ok(Reply::Escrowed(escrowed(stored, true)))
 }
 
@@ -432,27 +444,31 @@ pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
 }
 
 /// Refuses an escrow that contradicts the stored key of its id, and records the attempt.
-fn conflict<S: State>(turn: &mut Turn<'_, S>, stored: &KeyRecord, offer: &Offer<'_>) -> Result<Reply, Halt> {
-    if let Some(reply) = requests::answered(turn)? {
+fn conflict<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    offer: &Offer<'_>,
+) -> Result<Reply, ApplyError> {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    if let Some(reply) = sealed_with_old_key(turn, offer.escrow)? {
+    if let Some(reply) = sealed_with_old_key(context, offer.escrow)? {
         return Ok(reply);
     }
-    let refusal = disputes::refuse(turn, offer, stored, &in_words(&differences(stored, offer.escrow)))?;
-    record_conflict(turn, offer.escrow, refusal)
+    let refusal = disputes::refuse(context, offer, stored, &in_words(&differences(stored, offer.escrow)))?;
+    record_conflict(context, offer.escrow, refusal)
 }
 
 fn record_conflict<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     escrow: &Escrow,
     refusal: Refusal,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, ApplyError> {
     let event = AuditEvent::EscrowConflict { key_id: escrow.key_id, machine: escrow.machine.clone() };
-    if !denials::record(turn, event)? {
+    if !denials::record(context, event)? {
         return Err(refusal.into());
     }
-    requests::remember(turn, Reply::Refused(refusal))
+    requests::remember(context, Reply::Refused(refusal))
 }
 
 /// The differing `fields`, for a refusal. If there are none, a package came for another name of the volume.
@@ -493,7 +509,7 @@ pub fn package_bytes(package: &Option<Sealed>) -> Option<usize> {
 /// it is the first, so that a repeated escrow gets the same answer whatever was stored meanwhile. A key whose
 /// derived id was replaced comes last.
 fn same_key<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     keys: &[MachineKey],
     escrow: &Escrow,
 ) -> Result<Option<KeyRecord>, StateError> {
@@ -501,7 +517,7 @@ fn same_key<S: State>(
     let rank = |key: &KeyRecord| (key.state == KeyState::Retired, key.position);
     let mut first: Option<KeyRecord> = None;
     for row in keys.iter().filter(|row| row.fingerprint == escrow.fingerprint) {
-        let key: KeyRecord = turn.state.required(&row.key_id.row_key())?;
+        let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
         let is_earlier = first.as_ref().is_none_or(|first| rank(&key) < rank(first));
         if is_earlier && has_package(&key, escrow) && key.kind == escrow.kind && is_of_volume(&key.volume) {
             first = Some(key);

@@ -5,7 +5,7 @@
 //! batch, and a contradiction is still recorded once.
 
 use super::escrow::{self, Offer};
-use super::{Halt, Turn, check_count, imports};
+use super::{ApplyContext, ApplyError, check_count, imports};
 use crate::domain::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply,
 };
@@ -18,38 +18,44 @@ use crate::domain::state::{State, StateError};
 
 /// Most escrows of one command. More would gain little, and commands behind it have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
-/// Most sealed bytes of one command: room for the largest secret with its package, and a quarter of the
+/// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
 /// largest command.
 pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, escrows: &[BatchedEscrow]) -> Result<Reply, Halt> {
-    check(turn, escrows.iter().map(|one| &one.escrow))?;
-    imports::begin(turn)?;
-    let import = (!legacy::IMPORT_IS_CONTACT.holds(turn.state)?).then_some(turn.command.request);
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    escrows: &[BatchedEscrow],
+) -> Result<Reply, ApplyError> {
+    check(context, escrows.iter().map(|one| &one.escrow))?;
+    imports::begin(context)?;
+    let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
     let answers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
-        apply_one(turn, *request, &Offer { import, ..Offer::direct(escrow, KeyState::Active) })
+        apply_one(context, *request, &Offer { import, ..Offer::direct(escrow, KeyState::Active) })
     });
     let answers = answers.collect::<Result<_, StateError>>()?;
-    reply(turn, answers)
+    reply(context, answers)
 }
 
 pub(super) fn apply_imported<'k, S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     keys: impl ExactSizeIterator<Item = (&'k ImportedKey, RowNotes)> + Clone,
-) -> Result<Reply, Halt> {
-    check(turn, keys.clone().map(|(key, _)| &key.escrow))?;
-    imports::begin(turn)?;
-    let import = Some(turn.command.request);
+) -> Result<Reply, ApplyError> {
+    check(context, keys.clone().map(|(key, _)| &key.escrow))?;
+    imports::begin(context)?;
+    let import = Some(context.command.request);
     let answers = keys.map(|(ImportedKey { request, escrow, domain, made_at }, notes)| {
         let offer = Offer { escrow, state: KeyState::Active, import, domain, made_at: *made_at, notes };
-        apply_one(turn, *request, &offer)
+        apply_one(context, *request, &offer)
     });
     let answers = answers.collect::<Result<_, StateError>>()?;
-    reply(turn, answers)
+    reply(context, answers)
 }
 
 /// Counts the new keys, and asks for no more sealings than the next command can hold.
-fn reply<S: State>(turn: &mut Turn<'_, S>, mut answers: Vec<EscrowAnswer>) -> Result<Reply, Halt> {
+fn reply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut answers: Vec<EscrowAnswer>,
+) -> Result<Reply, ApplyError> {
     let (mut new, mut bytes) = (0, 0);
     for answer in &mut answers {
         match answer {
@@ -62,15 +68,15 @@ fn reply<S: State>(turn: &mut Turn<'_, S>, mut answers: Vec<EscrowAnswer>) -> Re
             _ => {}
         }
     }
-    imports::count(turn, new, 0)?;
+    imports::count(context, new, 0)?;
     Ok(Reply::EscrowedMany(answers))
 }
 
 fn check<'a, S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     escrows: impl ExactSizeIterator<Item = &'a Escrow>,
-) -> Result<(), Halt> {
-    turn.check_role(Operation::EscrowMany, "may not import keys and machines")?;
+) -> Result<(), ApplyError> {
+    context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
     check_count("escrows", escrows.len(), ESCROWS_PER_ENTRY_MAX)?;
     let size = |escrow: &Escrow| escrow::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
     let bytes: usize = escrows.map(size).sum();
@@ -83,29 +89,29 @@ fn check<'a, S: State>(
 
 /// Applies one escrow as if it had come in a command of its own.
 fn apply_one<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     request: RequestId,
     offer: &Offer<'_>,
 ) -> Result<EscrowAnswer, StateError> {
     let command = Command {
         request,
-        at: turn.at,
-        by: turn.command.by.clone(),
-        source: turn.command.source.clone(),
+        at: context.at,
+        by: context.command.by.clone(),
+        source: context.command.source.clone(),
         action: Action::Escrow(offer.escrow.clone()),
     };
-    let mut single = Turn {
-        state: &mut *turn.state,
+    let mut single = ApplyContext {
+        state: &mut *context.state,
         command: &command,
-        position: turn.position,
-        at: turn.at,
-        heads: turn.heads.clone(),
-        heads_before: turn.heads_before.clone(),
-        sealings: turn.sealings,
-        import: turn.import,
+        position: context.position,
+        at: context.at,
+        heads: context.heads.clone(),
+        heads_before: context.heads_before.clone(),
+        sealings: context.sealings,
+        import: context.import,
     };
-    let reply = escrow::apply(&mut single, offer).or_else(Halt::into_reply)?;
-    turn.heads = single.heads;
+    let reply = escrow::apply(&mut single, offer).or_else(ApplyError::into_reply)?;
+    context.heads = single.heads;
     Ok(match reply {
         Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
         Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },

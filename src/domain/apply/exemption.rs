@@ -1,7 +1,7 @@
 //! Exemptions from the policy of compliance: requested, granted, rejected, ended. Each step leaves an audit
 //! record. A limit on requests per hour bounds how many records one person can cause.
 
-use super::{Halt, REASON_MAX_BYTES, Turn, requests, reveal};
+use super::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests, reveal};
 use crate::domain::command::{DecideExemption, Refusal, Reply, RequestExemption};
 use crate::domain::compliance::{
     Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
@@ -17,21 +17,24 @@ use crate::domain::tally::HOUR_MS;
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
 
 /// Stores a request for an officer. It replaces one that waits; a grant stays in force.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, asked: &RequestExemption) -> Result<Reply, Halt> {
-    turn.check_role(Operation::RequestExemption, "does not request exemptions")?;
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    asked: &RequestExemption,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RequestExemption, "does not request exemptions")?;
     let reason = check_reason(&asked.reason)?;
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    check_until(turn, asked.until)?;
-    if lookup::machine(turn.state, &asked.machine)?.is_none() {
+    check_until(context, asked.until)?;
+    if lookup::machine(context.state, &asked.machine)?.is_none() {
         return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
     }
-    count(turn)?;
-    let before = lookup::exemption(turn.state, &asked.machine)?;
+    count(context)?;
+    let before = lookup::exemption(context.state, &asked.machine)?;
     let before = before.unwrap_or_else(|| Exemption::none(asked.machine.clone()));
-    let id = turn.command.request;
-    turn.audit(AuditEvent::ExemptionRequested {
+    let id = context.command.request;
+    context.audit(AuditEvent::ExemptionRequested {
         exemption: id,
         machine: asked.machine.clone(),
         reason: reason.to_owned(),
@@ -39,71 +42,71 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, asked: &RequestExemption) 
     });
     let request = ExemptionRequest {
         id,
-        by: turn.by().clone(),
-        at: turn.at,
+        by: context.by().clone(),
+        at: context.at,
         reason: reason.to_owned(),
         until: asked.until,
     };
-    turn.state.put(&Exemption { request: Some(request), rejection: None, ..before });
-    requests::remember(turn, Reply::ExemptionRequested { exemption: id })
+    context.state.put(&Exemption { request: Some(request), rejection: None, ..before });
+    requests::remember(context, Reply::ExemptionRequested { exemption: id })
 }
 
 /// Counts a request of the caller, and refuses it if there were too many.
-fn count<S: State>(turn: &mut Turn<'_, S>) -> Result<(), Halt> {
-    let person = turn.by().person();
-    let mut tally = lookup::exemption_requests(turn.state, &person)?;
-    if tally.slots.within(HOUR_MS, turn.at) >= u64::from(EXEMPTION_REQUESTS_PER_HOUR_MAX) {
-        let free_at = tally.slots.free_at(HOUR_MS, turn.at, EXEMPTION_REQUESTS_PER_HOUR_MAX);
+fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+    let person = context.by().person();
+    let mut tally = lookup::exemption_requests(context.state, &person)?;
+    if tally.slots.within(HOUR_MS, context.at) >= u64::from(EXEMPTION_REQUESTS_PER_HOUR_MAX) {
+        let free_at = tally.slots.free_at(HOUR_MS, context.at, EXEMPTION_REQUESTS_PER_HOUR_MAX);
         let why = format!(
             "{EXEMPTION_REQUESTS_PER_HOUR_MAX} exemptions were asked for by you within an hour; the next one can be at {free_at}"
         );
         return Err(Refusal::Denied(why).into());
     }
-    tally.slots.count(turn.at);
-    turn.state.put(&tally);
+    tally.slots.count(context.at);
+    context.state.put(&tally);
     Ok(())
 }
 
 /// Decides about a request, or ends a grant.
 pub(super) fn apply_decision<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     decide: &DecideExemption,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::DecideExemption, "does not decide about exemptions")?;
-    if let Some(reply) = requests::answered(turn)? {
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::DecideExemption, "does not decide about exemptions")?;
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let before = lookup::exemption(turn.state, &decide.machine)?;
+    let before = lookup::exemption(context.state, &decide.machine)?;
     let before = before.unwrap_or_else(|| Exemption::none(decide.machine.clone()));
     let (request, after) = match decide.decision {
-        ExemptionRuling::Grant { until } => granted(turn, decide, until, before)?,
-        ExemptionRuling::Reject => rejected(turn, decide, before)?,
-        ExemptionRuling::Revoke => revoked(turn, decide, before)?,
+        ExemptionRuling::Grant { until } => granted(context, decide, until, before)?,
+        ExemptionRuling::Reject => rejected(context, decide, before)?,
+        ExemptionRuling::Revoke => revoked(context, decide, before)?,
     };
-    turn.audit(AuditEvent::ExemptionDecided {
+    context.audit(AuditEvent::ExemptionDecided {
         exemption: request.id,
         machine: decide.machine.clone(),
         asked_by: request.by,
         decision: decide.decision,
     });
     if after == Exemption::none(decide.machine.clone()) {
-        turn.state.delete::<Exemption>(&after.key());
+        context.state.delete::<Exemption>(&after.key());
     } else {
-        turn.state.put(&after);
+        context.state.put(&after);
     }
-    requests::remember(turn, Reply::ExemptionDecided)
+    requests::remember(context, Reply::ExemptionDecided)
 }
 
 /// The request to decide about, if the caller may.
 fn waiting<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     decide: &DecideExemption,
     before: &Exemption,
-) -> Result<ExemptionRequest, Halt> {
+) -> Result<ExemptionRequest, ApplyError> {
     let Some(request) = before.request.clone().filter(|request| request.id == decide.exemption) else {
         return Err(gone(decide).into());
     };
-    if request.by.person() == turn.by().person() {
+    if request.by.person() == context.by().person() {
         let why = "nobody decides about an exemption that they asked for themselves".to_owned();
         return Err(Refusal::Denied(why).into());
     }
@@ -111,37 +114,37 @@ fn waiting<S: State>(
 }
 
 fn granted<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     decide: &DecideExemption,
     until: Option<Timestamp>,
     before: Exemption,
-) -> Result<(ExemptionRequest, Exemption), Halt> {
-    let request = waiting(turn, decide, &before)?;
-    check_until(turn, until)?;
-    let grant = ExemptionGrant { request: request.clone(), by: turn.by().clone(), at: turn.at, until };
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let request = waiting(context, decide, &before)?;
+    check_until(context, until)?;
+    let grant = ExemptionGrant { request: request.clone(), by: context.by().clone(), at: context.at, until };
     let after =
-        Exemption { request: None, grant: Some(grant), rejection: None, ..before.without_grant(turn.at) };
+        Exemption { request: None, grant: Some(grant), rejection: None, ..before.without_grant(context.at) };
     Ok((request, after))
 }
 
 fn rejected<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     decide: &DecideExemption,
     before: Exemption,
-) -> Result<(ExemptionRequest, Exemption), Halt> {
-    let request = waiting(turn, decide, &before)?;
-    let rejection = ExemptionRejection { request: request.clone(), by: turn.by().clone(), at: turn.at };
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let request = waiting(context, decide, &before)?;
+    let rejection = ExemptionRejection { request: request.clone(), by: context.by().clone(), at: context.at };
     Ok((request, Exemption { request: None, rejection: Some(rejection), ..before }))
 }
 
 fn revoked<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     decide: &DecideExemption,
     before: Exemption,
-) -> Result<(ExemptionRequest, Exemption), Halt> {
-    let in_force = before.in_force(turn.at).filter(|grant| grant.request.id == decide.exemption);
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let in_force = before.in_force(context.at).filter(|grant| grant.request.id == decide.exemption);
     let Some(grant) = in_force.cloned() else { return Err(gone(decide).into()) };
-    Ok((grant.request, before.without_grant(turn.at)))
+    Ok((grant.request, before.without_grant(context.at)))
 }
 
 fn check_reason(reason: &str) -> Result<&str, Invalid> {
@@ -152,10 +155,10 @@ fn check_reason(reason: &str) -> Result<&str, Invalid> {
     })
 }
 
-fn check_until<S: State>(turn: &Turn<'_, S>, until: Option<Timestamp>) -> Result<(), Invalid> {
+fn check_until<S: State>(context: &ApplyContext<'_, S>, until: Option<Timestamp>) -> Result<(), Invalid> {
     match until {
-        Some(until) if until <= turn.at => {
-            Err(Invalid::new("until", format!("a time after {}, or left out for good", turn.at)))
+        Some(until) if until <= context.at => {
+            Err(Invalid::new("until", format!("a time after {}, or left out for good", context.at)))
         }
         _ => Ok(()),
     }

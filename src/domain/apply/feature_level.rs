@@ -1,6 +1,6 @@
 //! Refusing the commands of a newer release until every member can apply them, and allowing them then.
 
-use super::{Halt, Turn, copies};
+use super::{ApplyContext, ApplyError, copies};
 use crate::domain::command::{Command, Refusal, Reply};
 use crate::domain::features::FeatureLevel;
 use crate::domain::lookup;
@@ -10,7 +10,7 @@ use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::State;
 
 /// Refuses a command that not every member may be able to apply.
-pub(super) fn check<S: State>(state: &S, command: &Command) -> Result<(), Halt> {
+pub(super) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {
     let required = FeatureLevel::required_by(command);
     // True of nearly every command, so they need no read.
     if required == FeatureLevel::FIRST {
@@ -29,24 +29,27 @@ pub fn too_new(required: FeatureLevel, allowed: FeatureLevel) -> Refusal {
 
 /// Raises the feature level. A level that is reached already changes nothing, so a repeated command leaves
 /// one record.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, level: FeatureLevel) -> Result<Reply, Halt> {
-    turn.check_role(Operation::RaiseFeatureLevel, "does not raise the feature level")?;
-    let before = lookup::feature_level(turn.state)?;
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    level: FeatureLevel,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RaiseFeatureLevel, "does not raise the feature level")?;
+    let before = lookup::feature_level(context.state)?;
     if level <= before {
         return Ok(Reply::FeatureLevel(before));
     }
     if before < FeatureLevel::SPOKEN_NAMES && level >= FeatureLevel::SPOKEN_NAMES {
         // Machines are found by more names now: the migration looks at all of them again.
-        turn.state.delete::<ReviewRecord>(ONLY_ROW);
+        context.state.delete::<ReviewRecord>(ONLY_ROW);
     }
     // A new cluster has no machines to migrate. Releases below this level leave the record to the leader.
-    if level >= FeatureLevel::BACKUPS && turn.state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
-        turn.state.put(&ReviewRecord { done_at: turn.at });
+    if level >= FeatureLevel::BACKUPS && context.state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
+        context.state.put(&ReviewRecord { done_at: context.at });
     }
     if before < FeatureLevel::VERSION_0_2 && level >= FeatureLevel::VERSION_0_2 {
-        copies::index(turn, None)?;
+        copies::index(context, None)?;
     }
-    turn.state.put(&FeatureLevelRecord { level, raised_at: turn.at });
-    turn.audit(AuditEvent::FeatureLevelRaised { level });
+    context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
+    context.audit(AuditEvent::FeatureLevelRaised { level });
     Ok(Reply::FeatureLevel(level))
 }

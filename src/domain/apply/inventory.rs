@@ -5,7 +5,7 @@
 //! remembered.
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, check_count, imports, machine};
+use super::{ApplyContext, ApplyError, check_count, imports, machine};
 use crate::domain::command::{ImportOutcome, Reply};
 use crate::domain::filing::RowNotes;
 use crate::domain::ids::Timestamp;
@@ -22,57 +22,57 @@ const NEVER_SEEN: Timestamp = Timestamp(0);
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
 pub(super) fn apply<'m, S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machines: impl ExactSizeIterator<Item = (&'m ImportedMachine, RowNotes)>,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::EscrowMany, "may not import keys and machines")?;
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
     check_count("machines", machines.len(), MACHINES_PER_ENTRY_MAX)?;
-    imports::begin(turn)?;
+    imports::begin(context)?;
     let outcomes: Vec<_> =
-        machines.map(|(machine, notes)| note(turn, machine, notes)).collect::<Result<_, _>>()?;
-    imports::count(turn, 0, outcomes.iter().filter(|outcome| **outcome == ImportOutcome::Noted).count())?;
+        machines.map(|(machine, notes)| note(context, machine, notes)).collect::<Result<_, _>>()?;
+    imports::count(context, 0, outcomes.iter().filter(|outcome| **outcome == ImportOutcome::Noted).count())?;
     Ok(Reply::MachinesImported(outcomes))
 }
 
 fn note<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     imported: &ImportedMachine,
     notes: RowNotes,
 ) -> Result<ImportOutcome, StateError> {
     if let Err(invalid) = imported.check() {
         return Ok(ImportOutcome::Refused(invalid.into()));
     }
-    let id = &machine::addressed(turn, &imported.machine, &imported.description.domain)?;
-    let known = lookup::machine(turn.state, id)?;
-    let edit = AccessEdit::begin(turn, id, known.as_ref())?;
-    let before = lookup::inventory(turn.state, id)?.map(|kept| kept.description).unwrap_or_default();
+    let id = &machine::addressed(context, &imported.machine, &imported.description.domain)?;
+    let known = lookup::machine(context.state, id)?;
+    let edit = AccessEdit::begin(context, id, known.as_ref())?;
+    let before = lookup::inventory(context.state, id)?.map(|kept| kept.description).unwrap_or_default();
     let description = imported.description.clone().or(&before);
     let says_more = description != before;
     if says_more {
         let name = description.name.clone();
-        turn.state.put(&InventoryRecord { machine: id.clone(), description });
-        machine::note_reported_name(turn, id, &before.name, &name)?;
+        context.state.put(&InventoryRecord { machine: id.clone(), description });
+        machine::note_reported_name(context, id, &before.name, &name)?;
     }
     let is_new = known.is_none();
-    let mut machine = machine::known_or_new(turn, known, id, turn.at)?;
+    let mut machine = machine::known_or_new(context, known, id, context.at)?;
     let users_before = machine.users.len();
     for user in imported.users.iter().rev().filter(|_| edit.is_none()) {
         if machine.users.len() < USERS_PER_MACHINE_MAX && !machine.users.contains(user) {
             machine.users.insert(0, user.clone());
             machine.users_seen_at.insert(0, NEVER_SEEN);
-            turn.state.put_new(&UserMachine { user: user.clone(), machine: id.clone() });
+            context.state.put_new(&UserMachine { user: user.clone(), machine: id.clone() });
         }
     }
     let mut has_other_users = machine.users.len() > users_before;
     if is_new || has_other_users {
-        turn.state.put(&machine);
+        context.state.put(&machine);
     }
     if let Some(mut edit) = edit {
         let before = (edit.access.users(), edit.access.life.clone());
-        imports::state_users(turn, &mut edit, (&imported.users, notes), (None, false))?;
+        imports::state_users(context, &mut edit, (&imported.users, notes), (None, false))?;
         edit.access.note_name(&imported.description.name);
         has_other_users = (edit.access.users(), edit.access.life.clone()) != before;
-        edit.finish(turn)?;
+        edit.finish(context)?;
     }
     Ok(if is_new || says_more || has_other_users { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
 }

@@ -1,7 +1,7 @@
 //! Retiring a machine, noting its loss, and bringing it back.
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, machine};
+use super::{ApplyContext, ApplyError, machine};
 use crate::domain::access::life::{Loss, RetiredBy};
 use crate::domain::compliance::StateAt;
 use crate::domain::compliance::words::{Conversion, Protection, VolumeKind};
@@ -17,7 +17,7 @@ const IN_USE_DAYS: u64 = 30;
 
 /// Retires a machine. Finishing the edit ends its assignments.
 pub(super) fn retire<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     cause: RetiredBy,
     reason: &str,
@@ -29,46 +29,51 @@ pub(super) fn retire<S: State>(
             (last.cause, last.reason) = (cause, reason.to_owned())
         }
         Some(_) => return Ok(()),
-        None => life.retire(cause, reason, turn.at),
+        None => life.retire(cause, reason, context.at),
     }
-    machine::ask_for_whole_report(turn, &machine)?;
-    turn.audit(AuditEvent::MachineRetired { machine, cause, reason: reason.to_owned() });
+    machine::ask_for_whole_report(context, &machine)?;
+    context.audit(AuditEvent::MachineRetired { machine, cause, reason: reason.to_owned() });
     Ok(())
 }
 
 /// Ends the retirement of a machine, if there is one. After a mistake its assignments come back too.
-pub(super) fn bring_back<S: State>(turn: &mut Turn<'_, S>, edit: &mut AccessEdit, was_mistake: bool) {
+pub(super) fn bring_back<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    was_mistake: bool,
+) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
-        edit.access.end_retirement(was_mistake, turn.at);
-        turn.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+        edit.access.end_retirement(was_mistake, context.at);
+        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
 }
 
 /// Ends the retirement and the loss of a machine, by the word of an officer.
-pub(super) fn reactivate<S: State>(turn: &mut Turn<'_, S>, edit: &mut AccessEdit) {
+pub(super) fn reactivate<S: State>(context: &mut ApplyContext<'_, S>, edit: &mut AccessEdit) {
     if edit.access.life.loss.take().is_some() && edit.access.life.retirement().is_none() {
-        turn.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
-    bring_back(turn, edit, true);
+    bring_back(context, edit, true);
 }
 
 /// Notes that an import names the machine, and whether its source has retired it.
 pub(super) fn note_source<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     is_retired: Option<bool>,
 ) -> Result<(), StateError> {
     let cause = edit.access.life.retirement().map(|retirement| retirement.cause);
     if cause == Some(RetiredBy::Undo) || (cause == Some(RetiredBy::Import) && is_retired == Some(false)) {
-        bring_back(turn, edit, true);
+        bring_back(context, edit, true);
     }
     match is_retired {
         Some(false) => edit.access.life.is_retired_in_source = false,
         Some(true) if !edit.access.life.is_retired_in_source => {
-            let contact = lookup::last_contact(turn.state, &edit.access.machine)?;
-            if contact.is_none_or(|contact| contact.at.0.saturating_add(IN_USE_DAYS * DAY_MS) < turn.at.0) {
+            let contact = lookup::last_contact(context.state, &edit.access.machine)?;
+            if contact.is_none_or(|contact| contact.at.0.saturating_add(IN_USE_DAYS * DAY_MS) < context.at.0)
+            {
                 edit.access.life.is_retired_in_source = true;
-                retire(turn, edit, RetiredBy::Import, "")?;
+                retire(context, edit, RetiredBy::Import, "")?;
             }
         }
         _ => {}
@@ -78,7 +83,7 @@ pub(super) fn note_source<S: State>(
 
 /// Brings a machine back if `import` is what retired it.
 pub(super) fn undo_source<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     import: RequestId,
 ) -> Result<(), StateError> {
@@ -86,33 +91,33 @@ pub(super) fn undo_source<S: State>(
     else {
         return Ok(());
     };
-    let log: ImportLog = turn.state.required(&import.row_key())?;
+    let log: ImportLog = context.state.required(&import.row_key())?;
     let last = edit.access.imports.iter().rfind(|statement| statement.at <= retirement.since);
     if log.began_at <= retirement.since && last.is_some_and(|statement| statement.import == import) {
         edit.access.life.is_retired_in_source = false;
-        bring_back(turn, edit, true);
+        bring_back(context, edit, true);
     }
     Ok(())
 }
 
 /// Notes that a machine was lost at the time `at`, or now, with the state that it had then.
 pub(super) fn lose<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     reason: &str,
     at: Option<Timestamp>,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let (machine, known) = (edit.access.machine.clone(), edit.access.life.loss.as_ref());
-    if at.is_some_and(|at| at.0 > turn.at.0.saturating_add(DAY_MS)) {
+    if at.is_some_and(|at| at.0 > context.at.0.saturating_add(DAY_MS)) {
         return Err(Invalid::new("on", "a day that is not in the future").into());
     }
     // Saying it again must not replace the evidence by what a thief has reported since.
     if known.is_some_and(|known| at.is_none_or(|at| at == known.at)) {
         return Ok(());
     }
-    let at = at.unwrap_or(turn.at).min(turn.at);
-    let contact = lookup::last_contact(turn.state, &machine)?;
-    let then = StateAt::then(&lookup::compliance_changes(turn.state, &machine)?, contact.as_ref(), at);
+    let at = at.unwrap_or(context.at).min(context.at);
+    let contact = lookup::last_contact(context.state, &machine)?;
+    let then = StateAt::then(&lookup::compliance_changes(context.state, &machine)?, contact.as_ref(), at);
     let last_report = then.reported_at.zip(then.state).map(|(reported_at, state)| {
         let mut fixed = state.volumes.iter().filter(|volume| volume.kind != VolumeKind::Removable).peekable();
         let is_safe = fixed.peek().is_some()
@@ -123,6 +128,6 @@ pub(super) fn lose<S: State>(
     });
     let (reason, was_encrypted) = (reason.to_owned(), last_report.map(|(_, is_safe)| is_safe));
     edit.access.life.loss = Some(Loss { at, reason: reason.clone(), last_report });
-    turn.audit(AuditEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
+    context.audit(AuditEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Storing what is heard of machines: contacts, names and users.
 
-use super::Turn;
+use super::ApplyContext;
 use crate::domain::access::MachineAccess;
 use crate::domain::compliance::{ComplianceRecord, LastContact, LastReport};
 use crate::domain::ids::{MachineId, Timestamp, UserName};
@@ -16,7 +16,7 @@ use crate::domain::state::{Row, State, StateError};
 
 /// The `known` record of a machine, or a new one, first seen at `at`. The caller writes it.
 pub(super) fn known_or_new<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     known: Option<MachineRecord>,
     id: &MachineId,
     at: Timestamp,
@@ -25,16 +25,16 @@ pub(super) fn known_or_new<S: State>(
         return Ok(known);
     }
     // A name without a domain goes to no new machine while another has it.
-    if !id.parts().1.is_empty() && !legacy::NEWCOMER_TAKES_NAME.holds(turn.state)? {
-        let earlier_namesakes = machines_of_host(turn.state, id.parts().0)?.len();
+    if !id.parts().1.is_empty() && !legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
+        let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
         if earlier_namesakes > 0 {
-            turn.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
+            context.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
         }
     }
     if let Some(name) = id.name()
-        && !legacy::EXACT_MACHINE_NAMES.holds(turn.state)?
+        && !legacy::EXACT_MACHINE_NAMES.holds(context.state)?
     {
-        turn.state.put_new(&name);
+        context.state.put_new(&name);
     }
     Ok(MachineRecord::first_heard_of(id.clone(), at))
 }
@@ -42,18 +42,18 @@ pub(super) fn known_or_new<S: State>(
 /// The id of the machine that `name` means; a new id if there is none. `domain` is empty if it is not given
 /// apart from the name.
 pub(super) fn addressed<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     domain: &str,
 ) -> Result<MachineId, StateError> {
-    if legacy::EXACT_MACHINE_NAMES.holds(turn.state)?
-        || (domain.is_empty() && lookup::machine(turn.state, name)?.is_some())
+    if legacy::EXACT_MACHINE_NAMES.holds(context.state)?
+        || (domain.is_empty() && lookup::machine(context.state, name)?.is_some())
     {
         return Ok(name.clone());
     }
-    let machine = resolve(turn.state, name, domain)?;
+    let machine = resolve(context.state, name, domain)?;
     if let NamedMachine::OfNewDomain(id) = &machine {
-        note_domain(turn, id, if domain.is_empty() { name.parts().1 } else { domain })?;
+        note_domain(context, id, if domain.is_empty() { name.parts().1 } else { domain })?;
     }
     Ok(machine.id())
 }
@@ -61,35 +61,35 @@ pub(super) fn addressed<S: State>(
 /// Stores that the device or an import changed the name of a machine from `before` to `after`. The caller has
 /// written the row with the new name.
 pub(super) fn note_reported_name<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     before: &str,
     after: &str,
 ) -> Result<(), StateError> {
-    if before == after || legacy::EXACT_MACHINE_NAMES.holds(turn.state)? {
+    if before == after || legacy::EXACT_MACHINE_NAMES.holds(context.state)? {
         return Ok(());
     }
-    let names = reported_names(turn.state, machine)?;
+    let names = reported_names(context.state, machine)?;
     // The device may still use the name that the import dropped, or the other way round.
-    let level = lookup::feature_level(turn.state)?;
+    let level = lookup::feature_level(context.state)?;
     if let Some(before) = machine.reported_name(before, level).filter(|before| !names.contains(before)) {
-        turn.state.delete::<MachineName>(&before.key());
+        context.state.delete::<MachineName>(&before.key());
     }
-    names.iter().for_each(|name| turn.state.put(name));
+    names.iter().for_each(|name| context.state.put(name));
     Ok(())
 }
 
 /// Stores the domain of a machine, unless it is known already.
 pub(super) fn note_domain<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     domain: &str,
 ) -> Result<(), StateError> {
-    let known = lookup::inventory(turn.state, machine)?;
+    let known = lookup::inventory(context.state, machine)?;
     let mut description = known.map(|known| known.description).unwrap_or_default();
     if real_domain(&description.domain).is_empty() && !real_domain(domain).is_empty() {
         domain.clone_into(&mut description.domain);
-        turn.state.put(&InventoryRecord { machine: machine.clone(), description });
+        context.state.put(&InventoryRecord { machine: machine.clone(), description });
     }
     Ok(())
 }
@@ -97,35 +97,35 @@ pub(super) fn note_domain<S: State>(
 /// Stores a contact of a machine, known or not, with the users seen on it and its last report. If nothing
 /// else is new, only the time is written.
 pub(super) fn note_contact<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     known: Option<MachineRecord>,
     id: &MachineId,
     seen: Vec<(UserName, Timestamp)>,
     said: Option<LastReport>,
 ) -> Result<(), StateError> {
     let is_known = known.is_some();
-    note_machine(turn, known, id, seen)?;
-    let contact = LastContact { machine: id.clone(), at: turn.at, said };
+    note_machine(context, known, id, seen)?;
+    let contact = LastContact { machine: id.clone(), at: context.at, said };
     if is_known {
-        turn.state.put(&contact);
+        context.state.put(&contact);
     } else {
-        turn.state.put_new(&contact);
+        context.state.put_new(&contact);
     }
     Ok(())
 }
 
 /// Stores a machine, known or not, and the users seen on it. This is no contact of its device.
 pub(super) fn note_machine<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     known: Option<MachineRecord>,
     id: &MachineId,
     seen: Vec<(UserName, Timestamp)>,
 ) -> Result<(), StateError> {
     let before = known.clone();
-    let mut machine = known_or_new(turn, known, id, turn.at)?;
-    note_users(turn, &mut machine, seen);
+    let mut machine = known_or_new(context, known, id, context.at)?;
+    note_users(context, &mut machine, seen);
     if before.as_ref() != Some(&machine) {
-        turn.state.put(&machine);
+        context.state.put(&machine);
     }
     Ok(())
 }
@@ -133,42 +133,45 @@ pub(super) fn note_machine<S: State>(
 /// Adds users to a machine, with the rows by which they are found. The caller writes the machine's record. Only for
 /// feature levels without assignments, as is [`forget_users`].
 pub(super) fn note_users<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &mut MachineRecord,
     seen: Vec<(UserName, Timestamp)>,
 ) {
     for (user, at) in seen {
         if !machine.users.contains(&user) {
-            turn.state.put_new(&UserMachine { user: user.clone(), machine: machine.id.clone() });
+            context.state.put_new(&UserMachine { user: user.clone(), machine: machine.id.clone() });
         }
         if let Some(forgotten) = machine.saw(&user, at) {
-            turn.state.delete::<UserMachine>(&UserMachine::row_key(&forgotten, &machine.id));
+            context.state.delete::<UserMachine>(&UserMachine::row_key(&forgotten, &machine.id));
         }
     }
 }
 
 /// Takes all users off a machine, until a report, an escrow or an import names them again.
-pub(super) fn forget_users<S: State>(turn: &mut Turn<'_, S>, id: &MachineId) -> Result<(), StateError> {
-    let Some(machine) = lookup::machine(turn.state, id)? else { return Ok(()) };
+pub(super) fn forget_users<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<(), StateError> {
+    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
     for user in &machine.users {
-        turn.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
     }
-    turn.state.put(&MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine });
+    context.state.put(&MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine });
     // The stored report would bring its users back.
-    if let Some(mut record) = turn.state.row::<ComplianceRecord>(&id.row_key())? {
+    if let Some(mut record) = context.state.row::<ComplianceRecord>(&id.row_key())? {
         record.report.users.clear();
-        turn.state.put(&record);
+        context.state.put(&record);
     }
-    ask_for_whole_report(turn, id)
+    ask_for_whole_report(context, id)
 }
 
 /// Has the next report stored whole, even if it is the same as the last one.
 pub(super) fn ask_for_whole_report<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<(), StateError> {
-    if let Some(LastContact { machine, at, said: Some(said) }) = lookup::last_contact(turn.state, id)? {
-        turn.state.put(&LastContact { machine, at, said: Some(LastReport { digest: [0; 32], ..said }) });
+    if let Some(LastContact { machine, at, said: Some(said) }) = lookup::last_contact(context.state, id)? {
+        context.state.put(&LastContact { machine, at, said: Some(LastReport { digest: [0; 32], ..said }) });
     }
     Ok(())
 }

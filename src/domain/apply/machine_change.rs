@@ -2,7 +2,7 @@
 //! changes nothing.
 
 use super::access::edit;
-use super::{Halt, Turn, copies, enrolment, labels, requests};
+use super::{ApplyContext, ApplyError, copies, enrolment, labels, requests};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
 use crate::domain::access::changes::MachineChange;
@@ -19,33 +19,37 @@ use crate::domain::rotation::keys_of;
 use crate::domain::state::{Row, State};
 use crate::mutation::Mutation;
 
-/// Most users that officers assign to one machine, which leaves room for those of devices and imports.
+/// Most users that officers assign to one machine, which leaves space for those of devices and imports.
 const ADDED_MAX: usize = ASSIGNMENTS_MAX / 2;
 
 pub(super) fn apply<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     change: &MachineChange,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::ChangeAssignments, "may not change the users and devices of machines")?;
-    if let Some(reply) = requests::answered(turn)? {
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeAssignments, "may not change the users and devices of machines")?;
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let machine = lookup::machine(turn.state, id)?;
+    let machine = lookup::machine(context.state, id)?;
     let machine = || machine.ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")));
     match change {
-        MachineChange::AddUser(user) => add_user(turn, &machine()?, user)?,
-        MachineChange::RemoveUser(user) => remove_user(turn, &machine()?, user)?,
-        MachineChange::AcceptDevice(device) => settle(turn, &machine()?, *device, Standing::Accepted)?,
-        MachineChange::RejectDevice(device) => settle(turn, &machine()?, *device, Standing::Rejected)?,
+        MachineChange::AddUser(user) => add_user(context, &machine()?, user)?,
+        MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
+        MachineChange::AcceptDevice(device) => settle(context, &machine()?, *device, Standing::Accepted)?,
+        MachineChange::RejectDevice(device) => settle(context, &machine()?, *device, Standing::Rejected)?,
         // A device may have enrolled and never called again.
-        MachineChange::Release => release(turn, id)?,
+        MachineChange::Release => release(context, id)?,
     }
-    requests::remember(turn, Reply::AccessChanged)
+    requests::remember(context, Reply::AccessChanged)
 }
 
-fn add_user<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord, user: &UserName) -> Result<(), Halt> {
-    let access = MachineAccess::read(turn.state, machine, turn.at)?;
+fn add_user<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    user: &UserName,
+) -> Result<(), ApplyError> {
+    let access = MachineAccess::read(context.state, machine, context.at)?;
     let added = || access.current().filter(|own| matches!(own.source, AssignedBy::Officer(_)));
     if added().any(|own| own.user == *user) {
         return Ok(());
@@ -61,51 +65,53 @@ fn add_user<S: State>(turn: &mut Turn<'_, S>, machine: &MachineRecord, user: &Us
         let why = format!("officers have assigned {ADDED_MAX} users to {}, which is the most", machine.id);
         return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
     }
-    let new = Assignment::new(user.clone(), AssignedBy::Officer(turn.by().clone()), turn.at, turn.at);
-    edit(turn, machine, |access| {
+    let new =
+        Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), context.at, context.at);
+    edit(context, machine, |access| {
         // This overrules an earlier removal.
         access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some()).for_each(|old| {
             old.is_still_named = false;
         });
         access.assignments.push(new);
     })?;
-    turn.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
+    context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
     Ok(())
 }
 
 fn remove_user<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     user: &UserName,
-) -> Result<(), Halt> {
-    let (names, at) = (UserNames::of(turn.state, &lookup::policy(turn.state)?.domains, user)?, turn.at);
-    let access = MachineAccess::read(turn.state, machine, at)?;
+) -> Result<(), ApplyError> {
+    let (names, at) =
+        (UserNames::of(context.state, &lookup::policy(context.state)?.domains, user)?, context.at);
+    let access = MachineAccess::read(context.state, machine, at)?;
     if !access.current().any(|own| names.contains(&own.user)) {
         let why =
             format!("{user} is not assigned to {0}: `strongroom machine show {0}` lists who is", machine.id);
         return Err(Refusal::NotFound(why).into());
     }
-    edit(turn, machine, |access| {
+    edit(context, machine, |access| {
         access.end(at, EndCause::Removed, |own| {
             names.contains(&own.user) && !Mutation::KeepRemovedUsers.is_active()
         })
     })?;
     // The user could read these keys on the device, so they count as seen.
-    let keys = keys_of(turn.state, machine)?;
+    let keys = keys_of(context.state, machine)?;
     let seen: Vec<KeyRecord> = access.current_keys(&keys).map(|known| known.key.clone()).collect();
     let to_rotate = seen.iter().map(|key| key.id).collect();
-    seen.iter().try_for_each(|key| copies::disclose(turn, key, at))?;
-    turn.audit(AuditEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
+    seen.iter().try_for_each(|key| copies::disclose(context, key, at))?;
+    context.audit(AuditEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
     Ok(())
 }
 
 fn settle<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     id: DeviceId,
     standing: Standing,
-) -> Result<(), Halt> {
-    let (access, at) = (MachineAccess::read(turn.state, machine, turn.at)?, turn.at);
+) -> Result<(), ApplyError> {
+    let (access, at) = (MachineAccess::read(context.state, machine, context.at)?, context.at);
     let Some(device) = access.device(id) else {
         let why =
             format!("no device {id} has called as {0}: `strongroom machine show {0}` lists them", machine.id);
@@ -114,7 +120,7 @@ fn settle<S: State>(
     if device.standing == standing {
         return Ok(());
     }
-    let keys = keys_of(turn.state, machine)?;
+    let keys = keys_of(context.state, machine)?;
     let is_own = |key: &&KeyRecord| {
         device.proved.contains(&key.id)
             && key.escrowed_by == device.identity
@@ -122,7 +128,7 @@ fn settle<S: State>(
     };
     let own = keys.iter().map(|known| &known.key).filter(is_own).map(|key| key.id).collect();
     let accepted = standing == Standing::Accepted;
-    edit(turn, machine, |access| {
+    edit(context, machine, |access| {
         if accepted {
             access.believe(id, standing);
             access.doubt_devices(|_| true);
@@ -131,33 +137,35 @@ fn settle<S: State>(
         }
         access.check_volume_again();
     })?;
-    turn.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
-    for enrolled in devices_of(turn.state, &machine.id)?.into_iter().filter(|own| !accepted && own.id() == id)
+    context.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
+    for enrolled in
+        devices_of(context.state, &machine.id)?.into_iter().filter(|own| !accepted && own.id() == id)
     {
-        enrolment::revoke_device(turn, enrolled)?;
+        enrolment::revoke_device(context, enrolled)?;
     }
     Ok(())
 }
 
-fn release<S: State>(turn: &mut Turn<'_, S>, machine: &MachineId) -> Result<(), Halt> {
-    let devices = devices_of(turn.state, machine)?;
-    let former_ids = lookup::access(turn.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
+fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    let devices = devices_of(context.state, machine)?;
+    let former_ids =
+        lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
     if devices.is_empty() && former_ids.is_empty() {
         return Err(Refusal::NotFound(format!("no device has enrolled as {machine}")).into());
     }
     for device in devices {
         let key = device.key();
-        enrolment::revoke_device(turn, device)?;
-        turn.state.delete::<DeviceRecord>(&key);
+        enrolment::revoke_device(context, device)?;
+        context.state.delete::<DeviceRecord>(&key);
     }
     // A search still finds the machine by them.
     for row in former_ids.iter().flat_map(|former| labels::serial_rows(machine, former)) {
         if row.is_told {
-            turn.state.put(&row);
+            context.state.put(&row);
         } else {
-            turn.state.delete::<MachineName>(&row.key());
+            context.state.delete::<MachineName>(&row.key());
         }
     }
-    turn.audit(AuditEvent::MachineReleased { machine: machine.clone() });
+    context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
     Ok(())
 }

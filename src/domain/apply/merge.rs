@@ -3,7 +3,8 @@
 
 use super::access::edit_id;
 use super::{
-    Halt, SALVAGED_PER_ENTRY_MAX_BYTES, Turn, copies, disputes, labels, machine, refile, review, sealed_bytes,
+    ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, copies, disputes, labels, machine, refile,
+    review, sealed_bytes,
 };
 use crate::domain::enrolment::devices_of;
 use crate::domain::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
@@ -16,76 +17,86 @@ use crate::domain::sources::KeySources;
 use crate::domain::state::{Row, State, StateError};
 
 /// Renames `from`. Its old name is free for another computer, unless a device has called under it.
-pub(super) fn rename<S: State>(turn: &mut Turn<'_, S>, from: &MachineId, to: &MachineId) -> Result<(), Halt> {
+pub(super) fn rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
     let keeps_name =
-        lookup::last_contact(turn.state, from)?.is_some() || !devices_of(turn.state, from)?.is_empty();
-    move_all(turn, from, to, true, keeps_name)?;
-    turn.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
+        lookup::last_contact(context.state, from)?.is_some() || !devices_of(context.state, from)?.is_empty();
+    move_all(context, from, to, true, keeps_name)?;
+    context.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
     Ok(())
 }
 
 /// Joins `from` with `into`. Both names mean that machine from now on.
-pub(super) fn join<S: State>(turn: &mut Turn<'_, S>, from: &MachineId, into: &MachineId) -> Result<(), Halt> {
-    move_all(turn, from, into, false, true)?;
-    turn.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
+pub(super) fn join<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+) -> Result<(), ApplyError> {
+    move_all(context, from, into, false, true)?;
+    context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
     Ok(())
 }
 
 fn move_all<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     from: &MachineId,
     into: &MachineId,
     is_rename: bool,
     keeps_name: bool,
-) -> Result<(), Halt> {
+) -> Result<(), ApplyError> {
     let mut fingerprints = Vec::new();
-    // The second turn finds no keys, or no sealings for them.
-    while let keys = next_keys(turn, from)?
+    // The second round finds no keys, or no sealings for them.
+    while let keys = next_keys(context, from)?
         && !keys.is_empty()
     {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
-        let (moved, theirs) = (refile::sealed_for(turn, moves)?, disputes::access_of(turn, from)?);
-        begin(turn, from, into, is_rename)?;
+        let (moved, theirs) = (refile::sealed_for(context, moves)?, disputes::access_of(context, from)?);
+        begin(context, from, into, is_rename)?;
         for (old, new) in keys.iter().zip(&moved) {
-            refile::store(turn, old, new)?;
-            let mut sources = KeySources::read(turn.state, new.id)?;
+            refile::store(context, old, new)?;
+            let mut sources = KeySources::read(context.state, new.id)?;
             sources
                 .claims
                 .iter_mut()
                 .filter(|claim| claim.machine == *from)
                 .for_each(|claim| claim.machine = into.clone());
-            turn.state.put(&sources);
+            context.state.put(&sources);
         }
-        edit_id(turn, into, |access| keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id)))?;
+        edit_id(context, into, |access| {
+            keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id))
+        })?;
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
-    begin(turn, from, into, is_rename)?;
-    review::join_rest(turn, turn.state.required(&from.row_key())?, into)?;
+    begin(context, from, into, is_rename)?;
+    review::join_rest(context, context.state.required(&from.row_key())?, into)?;
     for row in labels::serial_rows(into, from) {
         if row.is_told == keeps_name {
-            turn.state.delete::<MachineName>(&row.key());
+            context.state.delete::<MachineName>(&row.key());
         } else {
-            turn.state.put(&row);
+            context.state.put(&row);
         }
     }
-    for id in disputes::access_of(turn, into)?.shared {
-        fingerprints.extend(lookup::key(turn.state, id)?.map(|key| key.fingerprint));
+    for id in disputes::access_of(context, into)?.shared {
+        fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
-    Ok(fingerprints.into_iter().try_for_each(|fingerprint| copies::review(turn, fingerprint))?)
+    Ok(fingerprints.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))?)
 }
 
 /// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.
 fn begin<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     from: &MachineId,
     into: &MachineId,
     is_rename: bool,
 ) -> Result<(), StateError> {
     // The access of a machine that an older release stored is converted from its keys, so it needs them.
-    edit_id(turn, from, |_| ())?;
-    let (known, theirs) = (lookup::machine(turn.state, into)?, disputes::access_of(turn, from)?);
-    machine::note_machine(turn, known, into, Vec::new())?;
-    edit_id(turn, into, |access| {
+    edit_id(context, from, |_| ())?;
+    let (known, theirs) = (lookup::machine(context.state, into)?, disputes::access_of(context, from)?);
+    machine::note_machine(context, known, into, Vec::new())?;
+    edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
             access.life = theirs.life;
         }
@@ -93,8 +104,11 @@ fn begin<S: State>(
 }
 
 /// As many keys of a machine as one command can move.
-fn next_keys<S: State>(turn: &Turn<'_, S>, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
-    let (mut keys, mut bytes) = (first_keys_of(turn.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
+fn next_keys<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let (mut keys, mut bytes) = (first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
     keys.retain(|key| {
         bytes += sealed_bytes(&key.sealed, &key.sealed_package);
         bytes <= SALVAGED_PER_ENTRY_MAX_BYTES

@@ -90,18 +90,18 @@ pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
 /// wrote.
 pub fn apply<S: State>(state: &mut S, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
-    match Turn::begin(state, position, command) {
-        Ok((mut turn, cluster)) => {
-            let reply = turn.act(cluster.as_ref()).or_else(Halt::into_reply)?;
-            turn.end();
+    match ApplyContext::begin(state, position, command) {
+        Ok((mut context, cluster)) => {
+            let reply = context.act(cluster.as_ref()).or_else(ApplyError::into_reply)?;
+            context.end();
             Ok(reply)
         }
-        Err(halt) => halt.into_reply(),
+        Err(error) => error.into_reply(),
     }
 }
 
 /// One command while it is applied.
-struct Turn<'a, S> {
+struct ApplyContext<'a, S> {
     state: &'a mut S,
     command: &'a Command,
     position: LogPosition,
@@ -115,13 +115,13 @@ struct Turn<'a, S> {
     import: Option<RequestId>,
 }
 
-impl<'a, S: State> Turn<'a, S> {
+impl<'a, S: State> ApplyContext<'a, S> {
     /// Checks what every command must fulfil.
     fn begin(
         state: &'a mut S,
         position: LogPosition,
         command: &'a Command,
-    ) -> Result<(Self, Option<ClusterRecord>), Halt> {
+    ) -> Result<(Self, Option<ClusterRecord>), ApplyError> {
         let cluster: Option<ClusterRecord> = state.row(ONLY_ROW)?;
         let trusted = match (&cluster, &command.action) {
             (Some(cluster), _) => &cluster.name,
@@ -140,7 +140,7 @@ impl<'a, S: State> Turn<'a, S> {
         Ok((Self { state, command, position, at, heads, heads_before, sealings: &[], import: None }, cluster))
     }
 
-    fn act(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, Halt> {
+    fn act(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
         let command = self.command;
         match &command.action {
             Action::Initialize(initialize) => nodes::initialize(self, cluster, initialize),
@@ -193,7 +193,7 @@ impl<'a, S: State> Turn<'a, S> {
         }
     }
 
-    fn file(&mut self, filing: &Filing) -> Result<Reply, Halt> {
+    fn file(&mut self, filing: &Filing) -> Result<Reply, ApplyError> {
         match filing {
             Filing::Escrow(escrow, state @ (KeyState::Active | KeyState::Pending)) => {
                 escrow::apply(self, &Offer::direct(escrow, *state))
@@ -267,7 +267,7 @@ fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
 }
 
 /// Why applying a command ended early.
-enum Halt {
+enum ApplyError {
     /// The storage failed: the replica stops.
     Failed(StateError),
     /// The command is refused: every replica answers so.
@@ -276,7 +276,7 @@ enum Halt {
     Unsealed(Vec<SealingRequest>),
 }
 
-impl Halt {
+impl ApplyError {
     fn into_reply(self) -> Result<Reply, StateError> {
         match self {
             Self::Unsealed(requests) => Ok(Reply::NeedsSealing(requests)),
@@ -294,19 +294,19 @@ impl Halt {
     }
 }
 
-impl From<StateError> for Halt {
+impl From<StateError> for ApplyError {
     fn from(error: StateError) -> Self {
         Self::Failed(error)
     }
 }
 
-impl From<Refusal> for Halt {
+impl From<Refusal> for ApplyError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<Invalid> for Halt {
+impl From<Invalid> for ApplyError {
     fn from(invalid: Invalid) -> Self {
         Self::Refused(Refusal::Invalid(invalid))
     }

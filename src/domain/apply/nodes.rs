@@ -7,7 +7,7 @@
 //! A node that left can still open everything that was sealed until then. So a keyring without it has a new
 //! data key.
 
-use super::{Halt, Turn, requests};
+use super::{ApplyContext, ApplyError, requests};
 use crate::domain::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
 use crate::domain::ids::{Invalid, NodeId};
 use crate::domain::legacy;
@@ -31,11 +31,11 @@ pub const KEYRING_MAX_BYTES: usize = 1 << 20;
 
 /// Makes the first entry of a new cluster.
 pub(super) fn initialize<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     stored: Option<&ClusterRecord>,
     initialize: &Initialize,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Initialize, "does not initialise clusters")?;
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Initialize, "does not initialise clusters")?;
     let Initialize { cluster, name, offline_recipient, node, keyring } = initialize;
     if let Some(stored) = stored {
         // A retry changes nothing. Another history must not be merged into this one.
@@ -47,102 +47,111 @@ pub(super) fn initialize<S: State>(
     check_text("offline_recipient", offline_recipient, 1, RECIPIENT_MAX_BYTES)?;
     check_node(node)?;
     check_keyring(keyring)?;
-    turn.state.put(&ClusterRecord {
+    context.state.put(&ClusterRecord {
         id: *cluster,
         name: name.clone(),
-        created_at: turn.at,
+        created_at: context.at,
         offline_recipient: offline_recipient.clone(),
     });
-    turn.state.put(&NodeRecord { admitted_at: turn.at, ..node.clone() });
-    turn.state.put(keyring);
-    turn.audit(AuditEvent::ClusterInitialized);
+    context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
+    context.state.put(keyring);
+    context.audit(AuditEvent::ClusterInitialized);
     Ok(Reply::Initialized)
 }
 
 /// Registers a node and hands it the keyring. The caller is the operator who asked for it, not the node, so
 /// that the audit record names a person or their tool.
-pub(super) fn admit<S: State>(turn: &mut Turn<'_, S>, admit: &AdmitNode) -> Result<Reply, Halt> {
-    turn.check_role(Operation::ChangeMembership, "does not add members")?;
+pub(super) fn admit<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    admit: &AdmitNode,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeMembership, "does not add members")?;
     let AdmitNode { node, keyring } = admit;
     check_node(node)?;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    check_follows(&turn.state.required(ONLY_ROW)?, keyring)?;
+    check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
     // A registered node with the same disk comes back, perhaps at another address.
-    let admitted_at = registered(turn, node)?.map_or(turn.at, |known| known.admitted_at);
-    turn.state.put(&NodeRecord { admitted_at, ..node.clone() });
-    turn.state.put(keyring);
-    turn.audit(AuditEvent::NodeAdmitted { node: node.id });
-    requests::remember(turn, Reply::NodeAdmitted)
+    let admitted_at = registered(context, node)?.map_or(context.at, |known| known.admitted_at);
+    context.state.put(&NodeRecord { admitted_at, ..node.clone() });
+    context.state.put(keyring);
+    context.audit(AuditEvent::NodeAdmitted { node: node.id });
+    requests::remember(context, Reply::NodeAdmitted)
 }
 
 /// Notes that a node left.
-pub(super) fn remove<S: State>(turn: &mut Turn<'_, S>, remove: &RemoveNode) -> Result<Reply, Halt> {
-    turn.check_role(Operation::ChangeMembership, "does not remove members")?;
+pub(super) fn remove<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    remove: &RemoveNode,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeMembership, "does not remove members")?;
     let RemoveNode { node, keyring } = remove;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    if lookup::node(turn.state, *node)?.is_none() {
+    if lookup::node(context.state, *node)?.is_none() {
         return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
     }
-    if !lookup::has_departed(turn.state, *node)? {
-        check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
-        turn.state.put(&DepartedNode { id: *node, at: turn.at });
-        turn.state.put(keyring);
-        turn.audit(AuditEvent::NodeRemoved { node: *node });
+    if !lookup::has_departed(context.state, *node)? {
+        check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+        context.state.put(&DepartedNode { id: *node, at: context.at });
+        context.state.put(keyring);
+        context.audit(AuditEvent::NodeRemoved { node: *node });
     }
-    requests::remember(turn, Reply::NodeRemoved)
+    requests::remember(context, Reply::NodeRemoved)
 }
 
 /// Begins a new history on what one node has, after a quorum was lost for ever.
 ///
 /// Everything stays except the identity of the cluster and its members. All other nodes have departed, so
 /// that none of them can come back with a history of its own.
-pub(super) fn recover<S: State>(turn: &mut Turn<'_, S>, recover: &RecoverCluster) -> Result<Reply, Halt> {
-    turn.check_role(Operation::RecoverCluster, "does not recover clusters")?;
+pub(super) fn recover<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    recover: &RecoverCluster,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RecoverCluster, "does not recover clusters")?;
     let RecoverCluster { cluster, survivor, keyring } = recover;
     check_keyring(keyring)?;
-    let stored: ClusterRecord = turn.state.required(ONLY_ROW)?;
+    let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
     // A retry.
     if stored.id == *cluster {
         return Ok(Reply::ClusterRecovered);
     }
-    check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
-    let lost = members_without(turn, *survivor)?;
-    if !legacy::NO_LINEAGE.holds(turn.state)? {
-        let fork = Fork { cluster: stored.id, index: turn.position.index, at: turn.at };
-        Lineage::extend(turn.state, fork, turn.command.request)?;
+    check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+    let lost = members_without(context, *survivor)?;
+    if !legacy::NO_LINEAGE.holds(context.state)? {
+        let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
+        Lineage::extend(context.state, fork, context.command.request)?;
     }
     for id in &lost {
-        turn.state.put(&DepartedNode { id: *id, at: turn.at });
+        context.state.put(&DepartedNode { id: *id, at: context.at });
     }
-    turn.state.put(keyring);
+    context.state.put(keyring);
     let previous = stored.id;
-    turn.state.put(&ClusterRecord { id: *cluster, ..stored });
-    turn.audit(AuditEvent::ClusterRecovered { survivor: *survivor, lost, previous });
+    context.state.put(&ClusterRecord { id: *cluster, ..stored });
+    context.audit(AuditEvent::ClusterRecovered { survivor: *survivor, lost, previous });
     Ok(Reply::ClusterRecovered)
 }
 
 /// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are resealed
 /// (`reseal.rs`).
 pub(super) fn rotate_keyring<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     keyring: &KeyringRecord,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::RotateKeyring, "does not rotate the data key")?;
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RotateKeyring, "does not rotate the data key")?;
     check_keyring(keyring)?;
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
-    turn.state.put(keyring);
+    check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+    context.state.put(keyring);
     let key_version = keyring.current_key_version;
-    turn.audit(AuditEvent::KeyringRotated { key_version });
-    requests::remember(turn, Reply::KeyringRotated { key_version })
+    context.audit(AuditEvent::KeyringRotated { key_version });
+    requests::remember(context, Reply::KeyringRotated { key_version })
 }
 
 /// Checks that `keyring` was made from the stored one. Otherwise data keys that only the stored one has would
@@ -179,14 +188,17 @@ pub(super) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
 ///
 /// A node is its id and its disk together. A wiped disk has forgotten its votes: under its old id it could
 /// vote twice in one term. A copied disk under another id would count one voter twice.
-fn registered<S: State>(turn: &Turn<'_, S>, node: &NodeRecord) -> Result<Option<NodeRecord>, Halt> {
-    let nodes = lookup::nodes(turn.state)?;
+fn registered<S: State>(
+    context: &ApplyContext<'_, S>,
+    node: &NodeRecord,
+) -> Result<Option<NodeRecord>, ApplyError> {
+    let nodes = lookup::nodes(context.state)?;
     if let Some(other) = nodes.iter().find(|known| known.id != node.id && known.storage == node.storage) {
         let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
         return Err(Refusal::Conflict(why).into());
     }
-    check_has_not_departed(turn, node.id)?;
-    let known = lookup::node(turn.state, node.id)?;
+    check_has_not_departed(context, node.id)?;
+    let known = lookup::node(context.state, node.id)?;
     match &known {
         Some(known) if known.storage != node.storage => {
             let why = format!(
@@ -202,8 +214,11 @@ fn registered<S: State>(turn: &Turn<'_, S>, node: &NodeRecord) -> Result<Option<
     }
 }
 
-pub(super) fn check_has_not_departed<S: State>(turn: &Turn<'_, S>, id: NodeId) -> Result<(), Halt> {
-    if lookup::has_departed(turn.state, id)? {
+pub(super) fn check_has_not_departed<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: NodeId,
+) -> Result<(), ApplyError> {
+    if lookup::has_departed(context.state, id)? {
         let why = format!("node {id} left the cluster: an id is never used twice, choose a new one");
         return Err(Refusal::Conflict(why).into());
     }
@@ -211,10 +226,13 @@ pub(super) fn check_has_not_departed<S: State>(turn: &Turn<'_, S>, id: NodeId) -
 }
 
 /// The members other than `survivor`, which must be one itself.
-fn members_without<S: State>(turn: &Turn<'_, S>, survivor: NodeId) -> Result<Vec<NodeId>, Halt> {
+fn members_without<S: State>(
+    context: &ApplyContext<'_, S>,
+    survivor: NodeId,
+) -> Result<Vec<NodeId>, ApplyError> {
     let mut members = Vec::new();
-    for node in lookup::nodes(turn.state)? {
-        if !lookup::has_departed(turn.state, node.id)? {
+    for node in lookup::nodes(context.state)? {
+        if !lookup::has_departed(context.state, node.id)? {
             members.push(node.id);
         }
     }

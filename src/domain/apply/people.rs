@@ -2,7 +2,7 @@
 //! has the rules.
 
 use super::access::edit;
-use super::{APPROVALS_MAX, Halt, Turn, check_count, denials, requests};
+use super::{APPROVALS_MAX, ApplyContext, ApplyError, check_count, denials, requests};
 use crate::domain::access::assignments::EndCause;
 use crate::domain::command::{ImportOutcome, Refusal, Reply};
 use crate::domain::ids::{Invalid, UserName};
@@ -21,25 +21,25 @@ const RELEASED_PER_ENTRY_MAX: usize = 256;
 
 /// Binds the caller's account. Repeating it changes nothing.
 pub(super) fn sign_in<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     name: &UserName,
     claimed: &[UserName],
-) -> Result<Reply, Halt> {
-    let Some(subject) = turn.command.source.subject().filter(|_| claimed.len() < STATED_NAMES_MAX) else {
+) -> Result<Reply, ApplyError> {
+    let Some(subject) = context.command.source.subject().filter(|_| claimed.len() < STATED_NAMES_MAX) else {
         return Err(Invalid::new("names", format!("at most {STATED_NAMES_MAX}, with a subject")).into());
     };
     let event =
         |denied| AuditEvent::PersonBound { name: name.clone(), other_names: claimed.to_vec(), denied };
-    match Person::after_sign_in(turn.state, (&subject, name, claimed), turn.at)? {
+    match Person::after_sign_in(context.state, (&subject, name, claimed), context.at)? {
         Ok(changed) if changed.is_empty() => {}
         Ok(changed) => {
-            changed.iter().try_for_each(|person| save(turn, person))?;
-            turn.audit(event(None));
+            changed.iter().try_for_each(|person| save(context, person))?;
+            context.audit(event(None));
         }
         Err(refusal) => {
             // Not as a denial of the name: that would lock its rightful holder out.
-            if denials::count_no_fault(turn)? {
-                turn.audit(event(Some(refusal.to_string())));
+            if denials::count_no_fault(context)? {
+                context.audit(event(Some(refusal.to_string())));
             }
             return Err(refusal.into());
         }
@@ -48,47 +48,50 @@ pub(super) fn sign_in<S: State>(
 }
 
 /// Stores the rows of a table of people. Repeating it changes nothing.
-pub(super) fn import<S: State>(turn: &mut Turn<'_, S>, people: &[Vec<UserName>]) -> Result<Reply, Halt> {
-    turn.check_role(Operation::EscrowMany, "may not import people")?;
+pub(super) fn import<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    people: &[Vec<UserName>],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::EscrowMany, "may not import people")?;
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
     for names in people {
-        let (person, refusal) = Person::after_import(turn.state, names, turn.at)?;
+        let (person, refusal) = Person::after_import(context.state, names, context.at)?;
         if let Some(person) = &person {
-            save(turn, person)?;
+            save(context, person)?;
             changed.push(person.names.iter().map(|own| own.name.clone()).collect());
         }
         let stored = if person.is_some() { ImportOutcome::Noted } else { ImportOutcome::KnownBefore };
         outcomes.push(refusal.map_or(stored, ImportOutcome::Refused));
     }
     if !changed.is_empty() {
-        turn.audit(AuditEvent::PeopleImported { people: changed });
+        context.audit(AuditEvent::PeopleImported { people: changed });
     }
     Ok(Reply::PeopleImported(outcomes))
 }
 
 /// Frees a name. If its holder signs in with it, or has no account, all names of that person are freed.
 pub(super) fn release<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     name: &UserName,
     keeps_machines: bool,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::ChangeAssignments, "may not release names")?;
-    if let Some(reply) = requests::answered(turn)? {
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeAssignments, "may not release names")?;
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let (person, domains) = (Person::named(turn.state, name)?, lookup::policy(turn.state)?.domains);
+    let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
     let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
     // The name that the holder goes on signing in with.
     let staying = person.iter().flat_map(|person| &person.names).rfind(is_in_use).map(|own| own.name.clone());
     let staying = staying.filter(|staying| staying != name);
     let forms = domains.names_of(name);
-    let all = UserNames::of(turn.state, &domains, name)?;
+    let all = UserNames::of(context.state, &domains, name)?;
     let names: Vec<UserName> =
         all.iter().filter(|own| staying.is_none() || forms.contains(own)).cloned().collect();
-    let machines = if keeps_machines { 0 } else { end_assignments(turn, &names)? };
+    let machines = if keeps_machines { 0 } else { end_assignments(context, &names)? };
     if machines > 0 || person.is_some() {
-        turn.audit(AuditEvent::PersonReleased {
+        context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
             names: names.clone(),
             machines: machines as u64,
@@ -106,7 +109,7 @@ pub(super) fn release<S: State>(
         None => {}
         Some(mut person) => {
             if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
-                end_sessions_and_requests(turn, &binding.name.name().to_lowercase())?;
+                end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
             }
             person.names.retain(|own| !names.contains(&own.name));
             person.binding = person.binding.zip(staying).map(|(mut binding, staying)| {
@@ -115,21 +118,24 @@ pub(super) fn release<S: State>(
                 }
                 binding
             });
-            save(turn, &person)?;
+            save(context, &person)?;
         }
     }
-    requests::remember(turn, Reply::AccessChanged)
+    requests::remember(context, Reply::AccessChanged)
 }
 
 /// Ends assignments under `names`, and returns on how many machines.
-fn end_assignments<S: State>(turn: &mut Turn<'_, S>, names: &[UserName]) -> Result<usize, StateError> {
-    let (mut machines, at) = (0, turn.at);
+fn end_assignments<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    names: &[UserName],
+) -> Result<usize, StateError> {
+    let (mut machines, at) = (0, context.at);
     for name in names.iter().filter(|_| !Mutation::KeepLeaversMachines.is_active()) {
         let rows: Vec<UserMachine> =
-            turn.state.rows(&UserMachine::prefix(name), None, RELEASED_PER_ENTRY_MAX - machines)?;
+            context.state.rows(&UserMachine::prefix(name), None, RELEASED_PER_ENTRY_MAX - machines)?;
         for row in rows {
-            let machine: MachineRecord = turn.state.required(&row.machine.row_key())?;
-            edit(turn, &machine, |access| {
+            let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
+            edit(context, &machine, |access| {
                 access.end(at, EndCause::Released, |own| names.contains(&own.user))
             })?;
             machines += 1;
@@ -139,37 +145,40 @@ fn end_assignments<S: State>(turn: &mut Turn<'_, S>, names: &[UserName]) -> Resu
 }
 
 /// Deletes a person, with their sessions and requests.
-pub(super) fn delete<S: State>(turn: &mut Turn<'_, S>, person: Person) -> Result<(), StateError> {
+pub(super) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person) -> Result<(), StateError> {
     if let Some(binding) = &person.binding {
-        end_sessions_and_requests(turn, &binding.name.name().to_lowercase())?;
+        end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
     }
-    save(turn, &Person { names: Vec::new(), binding: None, ..person })
+    save(context, &Person { names: Vec::new(), binding: None, ..person })
 }
 
 /// The next holder of the name must inherit neither a session nor an approval.
-fn end_sessions_and_requests<S: State>(turn: &mut Turn<'_, S>, person: &str) -> Result<(), StateError> {
-    let current = lookup::session_generation(turn.state, person)?.max(turn.at.0).saturating_add(1);
-    turn.state.put(&SessionGeneration { person: person.to_owned(), current });
-    let approvals: Vec<Approval> = turn.state.rows(&[], None, APPROVALS_MAX)?;
+fn end_sessions_and_requests<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    person: &str,
+) -> Result<(), StateError> {
+    let current = lookup::session_generation(context.state, person)?.max(context.at.0).saturating_add(1);
+    context.state.put(&SessionGeneration { person: person.to_owned(), current });
+    let approvals: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
     for approval in approvals.iter().filter(|approval| approval.asked_by.person() == person) {
-        turn.state.delete::<Approval>(&approval.key());
+        context.state.delete::<Approval>(&approval.key());
     }
     Ok(())
 }
 
 /// Writes a person with the rows of the index. A person without names is deleted.
-fn save<S: State>(turn: &mut Turn<'_, S>, person: &Person) -> Result<(), StateError> {
-    let before = turn.state.row::<Person>(&person.key())?.map(|before| before.index()).unwrap_or_default();
+fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
+    let before = context.state.row::<Person>(&person.key())?.map(|before| before.index()).unwrap_or_default();
     let after = person.index();
     before
         .iter()
         .filter(|row| !after.contains(row))
-        .for_each(|row| turn.state.delete::<PersonIndex>(&row.key()));
-    after.iter().filter(|row| !before.contains(row)).for_each(|row| turn.state.put(row));
+        .for_each(|row| context.state.delete::<PersonIndex>(&row.key()));
+    after.iter().filter(|row| !before.contains(row)).for_each(|row| context.state.put(row));
     if person.names.is_empty() {
-        turn.state.delete::<Person>(&person.key());
+        context.state.delete::<Person>(&person.key());
     } else {
-        turn.state.put(person);
+        context.state.put(person);
     }
     Ok(())
 }

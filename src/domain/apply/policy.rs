@@ -2,7 +2,7 @@
 //!
 //! Setting the policy that is in force changes nothing and leaves no record.
 
-use super::{Halt, Turn, audit_expiry, requests};
+use super::{ApplyContext, ApplyError, audit_expiry, requests};
 use crate::domain::command::{Refusal, Reply, SetPolicy};
 use crate::domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
 use crate::domain::lookup;
@@ -13,47 +13,60 @@ use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::State;
 
 /// Replaces the policy of reveals.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, set: &SetPolicy) -> Result<Reply, Halt> {
-    turn.check_role(Operation::SetPolicy, "does not set the policy")?;
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    set: &SetPolicy,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::SetPolicy, "does not set the policy")?;
     let wanted = Policy::from_json(&set.policy)?;
     // Written anew, so that every replica and every record has the same text.
     let policy = wanted.to_json();
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let current = lookup::policy_record(turn.state)?.map(|record| (record.version, record.policy));
+    let current = lookup::policy_record(context.state)?.map(|record| (record.version, record.policy));
     let (version, is_new) = version_of("policy", &policy, current, set.replaces)?;
     if is_new {
-        let before = lookup::policy(turn.state)?;
+        let before = lookup::policy(context.state)?;
         if wanted.retention.shortens_audit(&before.retention) {
-            audit_expiry::pause(turn)?;
+            audit_expiry::pause(context)?;
         }
         if before.domains != wanted.domains {
             // Names of machines may mean other machines now: the migration looks at all of them again.
-            turn.state.delete::<ReviewRecord>(ONLY_ROW);
+            context.state.delete::<ReviewRecord>(ONLY_ROW);
         }
-        turn.audit(AuditEvent::PolicySet { version, policy: policy.clone() });
-        turn.state.put(&PolicyRecord { version, policy, set_at: turn.at, set_by: turn.by().clone() });
+        context.audit(AuditEvent::PolicySet { version, policy: policy.clone() });
+        context.state.put(&PolicyRecord {
+            version,
+            policy,
+            set_at: context.at,
+            set_by: context.by().clone(),
+        });
     }
-    requests::remember(turn, Reply::PolicySet { version })
+    requests::remember(context, Reply::PolicySet { version })
 }
 
 /// Replaces the policy of compliance. Stored reports stay as they are, since machines are judged when
 /// somebody looks.
-pub(super) fn apply_compliance<S: State>(turn: &mut Turn<'_, S>, set: &SetPolicy) -> Result<Reply, Halt> {
-    turn.check_role(Operation::SetCompliancePolicy, "does not set the policy of compliance")?;
+pub(super) fn apply_compliance<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    set: &SetPolicy,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::SetCompliancePolicy, "does not set the policy of compliance")?;
     let policy = CompliancePolicy::from_json(&set.policy)?.to_json();
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let current = lookup::compliance_policy_record(turn.state)?.map(|record| (record.version, record.policy));
+    let current =
+        lookup::compliance_policy_record(context.state)?.map(|record| (record.version, record.policy));
     let (version, is_new) = version_of("policy of compliance", &policy, current, set.replaces)?;
     if is_new {
-        turn.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
-        let record = CompliancePolicyRecord { version, policy, set_at: turn.at, set_by: turn.by().clone() };
-        turn.state.put(&record);
+        context.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
+        let record =
+            CompliancePolicyRecord { version, policy, set_at: context.at, set_by: context.by().clone() };
+        context.state.put(&record);
     }
-    requests::remember(turn, Reply::CompliancePolicySet { version })
+    requests::remember(context, Reply::CompliancePolicySet { version })
 }
 
 /// The version of `policy`, and whether it is a new one. The policy that is in force keeps its version.

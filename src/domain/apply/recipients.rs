@@ -6,7 +6,7 @@
 //! that only one person has asked for. Each change of the recipients in use replaces the keyring, so a keyring that
 //! follows the stored one was sealed to the current recipients.
 
-use super::{Halt, Turn, check_count, nodes, requests};
+use super::{ApplyContext, ApplyError, check_count, nodes, requests};
 use crate::domain::command::{Refusal, Reply};
 use crate::domain::ids::Invalid;
 use crate::domain::lookup;
@@ -19,38 +19,38 @@ use crate::domain::rows::ONLY_ROW;
 use crate::domain::state::{State, StateError};
 
 pub(super) fn apply<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     change: &RecipientChange,
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
     keyring.map(nodes::check_keyring).transpose()?;
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let OfflineRecipients(all) = OfflineRecipients::read(turn.state, turn.at)?;
+    let OfflineRecipients(all) = OfflineRecipients::read(context.state, context.at)?;
     let reply = match change {
-        RecipientChange::Add(recipient) => add(turn, all, recipient, keyring)?,
-        RecipientChange::Remove(recipients) => remove(turn, all, recipients, keyring)?,
+        RecipientChange::Add(recipient) => add(context, all, recipient, keyring)?,
+        RecipientChange::Remove(recipients) => remove(context, all, recipients, keyring)?,
     };
-    if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(turn, reply) }
+    if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(context, reply) }
 }
 
 /// Notes the request of the first officer, or adds the recipient for the second.
 fn add<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     mut all: Vec<OfflineRecipient>,
     recipient: &str,
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, ApplyError> {
     check_form(recipient)?;
     // Otherwise the removal of that node would not lock it out.
-    let nodes = lookup::nodes(turn.state)?;
+    let nodes = lookup::nodes(context.state)?;
     if let Some(node) = nodes.iter().find(|node| node.recipient.eq_ignore_ascii_case(recipient)) {
         let why = format!("this is the recipient of node {}: make a new identity off the nodes", node.id);
         return Err(Refusal::Conflict(why).into());
     }
-    let (recipient, by, is_full) = (recipient.to_owned(), turn.by(), all.len() >= OFFLINE_RECIPIENTS_MAX);
+    let (recipient, by, is_full) = (recipient.to_owned(), context.by(), all.len() >= OFFLINE_RECIPIENTS_MAX);
     match all.iter_mut().find(|known| known.recipient == recipient) {
         Some(known) => {
             let first = known.asked_by.clone().filter(|_| known.waits_until().is_some());
@@ -58,10 +58,10 @@ fn add<S: State>(
                 return Ok(Reply::RecipientsChanged);
             };
             let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
-            nodes::check_follows(&turn.state.required(ONLY_ROW)?, keyring)?;
-            (known.since, known.agreed_by) = (turn.at, Some(by.clone()));
-            turn.state.put(keyring);
-            turn.audit(AuditEvent::RecipientAdded { recipient, asked_by });
+            nodes::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
+            (known.since, known.agreed_by) = (context.at, Some(by.clone()));
+            context.state.put(keyring);
+            context.audit(AuditEvent::RecipientAdded { recipient, asked_by });
         }
         None if is_full => {
             return Err(Refusal::Conflict(format!(
@@ -71,25 +71,25 @@ fn add<S: State>(
             .into());
         }
         None => {
-            turn.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
+            context.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
             all.push(OfflineRecipient {
                 recipient,
-                since: turn.at,
+                since: context.at,
                 asked_by: Some(by.clone()),
                 agreed_by: None,
             });
         }
     }
-    turn.state.put(&OfflineRecipients(all));
+    context.state.put(&OfflineRecipients(all));
     Ok(Reply::RecipientsChanged)
 }
 
 fn remove<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     all: Vec<OfflineRecipient>,
     recipients: &[String],
     keyring: Option<&KeyringRecord>,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, ApplyError> {
     check_count("recipients", recipients.len(), OFFLINE_RECIPIENTS_MAX)?;
     for recipient in recipients {
         check_form(recipient)?;
@@ -98,8 +98,8 @@ fn remove<S: State>(
             return Err(Refusal::NotFound(why).into());
         }
     }
-    for node in lookup::nodes(turn.state)? {
-        if recipients.contains(&node.recipient) && !lookup::has_departed(turn.state, node.id)? {
+    for node in lookup::nodes(context.state)? {
+        if recipients.contains(&node.recipient) && !lookup::has_departed(context.state, node.id)? {
             let why = format!(
                 "node {0} has that identity as its own: run `strongroom member replace {0}` first",
                 node.id
@@ -119,23 +119,23 @@ fn remove<S: State>(
     if removed.iter().any(is_in_use) {
         let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
         // The holder of a removed identity may have the data keys, from any earlier backup.
-        nodes::check_rotates(&turn.state.required(ONLY_ROW)?, keyring)?;
-        turn.state.put(keyring);
+        nodes::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+        context.state.put(keyring);
         rotated = Some(keyring.current_key_version);
     }
     for one in removed {
         let key_version = rotated.filter(|_| is_in_use(&one));
-        turn.audit(AuditEvent::RecipientRemoved { recipient: one.recipient, key_version });
+        context.audit(AuditEvent::RecipientRemoved { recipient: one.recipient, key_version });
     }
-    turn.state.put(&OfflineRecipients(left));
+    context.state.put(&OfflineRecipients(left));
     Ok(Reply::RecipientsChanged)
 }
 
 /// Drops the open requests of a restored state. They may have been withdrawn after the backup.
-pub(super) fn drop_requests<S: State>(turn: &mut Turn<'_, S>) -> Result<(), StateError> {
-    if let Some(OfflineRecipients(mut all)) = turn.state.row(ONLY_ROW)? {
+pub(super) fn drop_requests<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    if let Some(OfflineRecipients(mut all)) = context.state.row(ONLY_ROW)? {
         all.retain(|one| one.waits_until().is_none());
-        turn.state.put(&OfflineRecipients(all));
+        context.state.put(&OfflineRecipients(all));
     }
     Ok(())
 }

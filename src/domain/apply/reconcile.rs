@@ -15,7 +15,7 @@
 //! Approvals that were given without a quorum are recorded and have no other effect: see
 //! [`approvals`](crate::domain::journal::approvals).
 
-use super::{Halt, Turn, approval, check_source, copies, requests, reveal};
+use super::{ApplyContext, ApplyError, approval, check_source, copies, requests, reveal};
 use crate::domain::command::{Action, Command, Reply, Reveal, Revealed};
 use crate::domain::disclosure::{REPEAT_MAX_MS, RepeatLimit};
 use crate::domain::ids::{ClusterName, Invalid};
@@ -27,44 +27,50 @@ use crate::domain::rows::number_key;
 use crate::domain::sources::KeySources;
 use crate::domain::state::{State, StateError};
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, entry: &JournalEntry) -> Result<Reply, Halt> {
-    put_on_record(turn, entry, true)
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+) -> Result<Reply, ApplyError> {
+    put_on_record(context, entry, true)
 }
 
 /// As [`apply`], for an entry from a cluster that this one has replaced. The ids of its nodes may be those of members.
-pub(super) fn inherit<S: State>(turn: &mut Turn<'_, S>, entry: &JournalEntry) -> Result<Reply, Halt> {
-    put_on_record(turn, entry, false)
+pub(super) fn inherit<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+) -> Result<Reply, ApplyError> {
+    put_on_record(context, entry, false)
 }
 
 fn put_on_record<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     entry: &JournalEntry,
     is_own: bool,
-) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Reconcile, "does not reconcile journals")?;
-    check(entry, &turn.by().cluster)?;
-    if let Some(known) = lookup::reconciled(turn.state, entry)? {
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reconcile, "does not reconcile journals")?;
+    check(entry, &context.by().cluster)?;
+    if let Some(known) = lookup::reconciled(context.state, entry)? {
         return Ok(Reply::Reconciled { audit_sequence: known.audit_sequence });
     }
     let place = entry.place;
     let audit_sequence = match &entry.what {
-        JournalEvent::Reveal(reveal) => apply_reveal(turn, place, reveal, is_own)?,
+        JournalEvent::Reveal(reveal) => apply_reveal(context, place, reveal, is_own)?,
         JournalEvent::ApprovalAsked(ask) => {
-            Some(turn.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
+            Some(context.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
         }
         JournalEvent::ApprovalDecided(decision) => {
             let decision = Box::new(decision.clone());
-            Some(turn.audit(AuditEvent::ApprovalDecisionReconciled { place, decision }))
+            Some(context.audit(AuditEvent::ApprovalDecisionReconciled { place, decision }))
         }
     };
-    turn.state.put(&ReconciledEntry { place, hash: entry.hash(), audit_sequence });
+    context.state.put(&ReconciledEntry { place, hash: entry.hash(), audit_sequence });
     Ok(Reply::Reconciled { audit_sequence })
 }
 
 /// Records a reveal and returns its audit record; `None` if the same request was committed and denied as
 /// well.
 fn apply_reveal<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
     is_own: bool,
@@ -72,11 +78,11 @@ fn apply_reveal<S: State>(
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
     let same = Command { request, at, by, source, action: Action::Reveal(Reveal { key_id, user, reason }) };
-    let remembered = match requests::remembered(turn, &same)? {
+    let remembered = match requests::remembered(context, &same)? {
         Some(Reply::Repeatable(shown, limit)) => {
             // Either may have come first. If they are too far apart, they are two reveals. The node's clock may be
             // ahead, but the key was shown before this command.
-            let at = at.min(turn.at);
+            let at = at.min(context.at);
             let is_same = limit.covers(at, reveal.knowledge.policy_version)
                 && limit.shown_at.0 <= at.0.saturating_add(REPEAT_MAX_MS);
             is_same.then_some(Reply::Revealed(shown))
@@ -87,69 +93,72 @@ fn apply_reveal<S: State>(
     if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
         && !is_own
         && let Some(AuditRecord { event: AuditEvent::RevealReconciled { reveal: known, .. }, .. }) =
-            turn.state.row(&number_key(sequence))?
+            context.state.row(&number_key(sequence))?
         && *known == *reveal
     {
         return Ok(Some(sequence));
     }
     let audit_sequence = match remembered {
         Some(Reply::Refused(_)) if !reveal.was_shown() => return Ok(None),
-        Some(Reply::Revealed(shown)) if reveal.was_shown() => turn.audit(AuditEvent::RevealRepeated {
+        Some(Reply::Revealed(shown)) if reveal.was_shown() => context.audit(AuditEvent::RevealRepeated {
             place,
             key_id,
             node: reveal.source.node,
             at,
             audit_sequence: shown.audit_sequence,
         }),
-        _ => record(turn, place, reveal, &same, is_own)?,
+        _ => record(context, place, reveal, &same, is_own)?,
     };
     if reveal.was_shown() {
-        approval::note_degraded_use(turn, reveal, audit_sequence)?;
+        approval::note_degraded_use(context, reveal, audit_sequence)?;
     }
     Ok(Some(audit_sequence))
 }
 
 fn record<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
     same: &Command,
     is_own: bool,
 ) -> Result<u64, StateError> {
-    let limit = reveal.repeat_limit(turn.state, None)?;
+    let limit = reveal.repeat_limit(context.state, None)?;
     if let Some(id) = reveal.approval {
         let approval: Option<Approval> =
-            turn.state.row(&Approval::row_key(reveal.key_id, &reveal.by.person()))?;
+            context.state.row(&Approval::row_key(reveal.key_id, &reveal.by.person()))?;
         // Gone if it has expired since, or was used on both sides of a partition.
         if let Some(approval) = approval.filter(|approval| approval.id == id) {
-            approval::use_up(turn, &approval);
+            approval::use_up(context, &approval);
         }
     }
-    let audit_sequence = turn.audit(AuditEvent::RevealReconciled { place, reveal: Box::new(reveal.clone()) });
+    let audit_sequence =
+        context.audit(AuditEvent::RevealReconciled { place, reveal: Box::new(reveal.clone()) });
     let mut reply = Reply::Reconciled { audit_sequence: Some(audit_sequence) };
     if reveal.was_shown() {
         // The node's clock may be ahead, but the key was shown before this command.
-        let shown_at = reveal.at.min(turn.at);
+        let shown_at = reveal.at.min(context.at);
         // A history that was recovered on a node with an older state may lack the key.
-        let sources = KeySources::read(turn.state, reveal.key_id)?;
+        let sources = KeySources::read(context.state, reveal.key_id)?;
         // The node may have shown a secret that has lost this id since.
         let is_refiled = sources.refiled_at > reveal.knowledge.position.index;
         for id in [reveal.key_id].into_iter().chain(sources.rivals.into_iter().filter(|_| is_refiled)) {
-            lookup::key(turn.state, id)?.map(|key| copies::disclose(turn, &key, shown_at)).transpose()?;
+            lookup::key(context.state, id)?
+                .map(|key| copies::disclose(context, &key, shown_at))
+                .transpose()?;
         }
         // Otherwise an old node could use up the limits, and keep everybody from their keys.
         if is_own {
-            reveal::count(turn, &reveal.by, shown_at)?;
+            reveal::count(context, &reveal.by, shown_at)?;
         }
         // A node that left may still have a certificate, but no current data key. Its reveals go on record
         // and get nobody a key: if the same request comes again, it is decided anew.
-        if is_own && !lookup::has_departed(turn.state, reveal.source.node)? && !is_refiled {
-            let (key_id, at, position) = (reveal.key_id, turn.at, turn.position);
+        if is_own && !lookup::has_departed(context.state, reveal.source.node)? && !is_refiled {
+            let (key_id, at, position) = (reveal.key_id, context.at, context.position);
             let limit = RepeatLimit { shown_at, ..limit };
-            reply = reveal::to_remember(turn, Revealed { key_id, audit_sequence, at, position }, limit)?;
+            reply = reveal::to_remember(context, Revealed { key_id, audit_sequence, at, position }, limit)?;
         }
     }
-    requests::remember_as(turn, same, reply)?;
+    requests::remember_as(context, same, reply)?;
     Ok(audit_sequence)
 }
 

@@ -2,7 +2,7 @@
 //! secret.
 
 use super::access::{AccessEdit, edit_id};
-use super::{APPROVALS_MAX, Halt, Turn, copies, machine, reseal, room, rotation};
+use super::{APPROVALS_MAX, ApplyContext, ApplyError, copies, machine, reseal, room, rotation};
 use crate::domain::filing::{KeyPlace, SealingRequest};
 use crate::domain::ids::{KeyId, MachineId};
 use crate::domain::lookup::{self, FIND_ROWS_MAX};
@@ -20,15 +20,15 @@ const RIVALS_MAX: usize = 32;
 /// The keys of `moves` as they will be in their next places. Call this before the first write that depends on them.
 ///
 /// # Errors
-/// [`Halt::Unsealed`] with those for which the command has no sealing.
+/// [`ApplyError::Unsealed`] with those for which the command has no sealing.
 pub(super) fn sealed_for<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
-) -> Result<Vec<KeyRecord>, Halt> {
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+) -> Result<Vec<KeyRecord>, ApplyError> {
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     let (mut moved, mut missing) = (Vec::new(), Vec::new());
     for (key, to) in moves {
-        let mut copies = turn.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
+        let mut copies = context.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
         match copies.find_map(|copy| reseal::replaced(key.clone(), &copy.key, current)) {
             Some(sealed) => {
                 moved.push(KeyRecord { id: to.key_id, machine: to.machine, volume: to.volume, ..sealed });
@@ -36,28 +36,31 @@ pub(super) fn sealed_for<S: State>(
             None => missing.push(SealingRequest { key: key.clone(), to }),
         }
     }
-    if missing.is_empty() { Ok(moved) } else { Err(Halt::Unsealed(missing)) }
+    if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
 }
 
 /// Moves a key to the place `to`, whose id is its own or free, and returns it as it is there.
 pub(super) fn to_place<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     to: KeyPlace,
-) -> Result<KeyRecord, Halt> {
+) -> Result<KeyRecord, ApplyError> {
     if key.place() == to {
         return Ok(key.clone());
     }
-    let new = sealed_for(turn, vec![(key, to)])?.remove(0);
-    move_alone(turn, key, &new)?;
+    let new = sealed_for(context, vec![(key, to)])?.remove(0);
+    move_alone(context, key, &new)?;
     Ok(new)
 }
 
 /// The place of `key` under an id that is free. Salvage looks for the secret there too.
-pub(super) fn place_aside<S: State>(turn: &Turn<'_, S>, key: &KeyRecord) -> Result<KeyPlace, StateError> {
+pub(super) fn place_aside<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<KeyPlace, StateError> {
     let mut key_id = key.id.beside(&key.fingerprint);
-    // Each turn needs another stored copy of the secret with this id, and a machine holds few of those.
-    while lookup::key(turn.state, key_id)?.is_some() {
+    // Each round needs another stored copy of the secret with this id, and a machine holds few of those.
+    while lookup::key(context.state, key_id)?.is_some() {
         key_id = key_id.beside(&key.fingerprint);
     }
     Ok(KeyPlace { key_id, ..key.place() })
@@ -65,95 +68,102 @@ pub(super) fn place_aside<S: State>(turn: &Turn<'_, S>, key: &KeyRecord) -> Resu
 
 /// Frees the id of `holder`, and gives it to `rival` if there is one. Returns the holder under its new id.
 pub(super) fn displace<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     holder: &KeyRecord,
     rival: Option<&KeyRecord>,
-) -> Result<KeyRecord, Halt> {
-    let mut moves = vec![(holder, place_aside(turn, holder)?)];
+) -> Result<KeyRecord, ApplyError> {
+    let mut moves = vec![(holder, place_aside(context, holder)?)];
     moves.extend(rival.map(|rival| (rival, KeyPlace { key_id: holder.id, ..rival.place() })));
-    let mut moved = sealed_for(turn, moves)?;
+    let mut moved = sealed_for(context, moves)?;
     for (old, new) in [holder].into_iter().chain(rival).zip(&moved) {
-        move_alone(turn, old, new)?;
+        move_alone(context, old, new)?;
     }
     Ok(moved.remove(0))
 }
 
 /// Moves a key without its machine, on record.
-fn move_alone<S: State>(turn: &mut Turn<'_, S>, old: &KeyRecord, new: &KeyRecord) -> Result<(), StateError> {
+fn move_alone<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    new: &KeyRecord,
+) -> Result<(), StateError> {
     let stays = old.machine == new.machine;
-    edit_id(turn, &old.machine, |access| {
+    edit_id(context, &old.machine, |access| {
         if stays { access.rename_key(old.id, new.id) } else { access.lose_key(old.id) }
     })?;
-    store(turn, old, new)?;
+    store(context, old, new)?;
     if stays && old.id == new.id {
         return Ok(());
     }
-    let (key_id, machine, import) = (new.id, new.machine.clone(), turn.import);
-    turn.audit(AuditEvent::KeyMoved {
+    let (key_id, machine, import) = (new.id, new.machine.clone(), context.import);
+    context.audit(AuditEvent::KeyMoved {
         key_id,
         machine,
         from_key_id: old.id,
         from_machine: old.machine.clone(),
         import,
     });
-    keys_changed(turn, &old.machine)?;
-    keys_changed(turn, &new.machine)?;
-    copies::review(turn, new.fingerprint)
+    keys_changed(context, &old.machine)?;
+    keys_changed(context, &new.machine)?;
+    copies::review(context, new.fingerprint)
 }
 
 /// Replaces the rows of `old` by those of `new`, which is the same key in another place.
 pub(super) fn store<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
     if (old.id, &old.machine) == (new.id, &new.machine) {
-        turn.state.put(new);
+        context.state.put(new);
         return Ok(());
     }
     if old.machine != new.machine {
-        let (known, now) = (lookup::machine(turn.state, &new.machine)?, turn.at);
-        machine::note_machine(turn, known, &new.machine, Vec::new())?;
-        edit_id(turn, &new.machine, |access| access.life.got_key(now))?;
+        let (known, now) = (lookup::machine(context.state, &new.machine)?, context.at);
+        machine::note_machine(context, known, &new.machine, Vec::new())?;
+        edit_id(context, &new.machine, |access| access.life.got_key(now))?;
     }
-    let was_set_aside = unlist(turn, old)?;
+    let was_set_aside = unlist(context, old)?;
     let mut listed: Vec<MachineKey> =
-        turn.state.rows(&MachineKey::prefix(&new.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if was_set_aside || !room::make(turn, &mut listed)? {
-        room::set_aside(turn, &new.machine, new.id)?;
+        context.state.rows(&MachineKey::prefix(&new.machine), None, KEYS_PER_MACHINE_MAX)?;
+    if was_set_aside || !room::make(context, &mut listed)? {
+        room::set_aside(context, &new.machine, new.id)?;
     } else {
-        turn.state.put(&MachineKey {
+        context.state.put(&MachineKey {
             machine: new.machine.clone(),
             key_id: new.id,
             fingerprint: new.fingerprint,
         });
     }
-    turn.state.put(new);
+    context.state.put(new);
     if old.id != new.id {
-        change_id(turn, old, new.id)?;
+        change_id(context, old, new.id)?;
     }
-    let sources = KeySources::read(turn.state, new.id)?;
-    turn.state.put(&KeySources { refiled_at: turn.position.index, ..sources });
+    let sources = KeySources::read(context.state, new.id)?;
+    context.state.put(&KeySources { refiled_at: context.position.index, ..sources });
     Ok(())
 }
 
 /// Takes a key off its machine, and ends the requests for it: they were approved for that place. Returns whether the key
 /// was among the older ones.
-pub(super) fn unlist<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Result<bool, StateError> {
-    for approval in turn.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
-        turn.state.delete::<Approval>(&approval.key());
+pub(super) fn unlist<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<bool, StateError> {
+    for approval in context.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
+        context.state.delete::<Approval>(&approval.key());
     }
     let listed = MachineKey::row_key(&key.machine, key.id);
-    if turn.state.row::<MachineKey>(&listed)?.is_some() {
-        turn.state.delete::<MachineKey>(&listed);
+    if context.state.row::<MachineKey>(&listed)?.is_some() {
+        context.state.delete::<MachineKey>(&listed);
         return Ok(false);
     }
     let mut after = None;
     loop {
         let page: Vec<OlderKey> =
-            turn.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), FIND_ROWS_MAX)?;
+            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), FIND_ROWS_MAX)?;
         let found = page.iter().find(|row| row.key_id == key.id);
-        found.iter().for_each(|row| turn.state.delete::<OlderKey>(&row.key()));
+        found.iter().for_each(|row| context.state.delete::<OlderKey>(&row.key()));
         if found.is_some() || page.len() < FIND_ROWS_MAX {
             return Ok(true);
         }
@@ -162,47 +172,55 @@ pub(super) fn unlist<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Resul
 }
 
 /// Moves what is stored under the id of `old`. The list of rivals stays with the id that they stand for.
-fn change_id<S: State>(turn: &mut Turn<'_, S>, old: &KeyRecord, key_id: KeyId) -> Result<(), StateError> {
+fn change_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    key_id: KeyId,
+) -> Result<(), StateError> {
     let row = old.id.row_key();
-    if let Some(history) = turn.state.row::<KeyHistory>(&row)? {
-        turn.state.put(&KeyHistory { key_id, ..history });
+    if let Some(history) = context.state.row::<KeyHistory>(&row)? {
+        context.state.put(&KeyHistory { key_id, ..history });
     }
-    if let Some(origin) = turn.state.row::<KeyOrigin>(&row)? {
-        turn.state.put(&KeyOrigin { key_id, ..origin });
+    if let Some(origin) = context.state.row::<KeyOrigin>(&row)? {
+        context.state.put(&KeyOrigin { key_id, ..origin });
     }
-    let (from, mut to) = (KeySources::read(turn.state, old.id)?, KeySources::read(turn.state, key_id)?);
+    let (from, mut to) = (KeySources::read(context.state, old.id)?, KeySources::read(context.state, key_id)?);
     (to.claims, to.withdrawal) = (from.claims, from.withdrawal);
     to.rivals.retain(|rival| *rival != old.id);
-    turn.state.put(&to);
-    delete_rows(turn, old.id);
+    context.state.put(&to);
+    delete_rows(context, old.id);
     if from.stands_for != Some(key_id) {
-        turn.state.put(&KeySources {
+        context.state.put(&KeySources {
             rivals: from.rivals,
-            refiled_at: turn.position.index,
+            refiled_at: context.position.index,
             ..KeySources::none(old.id)
         });
-        link(turn, old.id, key_id)?;
+        link(context, old.id, key_id)?;
     }
-    copies::replace(turn, old, Some(key_id))
+    copies::replace(context, old, Some(key_id))
 }
 
 /// Deletes the rows under a key id.
-pub(super) fn delete_rows<S: State>(turn: &mut Turn<'_, S>, id: KeyId) {
+pub(super) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId) {
     let row = id.row_key();
-    turn.state.delete::<KeyRecord>(&row);
-    turn.state.delete::<KeyHistory>(&row);
-    turn.state.delete::<KeyOrigin>(&row);
-    turn.state.delete::<KeySources>(&row);
+    context.state.delete::<KeyRecord>(&row);
+    context.state.delete::<KeyHistory>(&row);
+    context.state.delete::<KeyOrigin>(&row);
+    context.state.delete::<KeySources>(&row);
 }
 
 /// Notes that the key `rival` came with the id `id`.
-pub(super) fn link<S: State>(turn: &mut Turn<'_, S>, id: KeyId, rival: KeyId) -> Result<(), StateError> {
-    let mut sources = KeySources::read(turn.state, id)?;
+pub(super) fn link<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    rival: KeyId,
+) -> Result<(), StateError> {
+    let mut sources = KeySources::read(context.state, id)?;
     sources.rivals.push(rival);
     sources.rivals.drain(..sources.rivals.len().saturating_sub(RIVALS_MAX));
-    turn.state.put(&sources);
-    let sources = KeySources::read(turn.state, rival)?;
-    turn.state.put(&KeySources { stands_for: Some(id), ..sources });
+    context.state.put(&sources);
+    let sources = KeySources::read(context.state, rival)?;
+    context.state.put(&KeySources { stands_for: Some(id), ..sources });
     Ok(())
 }
 
@@ -217,13 +235,13 @@ pub(super) enum Verdict {
 
 /// Changes the state of a stored key, on record.
 pub(super) fn judge<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key_id: KeyId,
     verdict: Verdict,
     reason: &str,
 ) -> Result<(), StateError> {
     let (key, history): (KeyRecord, _) =
-        (turn.state.required(&key_id.row_key())?, lookup::history(turn.state, key_id)?);
+        (context.state.required(&key_id.row_key())?, lookup::history(context.state, key_id)?);
     let (state, withdrawal) = match verdict {
         Verdict::InUse if history.replaced_by.is_some() => (KeyState::Retired, None),
         Verdict::InUse if history.disclosed_at.is_some() => (KeyState::Disclosed, None),
@@ -231,34 +249,37 @@ pub(super) fn judge<S: State>(
         Verdict::Disputed => (KeyState::Disputed, None),
         Verdict::Withdrawn(cause) => (KeyState::Withdrawn, Some(cause)),
     };
-    let sources = KeySources::read(turn.state, key_id)?;
-    turn.state.put(&KeySources { withdrawal, ..sources });
+    let sources = KeySources::read(context.state, key_id)?;
+    context.state.put(&KeySources { withdrawal, ..sources });
     if state == key.state {
         return Ok(());
     }
     if state == KeyState::Active {
-        turn.state.delete::<KeyHistory>(&key_id.row_key());
+        context.state.delete::<KeyHistory>(&key_id.row_key());
     } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {
         // The first release did not store the time.
-        turn.state.put(&KeyHistory { disclosed_at: Some(turn.at), ..history });
+        context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
     }
-    turn.state.put(&KeyRecord { state, ..key.clone() });
-    let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), turn.import);
-    turn.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
-    keys_changed(turn, &key.machine)?;
-    copies::review(turn, key.fingerprint)
+    context.state.put(&KeyRecord { state, ..key.clone() });
+    let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
+    context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
+    keys_changed(context, &key.machine)?;
+    copies::review(context, key.fingerprint)
 }
 
 /// Works out again what depends on all keys of a machine.
-pub(super) fn keys_changed<S: State>(turn: &mut Turn<'_, S>, id: &MachineId) -> Result<(), StateError> {
-    let machine: MachineRecord = turn.state.required(&id.row_key())?;
-    let rotation_owed_since = rotation::still_owed(turn, &machine)?;
+pub(super) fn keys_changed<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<(), StateError> {
+    let machine: MachineRecord = context.state.required(&id.row_key())?;
+    let rotation_owed_since = rotation::still_owed(context, &machine)?;
     if rotation_owed_since != machine.rotation_owed_since {
-        turn.state.put(&MachineRecord { rotation_owed_since, ..machine.clone() });
+        context.state.put(&MachineRecord { rotation_owed_since, ..machine.clone() });
     }
-    let mut edit = AccessEdit::without_caller(turn, &machine)?;
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
     edit.access.check_volume_again();
     edit.access.closed_keys.retain(|closed| !closed.by_import);
-    edit.access.close_keys_before_owners(turn.state)?;
-    edit.finish(turn)
+    edit.access.close_keys_before_owners(context.state)?;
+    edit.finish(context)
 }

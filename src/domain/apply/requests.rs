@@ -4,7 +4,7 @@
 //! The memory is a ring. The row of a request holds its answer. The row of a slot says which request to
 //! forget when the slot is used again.
 
-use super::{Halt, Turn};
+use super::{ApplyContext, ApplyError};
 use crate::domain::command::{Action, Command, Refusal, Reply};
 use crate::domain::digest::Canonical;
 use crate::domain::filing::Filing;
@@ -22,13 +22,13 @@ const REQUEST_LABEL: &str = "strongroom request v1";
 /// # Errors
 /// [`Refusal::Conflict`] if the id was used for another request. The caller is part of a request, so nobody
 /// gets an answer that was given to someone else.
-pub(super) fn answered<S: State>(turn: &Turn<'_, S>) -> Result<Option<Reply>, Halt> {
+pub(super) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
     if Mutation::ForgetRequests.is_active() {
         return Ok(None);
     }
-    let request = turn.command.request;
-    let Some(row) = turn.state.row::<RequestRow>(&request.row_key())? else { return Ok(None) };
-    if row.digest != digest(turn.command) {
+    let request = context.command.request;
+    let Some(row) = context.state.row::<RequestRow>(&request.row_key())? else { return Ok(None) };
+    if row.digest != digest(context.command) {
         let why = format!("request id {request} was used for another request: draw a new one for each");
         return Err(Refusal::Conflict(why).into());
     }
@@ -37,29 +37,32 @@ pub(super) fn answered<S: State>(turn: &Turn<'_, S>) -> Result<Option<Reply>, Ha
 
 /// The remembered answer to `command`, which is not the one being applied.
 pub(super) fn remembered<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     command: &Command,
 ) -> Result<Option<Reply>, StateError> {
-    let row = turn.state.row::<RequestRow>(&command.request.row_key())?;
+    let row = context.state.row::<RequestRow>(&command.request.row_key())?;
     Ok(row.filter(|row| row.digest == digest(command)).map(|row| row.reply))
 }
 
 /// Remembers the answer to this request. If there are too many, the oldest is forgotten.
-pub(super) fn remember<S: State>(turn: &mut Turn<'_, S>, reply: Reply) -> Result<Reply, Halt> {
-    let command = turn.command;
-    put(turn, command, &reply)?;
+pub(super) fn remember<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reply: Reply,
+) -> Result<Reply, ApplyError> {
+    let command = context.command;
+    put(context, command, &reply)?;
     Ok(reply)
 }
 
 /// Remembers an answer to `command`, which is not the one being applied, unless its id has one.
 pub(super) fn remember_as<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     command: &Command,
     reply: Reply,
 ) -> Result<(), StateError> {
-    match turn.state.row::<RequestRow>(&command.request.row_key())? {
+    match context.state.row::<RequestRow>(&command.request.row_key())? {
         Some(row) if !is_note(&row.reply) => Ok(()),
-        _ => put(turn, command, &reply),
+        _ => put(context, command, &reply),
     }
 }
 
@@ -69,21 +72,25 @@ pub(super) fn is_note(reply: &Reply) -> bool {
     matches!(reply, Reply::Reconciled { .. })
 }
 
-fn put<S: State>(turn: &mut Turn<'_, S>, command: &Command, reply: &Reply) -> Result<(), StateError> {
+fn put<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    command: &Command,
+    reply: &Reply,
+) -> Result<(), StateError> {
     let request = command.request;
     let row = RequestRow { request, digest: digest(command), reply: reply.clone() };
     // A note gives way to the answer and leaves it its slot.
-    if turn.state.row::<RequestRow>(&request.row_key())?.is_some() {
-        turn.state.put(&row);
+    if context.state.row::<RequestRow>(&request.row_key())?.is_some() {
+        context.state.put(&row);
         return Ok(());
     }
-    let slot = turn.heads.requests % REQUESTS_MAX;
-    if let Some(old) = turn.state.row::<RequestSlot>(&number_key(slot))? {
-        turn.state.delete::<RequestRow>(&old.request.row_key());
+    let slot = context.heads.requests % REQUESTS_MAX;
+    if let Some(old) = context.state.row::<RequestSlot>(&number_key(slot))? {
+        context.state.delete::<RequestRow>(&old.request.row_key());
     }
-    turn.state.put(&RequestSlot { slot, request });
-    turn.state.put(&row);
-    turn.heads.requests += 1;
+    context.state.put(&RequestSlot { slot, request });
+    context.state.put(&row);
+    context.heads.requests += 1;
     Ok(())
 }
 

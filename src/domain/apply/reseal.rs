@@ -8,7 +8,7 @@
 //! older data keys. So the state, not the leader, says when a pass is complete: no new key is stored under an
 //! older data key (`escrow.rs`), and the pass has looked at all others.
 
-use super::{Halt, Turn, nodes};
+use super::{ApplyContext, ApplyError, nodes};
 use crate::domain::command::{Refusal, Reply, Reseal, ResealedKey};
 use crate::domain::digest::Canonical;
 use crate::domain::ids::Invalid;
@@ -37,17 +37,17 @@ pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
     }
 }
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, step: &Reseal) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Reseal, "does not seal keys anew")?;
+pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not seal keys anew")?;
     if !(1..=RESEAL_ROWS_MAX).contains(&step.rows) {
         return Err(Invalid::new("rows", format!("1 to {RESEAL_ROWS_MAX}, not {}", step.rows)).into());
     }
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     if step.key_version != current {
         return Ok(Reply::OldDataKey { current });
     }
-    let mut pass = pass(turn, step)?;
-    let keys = lookup::keys_after(turn.state, step.after, step.rows as usize)?;
+    let mut pass = pass(context, step)?;
+    let keys = lookup::keys_after(context.state, step.after, step.rows as usize)?;
     pass.done = keys.len() < step.rows as usize;
     pass.after = keys.last().map(|key| key.id).or(pass.after);
     for key in keys.into_iter().filter(|key| !key.is_sealed_under(current)) {
@@ -55,20 +55,20 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, step: &Reseal) -> Result<R
         match anew.and_then(|anew| replaced(key, anew, current)) {
             None => pass.left += 1,
             Some(key) => {
-                turn.state.put(&key);
+                context.state.put(&key);
                 pass.resealed += 1;
             }
         }
     }
-    turn.state.put(&pass);
+    context.state.put(&pass);
     Ok(Reply::Resealed(pass))
 }
 
 /// The pass that the step begins or continues. A step that comes twice is refused, since the pass has moved
 /// on.
-fn pass<S: State>(turn: &Turn<'_, S>, step: &Reseal) -> Result<ResealRecord, Halt> {
+fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<ResealRecord, ApplyError> {
     let key_version = step.key_version;
-    let pass = lookup::resealing(turn.state)?.filter(|pass| pass.key_version == key_version);
+    let pass = lookup::resealing(context.state)?.filter(|pass| pass.key_version == key_version);
     match (pass, step.after) {
         (Some(pass), Some(after)) if pass.after == Some(after) && !pass.done => Ok(pass),
         (Some(pass), None) if !pass.done || pass.left == 0 => {
@@ -107,14 +107,17 @@ pub(super) fn replaced(key: KeyRecord, anew: &ResealedKey, current: u32) -> Opti
 ///
 /// Nobody needs them any more. A lagging replica, a snapshot or a backup may hold keys under older data keys,
 /// but each holds the keyring of its own time as well.
-pub(super) fn apply_drop<S: State>(turn: &mut Turn<'_, S>, keyring: &KeyringRecord) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Reseal, "does not seal keys anew")?;
+pub(super) fn apply_drop<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keyring: &KeyringRecord,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not seal keys anew")?;
     nodes::check_keyring(keyring)?;
-    let stored: KeyringRecord = turn.state.required(ONLY_ROW)?;
+    let stored: KeyringRecord = context.state.required(ONLY_ROW)?;
     let current = stored.current_key_version;
     let complete =
         |pass: &ResealRecord| pass.key_version == current && pass.done && pass.left == 0 && !pass.dropped;
-    let Some(pass) = lookup::resealing(turn.state)?.filter(complete) else {
+    let Some(pass) = lookup::resealing(context.state)?.filter(complete) else {
         let why = format!("older data keys than {current} are needed, or dropped already");
         return Err(Refusal::Conflict(why).into());
     };
@@ -122,8 +125,8 @@ pub(super) fn apply_drop<S: State>(turn: &mut Turn<'_, S>, keyring: &KeyringReco
     if keyring.current_key_version != current {
         return Err(Refusal::Conflict(format!("the data key that is kept must be {current}")).into());
     }
-    turn.state.put(keyring);
-    turn.state.put(&ResealRecord { dropped: true, ..pass });
-    turn.audit(AuditEvent::DataKeysDropped { key_version: current });
+    context.state.put(keyring);
+    context.state.put(&ResealRecord { dropped: true, ..pass });
+    context.audit(AuditEvent::DataKeysDropped { key_version: current });
     Ok(Reply::DataKeysDropped)
 }

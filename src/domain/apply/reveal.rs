@@ -5,7 +5,7 @@
 //! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
 //! not accept, leaves no record.
 
-use super::{Halt, Turn, approval, copies, denials, requests, rotation};
+use super::{ApplyContext, ApplyError, approval, copies, denials, requests, rotation};
 use crate::domain::command::{Refusal, Reply, Reveal, Revealed};
 use crate::domain::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
 use crate::domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
@@ -18,89 +18,95 @@ use crate::domain::state::{State, StateError};
 /// Longest reason, in bytes.
 pub const REASON_MAX_BYTES: usize = 1_000;
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, reveal: &Reveal) -> Result<Reply, Halt> {
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &Reveal,
+) -> Result<Reply, ApplyError> {
     let reason = check_reason(&reveal.reason)?;
-    let (level, policy) = (lookup::feature_level(turn.state)?, lookup::policy(turn.state)?);
+    let (level, policy) = (lookup::feature_level(context.state)?, lookup::policy(context.state)?);
     let asked = RevealRequest {
-        by: turn.by(),
+        by: context.by(),
         key_id: reveal.key_id,
         user: reveal.user.as_ref(),
         reason,
-        at: turn.at,
+        at: context.at,
     };
-    let answered = repeatable(turn, &asked)?;
+    let answered = repeatable(context, &asked)?;
     // A node without a quorum denied the same request. It is decided anew, and leaves no second denial.
     let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
     if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
         return Ok(reply);
     }
     // A caller who may not reveal keys is recorded, whatever the reason.
-    if allows(turn.by().role, Operation::Recover) {
+    if allows(context.by().role, Operation::Recover) {
         policy.reasons.admit(reason)?;
     }
-    denials::admit(turn)?;
+    denials::admit(context)?;
     let grounds = RevealGrounds {
         policy: &policy,
-        person: lookup::reveals(turn.state, Some(turn.by().person()))?,
-        cluster: lookup::reveals(turn.state, None)?,
+        person: lookup::reveals(context.state, Some(context.by().person()))?,
+        cluster: lookup::reveals(context.state, None)?,
         always_approve: false,
         level,
     };
-    let deny = |machine, refusal: Refusal, turn: &mut Turn<'_, S>| -> Result<Reply, StateError> {
+    let deny = |machine, refusal: Refusal, context: &mut ApplyContext<'_, S>| -> Result<Reply, StateError> {
         if !denial_is_on_record {
-            record(turn, reveal, reason, machine, Some(refusal.to_string()));
-            denials::count(turn)?;
+            record(context, reveal, reason, machine, Some(refusal.to_string()));
+            denials::count(context)?;
         }
         Ok(Reply::Refused(refusal))
     };
-    let reply = match disclosure::decide(turn.state, &grounds, &asked)? {
+    let reply = match disclosure::decide(context.state, &grounds, &asked)? {
         Disclosure::Granted(granted) => {
-            count(turn, turn.by(), turn.at)?;
-            return grant(turn, reveal, reason, *granted);
+            count(context, context.by(), context.at)?;
+            return grant(context, reveal, reason, *granted);
         }
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
-            return Ok(approval::ask_again(turn, *waiting));
+            return Ok(approval::ask_again(context, *waiting));
         }
         Disclosure::NeedsApproval { key, waiting: None } => {
-            match approval::ask(turn, &policy, &key, reveal, reason)? {
+            match approval::ask(context, &policy, &key, reveal, reason)? {
                 Ok(reply) => reply,
-                Err(refusal) => deny(Some(key.machine), refusal, turn)?,
+                Err(refusal) => deny(Some(key.machine), refusal, context)?,
             }
         }
         Disclosure::Denied { refusal, machine, is_no_fault: true } => {
-            if denial_is_on_record || !denials::count_no_fault(turn)? {
+            if denial_is_on_record || !denials::count_no_fault(context)? {
                 return Ok(Reply::Refused(refusal));
             }
-            record(turn, reveal, reason, machine, Some(refusal.to_string()));
+            record(context, reveal, reason, machine, Some(refusal.to_string()));
             Reply::Refused(refusal)
         }
-        Disclosure::Denied { refusal, machine, is_no_fault: false } => deny(machine, refusal, turn)?,
+        Disclosure::Denied { refusal, machine, is_no_fault: false } => deny(machine, refusal, context)?,
     };
-    requests::remember(turn, reply)
+    requests::remember(context, reply)
 }
 
 /// The remembered answer to this request, unless it is a reveal that may not be repeated any more.
-fn repeatable<S: State>(turn: &Turn<'_, S>, asked: &RevealRequest<'_>) -> Result<Option<Reply>, Halt> {
-    let (shown, limit) = match requests::answered(turn)? {
+fn repeatable<S: State>(
+    context: &ApplyContext<'_, S>,
+    asked: &RevealRequest<'_>,
+) -> Result<Option<Reply>, ApplyError> {
+    let (shown, limit) = match requests::answered(context)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
         // From before the upgrade.
-        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(turn.state)? => {
-            let policy = lookup::policy_record(turn.state)?.filter(|policy| policy.set_at <= shown.at);
+        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(context.state)? => {
+            let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
             let policy_version = policy.map_or(0, |policy| policy.version);
             (shown.clone(), RepeatLimit { shown_at: shown.at, approved_until: None, policy_version })
         }
         other => return Ok(other),
     };
-    Ok(limit.allows(turn.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
+    Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
 }
 
 /// The form in which a reveal is remembered.
 pub(super) fn to_remember<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     shown: Revealed,
     limit: RepeatLimit,
 ) -> Result<Reply, StateError> {
-    if legacy::UNLIMITED_REPEATS.holds(turn.state)? {
+    if legacy::UNLIMITED_REPEATS.holds(context.state)? {
         return Ok(Reply::Revealed(shown));
     }
     Ok(Reply::Repeatable(shown, limit))
@@ -108,55 +114,55 @@ pub(super) fn to_remember<S: State>(
 
 /// Records that the key is shown, and what follows from it.
 fn grant<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
     reason: &str,
     granted: Granted,
-) -> Result<Reply, Halt> {
+) -> Result<Reply, ApplyError> {
     let Granted { key, approval, .. } = granted;
     let limit = RepeatLimit {
-        shown_at: turn.at,
+        shown_at: context.at,
         approved_until: approval.as_ref().map(|approval| approval.expires_at),
-        policy_version: lookup::policy_version(turn.state)?,
+        policy_version: lookup::policy_version(context.state)?,
     };
     if let Some(approval) = approval {
-        approval::use_up(turn, &approval);
+        approval::use_up(context, &approval);
     }
-    let audit_sequence = record(turn, reveal, reason, Some(key.machine.clone()), None);
+    let audit_sequence = record(context, reveal, reason, Some(key.machine.clone()), None);
     let key_id = key.id;
-    copies::disclose(turn, &key, turn.at)?;
-    let shown = Revealed { key_id, audit_sequence, at: turn.at, position: turn.position };
-    let remembered = to_remember(turn, shown.clone(), limit)?;
-    requests::remember(turn, remembered)?;
+    copies::disclose(context, &key, context.at)?;
+    let shown = Revealed { key_id, audit_sequence, at: context.at, position: context.position };
+    let remembered = to_remember(context, shown.clone(), limit)?;
+    requests::remember(context, remembered)?;
     Ok(Reply::Revealed(shown))
 }
 
 /// Counts a reveal to `by` towards the limits.
 pub(super) fn count<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     by: &Identity,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if legacy::NO_TALLIES.holds(turn.state)? {
+    if legacy::NO_TALLIES.holds(context.state)? {
         return Ok(());
     }
     for person in [Some(by.person()), None] {
-        let mut tally = lookup::reveals(turn.state, person)?;
-        tally.slots.count_late(shown_at, turn.at);
-        turn.state.put(&tally);
+        let mut tally = lookup::reveals(context.state, person)?;
+        tally.slots.count_late(shown_at, context.at);
+        context.state.put(&tally);
     }
     Ok(())
 }
 
 /// Records a reveal, or its denial.
 fn record<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
     reason: &str,
     machine: Option<MachineId>,
     denied: Option<String>,
 ) -> u64 {
-    turn.audit(AuditEvent::Reveal {
+    context.audit(AuditEvent::Reveal {
         key_id: reveal.key_id,
         machine,
         user: reveal.user.clone(),
@@ -168,21 +174,21 @@ fn record<S: State>(
 /// Notes that a person saw the key at `shown_at`, and that its device must replace it. Not if it was replaced or put
 /// aside before: such a key opens nothing in use, and its debt could never be settled.
 pub(super) fn mark_seen<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     id: KeyId,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    let mut key: KeyRecord = turn.state.required(&id.row_key())?;
-    let mut machine: MachineRecord = turn.state.required(&key.machine.row_key())?;
-    rotation::note_disclosure(turn, &key, shown_at)?;
+    let mut key: KeyRecord = context.state.required(&id.row_key())?;
+    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
+    rotation::note_disclosure(context, &key, shown_at)?;
     if key.state == KeyState::Active {
         key.state = KeyState::Disclosed;
-        turn.state.put(&key);
+        context.state.put(&key);
     }
-    let was_replaced = lookup::history(turn.state, key.id)?.replaced_by.is_some();
+    let was_replaced = lookup::history(context.state, key.id)?.replaced_by.is_some();
     if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_aside() {
         machine.rotation_owed_since = Some(shown_at);
-        turn.state.put(&machine);
+        context.state.put(&machine);
     }
     Ok(())
 }

@@ -9,7 +9,7 @@
 //! stop anywhere and begin again.
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, compliance, labels, machine, reseal, room};
+use super::{ApplyContext, ApplyError, compliance, labels, machine, reseal, room};
 use crate::domain::access::MachineAccess;
 use crate::domain::command::{Reply, ResealedKey, ReviewedMachine};
 use crate::domain::compliance::Exemption;
@@ -61,24 +61,27 @@ pub(super) fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineN
     Ok(id.name().into_iter().chain(names::reported_names(rows, id)?).collect())
 }
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, machines: &[ReviewedMachine]) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Reseal, "does not review machines")?;
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machines: &[ReviewedMachine],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not review machines")?;
     if machines.len() > REVIEWED_PER_ENTRY_MAX {
         let expected = format!("at most {REVIEWED_PER_ENTRY_MAX} at once, not {}", machines.len());
         return Err(Invalid::new("machines", expected).into());
     }
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
-    if machines.is_empty() && turn.state.row::<ReviewRecord>(ONLY_ROW)?.is_none() {
-        turn.state.put(&ReviewRecord { done_at: turn.at });
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    if machines.is_empty() && context.state.row::<ReviewRecord>(ONLY_ROW)?.is_none() {
+        context.state.put(&ReviewRecord { done_at: context.at });
     }
     for ReviewedMachine { machine, into, keys } in machines {
-        let Some(known) = lookup::machine(turn.state, machine)? else { continue };
-        match (due(turn.state, machine)?, into) {
+        let Some(known) = lookup::machine(context.state, machine)? else { continue };
+        match (due(context.state, machine)?, into) {
             (MachineMigration::Names, None) => {
-                names_of(turn.state, machine)?.iter().for_each(|name| turn.state.put(name));
+                names_of(context.state, machine)?.iter().for_each(|name| context.state.put(name));
             }
             (MachineMigration::Join(same), Some(into)) if same == *into => {
-                join(turn, known, into, keys, current)?
+                join(context, known, into, keys, current)?
             }
             // The state changed since the leader looked. It looks again.
             _ => {}
@@ -89,109 +92,111 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, machines: &[ReviewedMachin
 
 /// Moves `keys` of `machine` to `into`, and everything else once no key is left.
 fn join<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: MachineRecord,
     into: &MachineId,
     keys: &[ResealedKey],
     current: u32,
 ) -> Result<(), StateError> {
-    let older: Vec<OlderKey> = turn.state.rows(&OlderKey::prefix(&machine.id), None, FIND_ROWS_MAX)?;
-    let mut own: Vec<MachineKey> = turn.state.rows(&MachineKey::prefix(into), None, KEYS_PER_MACHINE_MAX)?;
+    let older: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(&machine.id), None, FIND_ROWS_MAX)?;
+    let mut own: Vec<MachineKey> =
+        context.state.rows(&MachineKey::prefix(into), None, KEYS_PER_MACHINE_MAX)?;
     for anew in keys {
-        let Some(key) = lookup::key(turn.state, anew.key_id)?.filter(|key| key.machine == machine.id) else {
+        let Some(key) = lookup::key(context.state, anew.key_id)?.filter(|key| key.machine == machine.id)
+        else {
             continue;
         };
         let Some(key) = reseal::replaced(key, anew, current) else { continue };
-        turn.state.delete::<MachineKey>(&MachineKey::row_key(&machine.id, key.id));
+        context.state.delete::<MachineKey>(&MachineKey::row_key(&machine.id, key.id));
         for row in older.iter().filter(|row| row.key_id == key.id) {
-            turn.state.delete::<OlderKey>(&row.key());
+            context.state.delete::<OlderKey>(&row.key());
         }
-        if older.iter().any(|row| row.key_id == key.id) || !room::make(turn, &mut own)? {
-            room::set_aside(turn, into, key.id)?;
+        if older.iter().any(|row| row.key_id == key.id) || !room::make(context, &mut own)? {
+            room::set_aside(context, into, key.id)?;
         } else {
             let row = MachineKey { machine: into.clone(), key_id: key.id, fingerprint: key.fingerprint };
-            turn.state.put_new(&row);
+            context.state.put_new(&row);
             own.push(row);
         }
-        turn.state.put(&KeyRecord { machine: into.clone(), ..key });
+        context.state.put(&KeyRecord { machine: into.clone(), ..key });
     }
-    let left: Vec<MachineKey> = turn.state.rows(&MachineKey::prefix(&machine.id), None, 1)?;
-    let left_older: Vec<OlderKey> = turn.state.rows(&OlderKey::prefix(&machine.id), None, 1)?;
+    let left: Vec<MachineKey> = context.state.rows(&MachineKey::prefix(&machine.id), None, 1)?;
+    let left_older: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(&machine.id), None, 1)?;
     if left.is_empty() && left_older.is_empty() {
         let name = machine.id.clone();
-        join_rest(turn, machine, into)?;
-        turn.audit(AuditEvent::MachinesJoined { machine: into.clone(), name });
+        join_rest(context, machine, into)?;
+        context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name });
     }
     Ok(())
 }
 
 /// Moves all but the keys of a machine, and deletes it.
 pub(super) fn join_rest<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     from: MachineRecord,
     into: &MachineId,
 ) -> Result<(), StateError> {
     let id = from.id.clone();
-    let domain = names::domain_of(turn.state, &id)?;
-    for name in names_of(turn.state, &id)? {
-        turn.state.delete::<MachineName>(&name.key());
+    let domain = names::domain_of(context.state, &id)?;
+    for name in names_of(context.state, &id)? {
+        context.state.delete::<MachineName>(&name.key());
     }
-    let mut machine: MachineRecord = turn.state.required(&into.row_key())?;
-    let has_assignments = !legacy::NO_ASSIGNMENTS.holds(turn.state)?;
-    let mut edit = has_assignments.then(|| AccessEdit::without_caller(turn, &machine)).transpose()?;
+    let mut machine: MachineRecord = context.state.required(&into.row_key())?;
+    let has_assignments = !legacy::NO_ASSIGNMENTS.holds(context.state)?;
+    let mut edit = has_assignments.then(|| AccessEdit::without_caller(context, &machine)).transpose()?;
     if let Some(edit) = &mut edit {
-        let theirs = MachineAccess::read(turn.state, &from, turn.at)?;
-        move_labels(turn, &theirs, into)?;
+        let theirs = MachineAccess::read(context.state, &from, context.at)?;
+        move_labels(context, &theirs, into)?;
         // One computer is in use if either of its records is.
         if theirs.life.retirement().is_none() {
-            super::life::bring_back(turn, edit, false);
+            super::life::bring_back(context, edit, false);
         }
         edit.access.absorb(theirs);
-        turn.state.delete::<MachineAccess>(&id.row_key());
+        context.state.delete::<MachineAccess>(&id.row_key());
     }
     for user in &from.users {
-        turn.state.delete::<UserMachine>(&UserMachine::row_key(user, &id));
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &id));
     }
     if edit.is_none() {
-        machine::note_users(turn, &mut machine, from.users.into_iter().zip(from.users_seen_at).collect());
+        machine::note_users(context, &mut machine, from.users.into_iter().zip(from.users_seen_at).collect());
     }
     machine.first_seen = machine.first_seen.min(from.first_seen);
     let owed = [machine.rotation_owed_since, from.rotation_owed_since];
     machine.rotation_owed_since = owed.into_iter().flatten().min();
-    turn.state.put(&machine);
-    turn.state.delete::<MachineRecord>(&id.row_key());
+    context.state.put(&machine);
+    context.state.delete::<MachineRecord>(&id.row_key());
 
-    compliance::join(turn, &id, into)?;
-    if let Some(theirs) = lookup::inventory(turn.state, &id)? {
-        let own = lookup::inventory(turn.state, into)?.map(|own| own.description);
+    compliance::join(context, &id, into)?;
+    if let Some(theirs) = lookup::inventory(context.state, &id)? {
+        let own = lookup::inventory(context.state, into)?.map(|own| own.description);
         let description = own.map_or_else(|| theirs.description.clone(), |own| own.or(&theirs.description));
-        turn.state.put(&InventoryRecord { machine: into.clone(), description });
-        turn.state.delete::<InventoryRecord>(&id.row_key());
+        context.state.put(&InventoryRecord { machine: into.clone(), description });
+        context.state.delete::<InventoryRecord>(&id.row_key());
     }
-    if let Some(theirs) = lookup::exemption(turn.state, &id)? {
-        turn.state.delete::<Exemption>(&id.row_key());
-        if lookup::exemption(turn.state, into)?.is_none() {
-            turn.state.put(&Exemption { machine: into.clone(), ..theirs });
+    if let Some(theirs) = lookup::exemption(context.state, &id)? {
+        context.state.delete::<Exemption>(&id.row_key());
+        if lookup::exemption(context.state, into)?.is_none() {
+            context.state.put(&Exemption { machine: into.clone(), ..theirs });
         }
     }
-    machine::note_domain(turn, into, &domain)?;
-    names_of(turn.state, into)?.iter().for_each(|name| turn.state.put(name));
-    edit.map(|edit| edit.finish(turn)).transpose()?;
+    machine::note_domain(context, into, &domain)?;
+    names_of(context.state, into)?.iter().for_each(|name| context.state.put(name));
+    edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(())
 }
 
 /// Makes the serial number and the further names of a machine find `into` instead.
 fn move_labels<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     from: &MachineAccess,
     into: &MachineId,
 ) -> Result<(), StateError> {
     for row in labels::name_rows(from) {
-        if turn.state.row::<MachineName>(&row.key())?.is_some() {
-            turn.state.delete::<MachineName>(&row.key());
+        if context.state.row::<MachineName>(&row.key())?.is_some() {
+            context.state.delete::<MachineName>(&row.key());
             // A machine needs no row for its own name.
             if row.host != lower(into.parts().0) {
-                turn.state.put(&MachineName { machine: into.clone(), ..row });
+                context.state.put(&MachineName { machine: into.clone(), ..row });
             }
         }
     }

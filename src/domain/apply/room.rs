@@ -1,15 +1,15 @@
-//! Room for the next key of a machine.
+//! Keeps a place free for the next key of a machine.
 //!
 //! An escrow looks at the keys of its machine that may still open something. Each rotation leaves a key
 //! behind, so from time to time the replaced keys are set aside. They are stored and found as before, but no
 //! escrow looks at them.
 //!
 //! A machine that never confirms its keys has none that is known to be replaced. Its oldest ones are set
-//! aside once there is no room left.
+//! aside once it is full.
 //!
 //! A device that stores new keys without end is stopped all the same, by a limit per day.
 
-use super::Turn;
+use super::ApplyContext;
 use crate::domain::ids::{KeyId, MachineId, Timestamp};
 use crate::domain::legacy;
 use crate::domain::records::KEYS_PER_MACHINE_MAX;
@@ -20,22 +20,25 @@ use crate::domain::tally::DAY_MS;
 
 /// How many keys are added between two looks for replaced ones.
 const KEYS_PER_LOOK: usize = 32;
-/// Most keys of a machine that are set aside within a day. Beyond it, the machine has room for
+/// Most keys of a machine that are set aside within a day. Beyond it, the machine has space for
 /// [`KEYS_PER_MACHINE_MAX`] more, and then for none until the day is over.
 const SET_ASIDE_PER_DAY_MAX: u64 = 4_096;
 
-/// Makes room for one more key of the machine that has `keys`, and returns whether there is some.
-pub(super) fn make<S: State>(turn: &mut Turn<'_, S>, keys: &mut Vec<MachineKey>) -> Result<bool, StateError> {
+/// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
+pub(super) fn make<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &mut Vec<MachineKey>,
+) -> Result<bool, StateError> {
     let has_room = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
     let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
         return Ok(has_room(keys));
     };
-    if legacy::FIXED_NUMBER_OF_KEYS.holds(turn.state)? {
+    if legacy::FIXED_NUMBER_OF_KEYS.holds(context.state)? {
         return Ok(has_room(keys));
     }
     let id = first.machine.clone();
     let known: Result<Vec<MachineKeyState>, _> =
-        keys.iter().map(|row| key_of(turn.state, row.key_id)).collect();
+        keys.iter().map(|row| key_of(context.state, row.key_id)).collect();
     let (mut older, mut others): (Vec<_>, Vec<_>) =
         known?.into_iter().partition(|known| known.history.replaced_by.is_some());
     if older.is_empty() && !has_room(keys) {
@@ -46,13 +49,13 @@ pub(super) fn make<S: State>(turn: &mut Turn<'_, S>, keys: &mut Vec<MachineKey>)
     }
     older.sort_by_key(|known| known.key.position);
     for MachineKeyState { key, .. } in older {
-        if is_too_many(turn, &id)? {
+        if is_too_many(context, &id)? {
             break;
         }
-        set_aside(turn, &id, key.id)?;
+        set_aside(context, &id, key.id)?;
         let place = keys.iter().position(|row| row.key_id == key.id);
         if let Some(row) = place.map(|place| keys.remove(place)) {
-            turn.state.delete::<MachineKey>(&row.key());
+            context.state.delete::<MachineKey>(&row.key());
         }
     }
     Ok(has_room(keys))
@@ -60,27 +63,27 @@ pub(super) fn make<S: State>(turn: &mut Turn<'_, S>, keys: &mut Vec<MachineKey>)
 
 /// Moves a key of a machine to the index that no escrow looks at.
 pub(super) fn set_aside<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     key_id: KeyId,
 ) -> Result<(), StateError> {
-    let number = last_number(turn, machine)? + 1;
-    turn.state.put_new(&OlderKey { machine: machine.clone(), number, key_id, at: turn.at });
+    let number = last_number(context, machine)? + 1;
+    context.state.put_new(&OlderKey { machine: machine.clone(), number, key_id, at: context.at });
     Ok(())
 }
 
-fn last_number<S: State>(turn: &Turn<'_, S>, id: &MachineId) -> Result<u64, StateError> {
-    let last: Vec<OlderKey> = turn.state.rows(&OlderKey::prefix(id), None, 1)?;
+fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<u64, StateError> {
+    let last: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(id), None, 1)?;
     Ok(last.first().map_or(0, |row| row.number))
 }
 
 /// Whether the limit per day is reached.
-fn is_too_many<S: State>(turn: &Turn<'_, S>, id: &MachineId) -> Result<bool, StateError> {
+fn is_too_many<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<bool, StateError> {
     let Some(number) =
-        (last_number(turn, id)? + 1).checked_sub(SET_ASIDE_PER_DAY_MAX).filter(|number| *number > 0)
+        (last_number(context, id)? + 1).checked_sub(SET_ASIDE_PER_DAY_MAX).filter(|number| *number > 0)
     else {
         return Ok(false);
     };
-    let row: Option<OlderKey> = turn.state.row(&OlderKey::row_key(id, number))?;
-    Ok(row.is_some_and(|row| turn.at < Timestamp(row.at.0.saturating_add(DAY_MS))))
+    let row: Option<OlderKey> = context.state.row(&OlderKey::row_key(id, number))?;
+    Ok(row.is_some_and(|row| context.at < Timestamp(row.at.0.saturating_add(DAY_MS))))
 }

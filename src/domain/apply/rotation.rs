@@ -2,7 +2,7 @@
 //! describes the whole procedure.
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, machine, requests};
+use super::{ApplyContext, ApplyError, machine, requests};
 use crate::domain::command::{ConfirmKey, Escrow, KeyConfirmed, Refusal, Reply};
 use crate::domain::compliance::VolumeReport;
 use crate::domain::ids::{KeyId, Timestamp, VolumeId};
@@ -17,37 +17,40 @@ use crate::domain::state::{Row, State, StateError};
 use crate::mutation::Mutation;
 
 /// Confirms a key. Doing it again changes nothing and leaves no record, since no older key is left to retire.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, confirm: &ConfirmKey) -> Result<Reply, Halt> {
-    if !speaks_for(turn.state, turn.by(), Operation::Escrow, &confirm.machine)? {
-        let why = format!("{} may not confirm keys of machine {}", turn.by(), confirm.machine);
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    confirm: &ConfirmKey,
+) -> Result<Reply, ApplyError> {
+    if !speaks_for(context.state, context.by(), Operation::Escrow, &confirm.machine)? {
+        let why = format!("{} may not confirm keys of machine {}", context.by(), confirm.machine);
         return Err(Refusal::Denied(why).into());
     }
-    if let Some(reply) = requests::answered(turn)? {
+    if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    if lookup::key(turn.state, confirm.key_id)?
+    if lookup::key(context.state, confirm.key_id)?
         .is_none_or(|key| key.machine != confirm.machine || key.state.is_aside())
     {
         let why = format!("no key {} of machine {} is kept", confirm.key_id, confirm.machine);
         return Err(Refusal::NotFound(why).into());
     }
-    let mut confirmed = key_of(turn.state, confirm.key_id)?;
-    let mut machine: MachineRecord = turn.state.required(&confirm.machine.row_key())?;
-    let mut edit = AccessEdit::begin(turn, &machine.id, Some(&machine))?;
-    let is_of_clone = edit.as_mut().is_some_and(|edit| is_of_clone(edit, &confirmed, turn.at));
+    let mut confirmed = key_of(context.state, confirm.key_id)?;
+    let mut machine: MachineRecord = context.state.required(&confirm.machine.row_key())?;
+    let mut edit = AccessEdit::begin(context, &machine.id, Some(&machine))?;
+    let is_of_clone = edit.as_mut().is_some_and(|edit| is_of_clone(edit, &confirmed, context.at));
     if let Some(newer) = confirmed.history.replaced_by.filter(|_| !is_of_clone) {
-        edit.map(|edit| edit.finish(turn)).transpose()?;
+        edit.map(|edit| edit.finish(context)).transpose()?;
         return Err(replaced(confirm.key_id, newer).into());
     }
     let was_replaced = confirmed.history.replaced_by.take().is_some();
-    let on_clones: Vec<KeyId> = edit.iter().flat_map(|edit| edit.access.used_again(turn.at)).collect();
+    let on_clones: Vec<KeyId> = edit.iter().flat_map(|edit| edit.access.used_again(context.at)).collect();
     let holds = |key: &KeyRecord| may_retire(edit.as_ref(), key);
     let (is_own, was_unconfirmed) =
         (holds(&confirmed.key), holds(&confirmed.key) && (was_replaced || confirmed.is_unconfirmed()));
     if was_unconfirmed {
-        bring_into_use(turn, &mut confirmed);
+        bring_into_use(context, &mut confirmed);
     }
-    let volumes = reported_volumes(turn, &machine)?;
+    let volumes = reported_volumes(context, &machine)?;
     let volume = confirmed.key.volume.clone();
     let is_elsewhere =
         |key: &KeyRecord| volumes.iter().any(|other| !other.volume.is_same(&volume) && other.lists(key.id));
@@ -55,10 +58,10 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, confirm: &ConfirmKey) -> R
     let is_kept =
         |key: &KeyRecord| is_elsewhere(key) || (key.state == KeyState::Active && on_clones.contains(&key.id));
     let replaced =
-        retire_older(turn, &confirmed, &machine, &volume, |key| is_own && holds(key) && !is_kept(key))?;
+        retire_older(context, &confirmed, &machine, &volume, |key| is_own && holds(key) && !is_kept(key))?;
     let is_new = was_unconfirmed || !replaced.is_empty();
     if is_new {
-        record(turn, &mut machine, confirmed.key.id, replaced.clone())?;
+        record(context, &mut machine, confirmed.key.id, replaced.clone())?;
     }
     let reply = Reply::KeyConfirmed(KeyConfirmed {
         key_id: confirmed.key.id,
@@ -66,10 +69,10 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, confirm: &ConfirmKey) -> R
         replaced,
         rotation_owed_since: machine.rotation_owed_since,
     });
-    let last_report = lookup::last_report(turn.state, &machine.id)?;
-    machine::note_contact(turn, Some(machine), &confirm.machine, Vec::new(), last_report)?;
-    edit.map(|edit| edit.finish(turn)).transpose()?;
-    if is_new { requests::remember(turn, reply) } else { Ok(reply) }
+    let last_report = lookup::last_report(context.state, &machine.id)?;
+    machine::note_contact(context, Some(machine), &confirm.machine, Vec::new(), last_report)?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
+    if is_new { requests::remember(context, reply) } else { Ok(reply) }
 }
 
 /// Notes a key that is or was replaced, and is in use all the same. Returns whether that has happened to another key of
@@ -94,32 +97,32 @@ fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
 
 /// Records a confirmation, and settles the debt of the machine as far as it goes.
 fn record<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     machine: &mut MachineRecord,
     key_id: KeyId,
     replaced: Vec<KeyId>,
 ) -> Result<(), StateError> {
-    let rotation_owed_since = still_owed(turn, machine)?;
+    let rotation_owed_since = still_owed(context, machine)?;
     machine.rotation_owed_since = rotation_owed_since;
     let id = machine.id.clone();
-    turn.audit(AuditEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
-    turn.state.put(machine);
+    context.audit(AuditEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
+    context.state.put(machine);
     Ok(())
 }
 
-/// Makes room for one more pending key of the volume and kind of `escrow`, whose machine has `keys`.
+/// Frees a place for one more pending key of the volume and kind of `escrow`, whose machine has `keys`.
 pub(super) fn displace<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
     escrow: &Escrow,
     edit: Option<&AccessEdit>,
 ) -> Result<(), StateError> {
     let mut pending = Vec::new();
-    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(turn.state)?;
+    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(context.state)?;
     let is_of_volume =
         |volume: &VolumeId| if is_exact { *volume == escrow.volume } else { volume.is_same(&escrow.volume) };
     for row in keys {
-        let key: KeyRecord = turn.state.required(&row.key_id.row_key())?;
+        let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
         if key.state == KeyState::Pending
             && is_of_volume(&key.volume)
             && key.kind == escrow.kind
@@ -131,25 +134,25 @@ pub(super) fn displace<S: State>(
     pending.sort_by_key(|key| key.position);
     let excess = (pending.len() + 1).saturating_sub(PENDING_PER_VOLUME_MAX);
     for key in pending.into_iter().take(excess) {
-        let history = lookup::history(turn.state, key.id)?;
-        turn.state.put(&KeyHistory { retired_at: Some(turn.at), ..history });
-        turn.state.put(&KeyRecord { state: KeyState::Retired, ..key });
+        let history = lookup::history(context.state, key.id)?;
+        context.state.put(&KeyHistory { retired_at: Some(context.at), ..history });
+        context.state.put(&KeyRecord { state: KeyState::Retired, ..key });
     }
     Ok(())
 }
 
 /// Stores when `key` was first revealed.
 pub(super) fn note_disclosure<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if key.state == KeyState::Disclosed || legacy::NO_REVEAL_TIME_OF_KEYS.holds(turn.state)? {
+    if key.state == KeyState::Disclosed || legacy::NO_REVEAL_TIME_OF_KEYS.holds(context.state)? {
         return Ok(());
     }
-    let history = lookup::history(turn.state, key.id)?;
+    let history = lookup::history(context.state, key.id)?;
     if history.disclosed_at.is_none() {
-        turn.state.put(&KeyHistory { disclosed_at: Some(shown_at), ..history });
+        context.state.put(&KeyHistory { disclosed_at: Some(shown_at), ..history });
     }
     Ok(())
 }
@@ -161,42 +164,42 @@ fn replaced(key_id: KeyId, newer: KeyId) -> Refusal {
     ))
 }
 
-fn bring_into_use<S: State>(turn: &mut Turn<'_, S>, confirmed: &mut MachineKeyState) {
+fn bring_into_use<S: State>(context: &mut ApplyContext<'_, S>, confirmed: &mut MachineKeyState) {
     let MachineKeyState { key, history } = confirmed;
     // If somebody saw the key before it was confirmed, it must be replaced like any disclosed key.
     key.state = if history.disclosed_at.is_some() { KeyState::Disclosed } else { KeyState::Active };
     history.retired_at = None;
-    turn.state.put(key);
+    context.state.put(key);
     if history.disclosed_at.is_some() {
-        turn.state.put(history);
+        context.state.put(history);
     } else {
-        turn.state.delete::<KeyHistory>(&history.key());
+        context.state.delete::<KeyHistory>(&history.key());
     }
 }
 
 /// The volumes in the last report of the device.
 fn reported_volumes<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Vec<VolumeReport>, StateError> {
-    if legacy::ROTATION_IGNORES_REPORTS.holds(turn.state)? {
+    if legacy::ROTATION_IGNORES_REPORTS.holds(context.state)? {
         return Ok(Vec::new());
     }
-    let report = lookup::compliance(turn.state, &machine.id)?;
+    let report = lookup::compliance(context.state, &machine.id)?;
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
 
 /// Settles a rotation debt by the keys that the device last reported on its volumes. Pending keys are left
 /// alone, since the device may be about to use them.
 pub(super) fn settle_by_report<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     mut machine: MachineRecord,
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
     if machine.rotation_owed_since.is_none() || edit.is_some_and(|edit| !edit.is_reporter()) {
         return Ok(machine);
     }
-    let volumes = reported_volumes(turn, &machine)?;
+    let volumes = reported_volumes(context, &machine)?;
     let all_listed = volumes.iter().all(|volume| volume.recovery_keys.is_some());
     let is_gone = |key: &KeyRecord| {
         key.state != KeyState::Pending
@@ -206,7 +209,7 @@ pub(super) fn settle_by_report<S: State>(
     };
     for VolumeReport { volume, recovery_keys, .. } in &volumes {
         let there = recovery_keys.as_deref().unwrap_or_default();
-        let known = keys_of(turn.state, &machine)?.into_iter();
+        let known = keys_of(context.state, &machine)?.into_iter();
         let there = known.filter(|known| {
             there.contains(&known.key.id)
                 && known.history.replaced_by.is_none()
@@ -214,14 +217,14 @@ pub(super) fn settle_by_report<S: State>(
         });
         let Some(mut newest) = there.max_by_key(|known| known.key.position) else { continue };
         let was_unconfirmed = newest.is_unconfirmed();
-        let replaced = retire_older(turn, &newest, &machine, volume, is_gone)?;
+        let replaced = retire_older(context, &newest, &machine, volume, is_gone)?;
         if replaced.is_empty() {
             continue;
         }
         if was_unconfirmed {
-            bring_into_use(turn, &mut newest);
+            bring_into_use(context, &mut newest);
         }
-        record(turn, &mut machine, newest.key.id, replaced)?;
+        record(context, &mut machine, newest.key.id, replaced)?;
     }
     Ok(machine)
 }
@@ -232,14 +235,14 @@ pub(super) fn settle_by_report<S: State>(
 /// this volume if a rotation is owed for it, since that debt must end, or if there is nothing else that it
 /// could belong to.
 fn retire_older<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     confirmed: &MachineKeyState,
     machine: &MachineRecord,
     volume: &VolumeId,
     may_go: impl Fn(&KeyRecord) -> bool,
 ) -> Result<Vec<KeyId>, StateError> {
-    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(turn.state)?;
-    let known = keys_of(turn.state, machine)?;
+    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(context.state)?;
+    let known = keys_of(context.state, machine)?;
     let older = || known.iter().filter(|other| confirmed.follows(other));
     let has_named = older().any(|other| other.key.volume.is_same(volume));
     let is_only_one = |key: &KeyRecord| {
@@ -261,21 +264,21 @@ fn retire_older<S: State>(
     for older in replaced {
         let MachineKeyState { key, history } = older;
         retired.push(key.id);
-        turn.state.put(&KeyHistory {
-            retired_at: history.retired_at.or(Some(turn.at)),
+        context.state.put(&KeyHistory {
+            retired_at: history.retired_at.or(Some(context.at)),
             replaced_by: Some(confirmed.key.id),
             ..history
         });
-        turn.state.put(&KeyRecord { state: KeyState::Retired, ..key });
+        context.state.put(&KeyRecord { state: KeyState::Retired, ..key });
     }
     Ok(retired)
 }
 
 /// Since when the machine owes a rotation for its remaining keys.
 pub(super) fn still_owed<S: State>(
-    turn: &Turn<'_, S>,
+    context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Option<Timestamp>, StateError> {
-    let keys = keys_of(turn.state, machine)?;
+    let keys = keys_of(context.state, machine)?;
     Ok(keys.iter().filter_map(|known| known.owes_since(machine)).min())
 }

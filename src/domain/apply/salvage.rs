@@ -12,7 +12,7 @@
 //! several nodes may offer the same ones, and repeat it.
 
 use super::access::AccessEdit;
-use super::{Halt, Turn, check_count, copies, escrow, machine, room, rotation};
+use super::{ApplyContext, ApplyError, check_count, copies, escrow, machine, room, rotation};
 use crate::domain::access::MachineAccess;
 use crate::domain::access::assignments::Assignment;
 use crate::domain::command::{Reply, SalvageOutcome, SalvagedKey};
@@ -129,8 +129,11 @@ pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateE
     Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
 
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, keys: &[SalvagedKey]) -> Result<Reply, Halt> {
-    turn.check_role(Operation::Salvage, "may not bring back lost keys")?;
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[SalvagedKey],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Salvage, "may not bring back lost keys")?;
     check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
     let size = |key: &KeyRecord| escrow::sealed_bytes(&key.sealed, &key.sealed_package);
     let bytes: usize = keys.iter().map(|salvaged| size(&salvaged.key)).sum();
@@ -139,25 +142,30 @@ pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, keys: &[SalvagedKey]) -> R
         return Err(Invalid::new("keys", expected).into());
     }
     // Under an older data key, a removed node could open them, and no reseal pass would look at them again.
-    let current = turn.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     if keys.iter().any(|salvaged| !salvaged.key.is_sealed_under(current)) {
         return Ok(Reply::OldDataKey { current });
     }
     let mut outcomes = Vec::with_capacity(keys.len());
     for salvaged in keys {
         let machine = &salvaged.key.machine;
-        if machine::addressed(turn, machine, "")? != *machine {
+        if machine::addressed(context, machine, "")? != *machine {
             // Keys before this one are stored, and skipped when the rest is offered again.
             return Ok(Reply::OldDataKey { current });
         }
-        outcomes.push(keep(turn, salvaged).or_else(|halt| halt.into_refusal().map(SalvageOutcome::Refused))?);
+        outcomes.push(
+            keep(context, salvaged).or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?,
+        );
     }
     Ok(Reply::Salvaged(outcomes))
 }
 
-fn keep<S: State>(turn: &mut Turn<'_, S>, salvaged: &SalvagedKey) -> Result<SalvageOutcome, Halt> {
+fn keep<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    salvaged: &SalvagedKey,
+) -> Result<SalvageOutcome, ApplyError> {
     let SalvagedKey { key, history, seen, instead_of } = salvaged;
-    match presence(turn.state, key.id, &key.fingerprint, escrow::package_bytes(&key.sealed_package))? {
+    match presence(context.state, key.id, &key.fingerprint, escrow::package_bytes(&key.sealed_package))? {
         Presence::Kept => return Ok(SalvageOutcome::KnownBefore),
         Presence::Differs => return Ok(SalvageOutcome::Differs),
         Presence::Missing => {}
@@ -170,29 +178,29 @@ fn keep<S: State>(turn: &mut Turn<'_, S>, salvaged: &SalvagedKey) -> Result<Salv
         return Err(Invalid::new("seen", format!("at most {USERS_PER_MACHINE_MAX} users")).into());
     }
     let mut keys: Vec<MachineKey> =
-        turn.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if !room::make(turn, &mut keys)? {
+        context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
+    if !room::make(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
     // Clocks differ, and no stored key may be from the future.
-    let escrowed_at = key.escrowed_at.min(turn.at);
-    turn.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
+    let escrowed_at = key.escrowed_at.min(context.at);
+    context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
     let (machine, key_id, fingerprint) = (key.machine.clone(), key.id, key.fingerprint);
-    turn.state.put_new(&MachineKey { machine, key_id, fingerprint });
+    context.state.put_new(&MachineKey { machine, key_id, fingerprint });
     if let Some(history) = history {
-        turn.state.put(&KeyHistory { key_id, ..history.clone() });
+        context.state.put(&KeyHistory { key_id, ..history.clone() });
     }
-    keep_machine(turn, key, seen)?;
-    if !legacy::NO_INDEX_OF_SECRETS.holds(turn.state)? {
-        copies::note(turn, key_id, fingerprint)?;
+    keep_machine(context, key, seen)?;
+    if !legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
+        copies::note(context, key_id, fingerprint)?;
         if let Some(id) = *instead_of {
-            copies::replace(turn, &KeyRecord { id, ..key.clone() }, None)?;
+            copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
         }
         if let Some(seen_at) = history.as_ref().and_then(|history| history.disclosed_at) {
-            copies::disclose(turn, key, seen_at)?;
+            copies::disclose(context, key, seen_at)?;
         }
     }
-    turn.audit(AuditEvent::KeySalvaged {
+    context.audit(AuditEvent::KeySalvaged {
         key_id,
         machine: key.machine.clone(),
         escrowed_at,
@@ -204,41 +212,42 @@ fn keep<S: State>(turn: &mut Turn<'_, S>, salvaged: &SalvagedKey) -> Result<Salv
 
 /// Stores the machine of a salvaged key. This is no contact of its device.
 fn keep_machine<S: State>(
-    turn: &mut Turn<'_, S>,
+    context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     seen: &[(UserName, Timestamp)],
 ) -> Result<(), StateError> {
-    let known = lookup::machine(turn.state, &key.machine)?;
-    let edit = AccessEdit::begin(turn, &key.machine, known.as_ref())?;
+    let known = lookup::machine(context.state, &key.machine)?;
+    let edit = AccessEdit::begin(context, &key.machine, known.as_ref())?;
     let is_new = known.is_none();
-    let mut machine = machine::known_or_new(turn, known, &key.machine, key.escrowed_at.min(turn.at))?;
-    let now = turn.at;
+    let mut machine = machine::known_or_new(context, known, &key.machine, key.escrowed_at.min(context.at))?;
+    let now = context.at;
     let seen = seen.iter().map(|(user, at)| (user.clone(), (*at).min(now)));
     if edit.is_none() {
-        machine::note_users(turn, &mut machine, seen.clone().collect());
+        machine::note_users(context, &mut machine, seen.clone().collect());
     }
-    machine.rotation_owed_since = match (machine.rotation_owed_since, rotation::still_owed(turn, &machine)?) {
-        (Some(known), Some(owed)) => Some(known.min(owed)),
-        (known, owed) => known.or(owed),
-    };
-    turn.state.put(&machine);
+    machine.rotation_owed_since =
+        match (machine.rotation_owed_since, rotation::still_owed(context, &machine)?) {
+            (Some(known), Some(owed)) => Some(known.min(owed)),
+            (known, owed) => known.or(owed),
+        };
+    context.state.put(&machine);
     let Some(mut edit) = edit else { return Ok(()) };
     if is_new {
-        note_domain(turn, key)?;
+        note_domain(context, key)?;
     }
     edit.access.withhold(&[key.id]);
     seen.for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
     edit.access.check_volume_again();
     edit.access.life.got_key(now);
-    edit.finish(turn)
+    edit.finish(context)
 }
 
 /// Stores the domain in the certificate of the agent that escrowed `key`. Otherwise a namesake in another domain could
 /// take the machine over. A correction may have moved the key, and then the certificate is that of another machine.
-fn note_domain<S: State>(turn: &mut Turn<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+fn note_domain<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
     let KeyRecord { machine, escrowed_by, .. } = key;
     if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|own| own.has_host_of(machine)) {
-        machine::note_domain(turn, machine, domain_by(escrowed_by, ""))?;
+        machine::note_domain(context, machine, domain_by(escrowed_by, ""))?;
     }
     Ok(())
 }

@@ -1,16 +1,16 @@
 //! Ends a person's sessions of the portal at every node.
 
-use super::{Halt, Turn};
+use super::{ApplyContext, ApplyError};
 use crate::domain::command::Reply;
 use crate::domain::lookup;
 use crate::domain::records::SessionGeneration;
 use crate::domain::state::State;
 
 /// The command names the generation, so a retry that arrives late leaves newer sessions alone.
-pub(super) fn apply<S: State>(turn: &mut Turn<'_, S>, ended: u64) -> Result<Reply, Halt> {
-    let person = turn.by().person();
-    if lookup::session_generation(turn.state, &person)? <= ended {
-        turn.state.put(&SessionGeneration { person, current: ended.saturating_add(1) });
+pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>, ended: u64) -> Result<Reply, ApplyError> {
+    let person = context.by().person();
+    if lookup::session_generation(context.state, &person)? <= ended {
+        context.state.put(&SessionGeneration { person, current: ended.saturating_add(1) });
     }
     Ok(Reply::SignedOut)
 }

@@ -202,7 +202,7 @@ pub struct Escrowed {
     /// Whether it was stored before this command.
     pub already_escrowed: bool,
     /// How many more keys the machine can have, if this command stored the key. `None` from
-    /// [`FeatureLevel::MACHINES`] on, where there is always room.
+    /// [`FeatureLevel::MACHINES`] on, where there is always a free place.
     pub keys_left: Option<usize>,
 }
 

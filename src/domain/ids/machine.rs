@@ -12,7 +12,7 @@ use crate::domain::typed::{composed, letters};
 
 /// Longest machine id, in bytes. A NetBIOS name has 15, a DNS label 63.
 pub const MACHINE_ID_MAX_BYTES: usize = 63;
-/// Longest volume id, in bytes: room for a device path or a volume GUID path.
+/// Longest volume id, in bytes: enough for a device path or a volume GUID path.
 pub const VOLUME_ID_MAX_BYTES: usize = 128;
 
 /// Characters other than letters and digits that Windows allows in computer names.

@@ -16,7 +16,7 @@ use crate::domain::policy::document::{Policy, WithoutQuorum};
 use crate::domain::records::{Approval, LogPosition, RevealTally, Source};
 use crate::domain::state::{Rows, StateError};
 
-/// Most requests for approval that one person can have in a journal. This leaves room for others.
+/// Most requests for approval that one person can have in a journal. This leaves space for others.
 pub const ASKED_BY_ONE_MAX: usize = 32;
 
 /// The journal entries that a node holds and that are not known to be on record.

@@ -57,7 +57,7 @@ impl<'a> JudgedMachine<'a> {
             exemption: exemption.as_ref(),
         };
         let (verdict, mut findings) = (verdict(&evidence), findings(&evidence));
-        // Which keys were in doubt in the past is not known.
+        // Which keys were disputed or unproved in the past is not known.
         if !as_of {
             findings.extend(findings_of_keys(bundle.access.as_ref(), &bundle.keys, at));
         }

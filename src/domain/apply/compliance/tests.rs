@@ -155,7 +155,7 @@ fn an_upload_reads_and_writes_only_the_runs_next_to_its_time() {
     // In the middle of a large run, which is split.
     let late = report("PC-0001", 109_500, 9);
     let of_machine = 6; // The machine (twice), its access, its last contact, the record, the index.
-    let beside = 3; // The run before, the run after, and one that is dropped to make room.
+    let beside = 3; // The run before, the run after, and one that is dropped to make space.
     let cost = metered.report(200_000, vec![late]);
     assert!(cost.read <= OF_EVERY_COMMAND + of_machine + beside, "{} rows", cost.read);
     assert!(cost.written <= OF_EVERY_COMMAND + of_machine + beside + 1, "{} rows", cost.written);
