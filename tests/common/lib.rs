@@ -4,14 +4,13 @@
 
 mod admin;
 mod browser;
-mod database;
 mod disk;
 mod held;
 mod load;
 mod logs;
 mod terminal;
 
-pub mod base;
+pub mod database;
 pub mod loop_disk;
 pub mod network;
 pub mod peers;
