@@ -52,6 +52,12 @@ pub mod service;
 pub mod telemetry;
 pub mod web;
 
+#[doc(hidden)]
+#[deprecated(note = "use `domain`")]
+pub use domain as escrow;
+#[doc(hidden)]
+#[deprecated(note = "use `metadata`")]
+pub use metadata as request_id;
 pub use strongroom_agent as agent;
 pub use strongroom_client as client;
 pub use strongroom_config as config;
@@ -60,10 +66,3 @@ pub use strongroom_local_cluster as local_cluster;
 pub use strongroom_protocol::{clock, metadata, proto, signed, tls};
 pub use strongroom_store as store;
 pub use strongroom_util::{error, mutex, private_file, task};
-
-#[doc(hidden)]
-#[deprecated(note = "use `domain`")]
-pub use domain as escrow;
-#[doc(hidden)]
-#[deprecated(note = "use `metadata`")]
-pub use metadata as request_id;

@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use strongroom::domain::ids::NodeId;
+use strongroom_benches::restart::{Started, start};
 
 use crate::common::{ALL, TestCluster};
 use crate::load::documents;
 use crate::nodes::{data, mib_under};
-use strongroom_benches::restart::{Started, start};
 
 /// Machines that report before the node goes down, and again while it is down.
 const SPEAKING: u64 = 4_096;

@@ -32,10 +32,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use figures::{Figures, Table};
 use strongroom_benches::{keys, machines, restart, running, snapshots, steady};
 use strongroom_testing as common;
-
-use figures::{Figures, Table};
 use systems::Systems;
 
 /// The allocator of the program, so that the load and the echo are not slower than necessary.

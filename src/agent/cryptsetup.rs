@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use strongroom_domain::ids::KeyId;
 use tokio::process::Command;
 use uuid::Uuid;
 
@@ -13,7 +14,6 @@ use super::key_files::KeyFile;
 use super::plain::{RESERVED_BYTES, is_in_use};
 use super::program::{self, checked, run, run_within, stdout};
 use super::state::StateDir;
-use crate::domain::ids::KeyId;
 
 /// The exit code for a key that opens nothing.
 const WRONG_KEY: i32 = 2;

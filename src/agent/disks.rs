@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use strongroom_domain::compliance::words::VolumeKind;
 
 use super::error::AgentError;
 use super::error::AgentErrorKind::Failed;
 use super::program;
-use crate::domain::compliance::words::VolumeKind;
 
 /// A LUKS volume with something mounted inside it, or a mounted file system outside of any.
 #[derive(Debug, Clone, PartialEq, Eq)]

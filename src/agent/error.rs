@@ -4,10 +4,9 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-
-use crate::client::ClientError;
-use crate::domain::ids::Invalid;
-use crate::tls::{CertificateFault, TlsError};
+use strongroom_client::ClientError;
+use strongroom_domain::ids::Invalid;
+use strongroom_protocol::tls::{CertificateFault, TlsError};
 
 /// A problem of the agent. Its text has no secret: it is stored, logged and reported.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -8,12 +8,12 @@ use std::path::Path;
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use strongroom_domain::compliance::words::{Cipher, Protector};
+use strongroom_domain::ids::KeyId;
 use uuid::Uuid;
 
 use super::error::AgentErrorKind::Invalid;
 use super::error::{AgentError, at};
-use crate::domain::compliance::words::{Cipher, Protector};
-use crate::domain::ids::KeyId;
 
 const MAGIC: &[u8] = b"LUKS\xba\xbe";
 /// The place of the UUID in the binary header.

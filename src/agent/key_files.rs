@@ -8,13 +8,13 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::luks;
+use strongroom_util::private_file;
 
 use super::error::AgentErrorKind::{Failed, Invalid};
 use super::error::{AgentError, at};
-use crate::domain::ids::KeyId;
-use crate::domain::secrets::luks;
-use crate::private_file;
-use crate::secret::Secret;
 
 /// The magic numbers of tmpfs and ramfs, from `statfs(2)`.
 const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];

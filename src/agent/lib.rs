@@ -26,18 +26,16 @@ mod state;
 mod uplink;
 mod volume;
 
-use crate as agent;
-use strongroom_client as client;
-use strongroom_config as config;
-use strongroom_domain::{self as domain, secret, text};
-use strongroom_protocol::{clock, signed, tls};
-use strongroom_util::{mutex, private_file};
-
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_client::EndpointAddress;
+use strongroom_config::AgentSettings;
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::clock::now;
+use strongroom_protocol::tls::Tls;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -49,11 +47,6 @@ pub use self::state::{AgentKey, AgentState, EncryptOrder, KeyStep, ManagedVolume
 pub use self::uplink::{ENROLMENT_KEY_FILE, KeyStanding, Uplink};
 pub use self::volume::Asking;
 use self::volume::{VolumeWork, ask_new_passphrase};
-use crate::client::EndpointAddress;
-use crate::clock::now;
-use crate::config::AgentSettings;
-use crate::secret::Secret;
-use crate::tls::Tls;
 
 /// The longest pause after the first round that failed. It doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_secs(8);

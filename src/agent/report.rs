@@ -2,19 +2,20 @@
 
 use std::fs;
 
+use strongroom_domain::compliance::facts::{ERROR_TEXT_MAX_BYTES, TEXT_MAX_BYTES, USERS_MAX, VOLUMES_MAX};
+use strongroom_domain::compliance::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
+};
+use strongroom_domain::compliance::{DeviceError, DevicePolicy, MachineReport, VolumeReport};
+use strongroom_domain::ids::{LOCAL_DOMAIN, UserName, is_plain};
+use strongroom_domain::secrets::check_is_none;
+
 use super::disks::UsedVolume;
 use super::error::{AgentError, AgentErrorKind};
 use super::header::volume_on;
 use super::round::{AgentRound, is_same_device};
 use super::state::{AgentState, ManagedVolume};
 use super::{now, program};
-use crate::domain::compliance::facts::{ERROR_TEXT_MAX_BYTES, TEXT_MAX_BYTES, USERS_MAX, VOLUMES_MAX};
-use crate::domain::compliance::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
-};
-use crate::domain::compliance::{DeviceError, DevicePolicy, MachineReport, VolumeReport};
-use crate::domain::ids::{LOCAL_DOMAIN, UserName, is_plain};
-use crate::domain::secrets::check_is_none;
 
 /// The code of a report's error if a volume has a key of another machine, and nothing else is wrong.
 const OTHER_KEYS: u32 = 0xA053_0004;

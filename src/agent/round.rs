@@ -2,6 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use strongroom_config::AgentSettings;
+use strongroom_domain::compliance::facts::VOLUMES_MAX;
+use strongroom_domain::compliance::words::VolumeKind;
+use strongroom_domain::ids::UserName;
 use uuid::Uuid;
 
 use super::cryptsetup::{Cryptsetup, has_cryptsetup};
@@ -14,10 +18,6 @@ use super::plain::{PlainContent, check_is_device, check_is_unused};
 use super::state::{AgentState, EncryptOrder, ManagedVolume, StateDir};
 use super::volume::{Asking, VolumeWork};
 use super::{Agent, Uplink, now, report};
-use crate::config::AgentSettings;
-use crate::domain::compliance::facts::VOLUMES_MAX;
-use crate::domain::compliance::words::VolumeKind;
-use crate::domain::ids::UserName;
 
 /// What a round works with. No other agent works on the same state while this exists.
 pub(super) struct AgentRound<'a> {

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_util::private_file;
 use uuid::Uuid;
 
 use super::error::AgentErrorKind::Failed;
 use super::error::{AgentError, AgentErrorKind, at};
 use super::plain::PlainContent;
-use crate::domain::ids::{KeyId, Timestamp, VolumeId};
-use crate::private_file;
-use crate::signed::receipt::Receipt;
 
 const STATE_FILE: &str = "agent-state.json";
 const LOCK_FILE: &str = "agent.lock";

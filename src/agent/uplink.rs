@@ -7,22 +7,22 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use strongroom_client::{Client, ClientError, ClientOptions, Deposit, EndpointAddress, Preference};
+use strongroom_domain::compliance::{ComplianceDocument, MachineReport};
+use strongroom_domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
+use strongroom_domain::records::KeyState;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::clock::unix_now;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
+use strongroom_util::mutex::lock;
 use tokio::sync::OnceCell;
 
 use super::error::AgentErrorKind::{Away, Denied, Failed, Invalid};
 use super::error::{AgentError, at};
 use super::{Agent, random_below};
-use crate::client::{Client, ClientError, ClientOptions, Deposit, EndpointAddress, Preference};
-use crate::clock::unix_now;
-use crate::domain::compliance::{ComplianceDocument, MachineReport};
-use crate::domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
-use crate::domain::records::KeyState;
-use crate::domain::secrets::SecretKind;
-use crate::mutex::lock;
-use crate::secret::Secret;
-use crate::signed::receipt::Receipt;
-use crate::text::Utf8;
-use crate::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
 
 /// The enrolment key in a profile. The agent deletes it once the device is enrolled.
 pub const ENROLMENT_KEY_FILE: &str = "enrolment.key";
@@ -242,13 +242,13 @@ fn read_enrolment_key(path: &Path) -> Result<EnrolmentKey, AgentError> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::command::Escrowed;
+    use strongroom_domain::ids::{ClusterId, Timestamp};
+    use strongroom_domain::records::{Fingerprint, LogPosition};
+    use strongroom_protocol::tls::ca::{Authority, IssueRequest};
     use uuid::Uuid;
 
     use super::*;
-    use crate::domain::command::Escrowed;
-    use crate::domain::ids::{ClusterId, Timestamp};
-    use crate::domain::records::{Fingerprint, LogPosition};
-    use crate::tls::ca::{Authority, IssueRequest};
 
     #[test]
     fn only_a_nodes_receipt_for_this_key_counts() {

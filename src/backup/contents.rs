@@ -1,16 +1,17 @@
 //! The state in a backup: checked, and read straight from the file.
 
+use strongroom_domain::audit::{self, ChainHead};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::lookup;
+use strongroom_domain::recipients::OfflineRecipients;
+use strongroom_domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::state::Rows as _;
+use strongroom_store::snapshot::SnapshotRows;
+
 use super::{Backup, BackupError};
-use crate::domain::audit::{self, ChainHead};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::KeyId;
-use crate::domain::lookup;
-use crate::domain::recipients::OfflineRecipients;
-use crate::domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::Rows as _;
 use crate::seal::Keyring;
-use crate::store::snapshot::SnapshotRows;
 
 /// Keys that are read at once.
 const PAGE_KEYS: usize = 512;

@@ -4,22 +4,22 @@
 
 use std::path::Path;
 
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::lookup;
+use strongroom_domain::records::KeyRecord;
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::state::{Rows as _, Table};
+use strongroom_store::directory::DataDir;
+use strongroom_store::view::View;
 use uuid::Uuid;
 
 use super::folder::check_space;
 use super::{Backup, BackupContents, BackupError, FirstMember, apart, restore};
-use crate::domain::audit::ChainHead;
-use crate::domain::ids::KeyId;
-use crate::domain::lookup;
-use crate::domain::records::KeyRecord;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::{Rows as _, Table};
 use crate::raft::Node;
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::Member;
 use crate::seal::plugin_of;
-use crate::store::directory::DataDir;
-use crate::store::view::View;
 
 /// Most keys that a drill opens.
 const SAMPLE_KEYS: u64 = 1_000;

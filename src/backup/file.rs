@@ -14,12 +14,12 @@ use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use bytes::Bytes;
+use strongroom_protocol::signed::{Manifest, Signed};
+use strongroom_protocol::tls::{Tls, TrustAnchors};
+use strongroom_store::snapshot::SnapshotFile;
 
 use super::BackupError;
 use crate::raft::{Node, NodeError, now};
-use crate::signed::{Manifest, Signed};
-use crate::store::snapshot::SnapshotFile;
-use crate::tls::{Tls, TrustAnchors};
 
 const MAGIC: &str = "strongroom backup ";
 const VERSION: u32 = 1;

@@ -9,14 +9,14 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use strongroom_config::BackupSettings;
+use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_domain::records::ClusterRecord;
+use strongroom_store::StoreError;
+use strongroom_store::directory::Space;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::{Backup, BackupError};
-use crate::config::BackupSettings;
-use crate::domain::ids::{NodeId, Timestamp};
-use crate::domain::records::ClusterRecord;
-use crate::store::StoreError;
-use crate::store::directory::Space;
 
 const EXTENSION: &str = ".backup";
 /// Bytes that backups and drills leave free for the log, which may be on the same disk.

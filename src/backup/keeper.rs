@@ -4,20 +4,20 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_config::{BackupSettings, Config};
+use strongroom_domain::backup::{BackupAction, DrillOutcome};
+use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_protocol::signed::Manifest;
+use strongroom_protocol::tls::Tls;
+use strongroom_store::staging::discard;
+use strongroom_util::error::chain;
+use strongroom_util::mutex::lock;
 use tokio::time::Instant;
 
 use super::drill::rehearse;
 use super::folder::BackupFolder;
 use super::{Backup, BackupContents, BackupError, apart};
-use crate::config::{BackupSettings, Config};
-use crate::domain::backup::{BackupAction, DrillOutcome};
-use crate::domain::command::{Action, Command, Reply};
-use crate::error::chain;
-use crate::mutex::lock;
 use crate::raft::{Node, NodeError, unexpected};
-use crate::signed::Manifest;
-use crate::store::staging::discard;
-use crate::tls::Tls;
 
 /// Longest that a node stays frozen if nobody thaws it.
 pub const FREEZE_MAX: Duration = Duration::from_secs(60);

@@ -24,17 +24,18 @@ mod schedule;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::state::StateError;
+use strongroom_protocol::signed::StatementError;
+use strongroom_protocol::tls::TlsError;
+use strongroom_store::StoreError;
+
 pub use self::contents::BackupContents;
 pub use self::file::Backup;
 pub use self::keeper::{BackupKeeper, FREEZE_MAX};
 pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
-use crate::domain::state::StateError;
 use crate::raft::NodeError;
 use crate::seal::SealError;
-use crate::signed::StatementError;
-use crate::store::StoreError;
-use crate::tls::TlsError;
 
 /// Why a backup was not made, or cannot be used.
 #[derive(Debug, thiserror::Error)]

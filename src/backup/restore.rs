@@ -1,22 +1,22 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
+use strongroom_domain::backup::{BackupAction, RestoreCluster};
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, Identity, NodeId, RequestId, Role};
+use strongroom_domain::records::{NodeRecord, Source};
+use strongroom_store::StoreError;
+use strongroom_store::directory::{DataDir, Owner};
+use strongroom_store::snapshot::SnapshotFile;
 use uuid::Uuid;
 
 use super::file::CHUNK_BYTES;
 use super::{BackupContents, BackupError};
-use crate::domain::backup::{BackupAction, RestoreCluster};
-use crate::domain::command::{Action, Command};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Identity, NodeId, RequestId, Role};
-use crate::domain::records::{NodeRecord, Source};
 use crate::raft::now;
 use crate::raft::recovery::next_keyring;
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::Member;
 use crate::seal::Keyring;
-use crate::store::StoreError;
-use crate::store::directory::{DataDir, Owner};
-use crate::store::snapshot::SnapshotFile;
 
 /// The only member of a restored cluster.
 pub struct FirstMember {

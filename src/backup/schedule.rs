@@ -7,20 +7,20 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strongroom_config::Period;
+use strongroom_domain::backup::{BackupAction, BackupRecord};
+use strongroom_domain::command::Action;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::rows::number_key;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::signed::Manifest;
+use strongroom_util::error::chain;
+use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use super::{BackupError, BackupKeeper, apart};
-use crate::config::Period;
-use crate::domain::backup::{BackupAction, BackupRecord};
-use crate::domain::command::Action;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::Timestamp;
-use crate::domain::rows::number_key;
-use crate::domain::state::Rows as _;
-use crate::error::chain;
-use crate::mutex::lock;
 use crate::raft::{Consensus, now};
-use crate::signed::Manifest;
 
 /// Between two looks at what is in memory.
 const TICK: Duration = Duration::from_millis(500);

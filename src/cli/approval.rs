@@ -2,14 +2,14 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto;
+use strongroom_protocol::proto::json::JournalReport;
 use uuid::Uuid;
 
 use super::args::ConsistencyArgs;
 use super::output::{facts, freshness};
 use super::{Failure, Global, Printer};
-use crate::domain::ids::Timestamp;
-use crate::proto;
-use crate::proto::json::JournalReport;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {

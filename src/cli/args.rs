@@ -2,9 +2,8 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-
-use crate::domain::ids::{Invalid, Timestamp};
-use crate::proto::Consistency;
+use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_protocol::proto::Consistency;
 
 /// The state that answers a read.
 #[derive(Debug, Args)]

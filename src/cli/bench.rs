@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use hdrhistogram::Histogram;
 use serde::Serialize;
+use strongroom_client::{Client, Deposit, Preference};
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::FindRequest;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::output::facts;
 use super::{Exit, Failure, Global, Printer, sample};
-use crate::client::{Client, Deposit, Preference};
-use crate::domain::ids::KeyId;
-use crate::domain::secrets::SecretKind;
-use crate::proto::FindRequest;
 
 /// Most clients of one run.
 const CLIENTS_MAX: i64 = 4_096;

@@ -8,13 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use report::{CertReport, CertificateLine};
+use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role};
+use strongroom_protocol::tls::ca::{
+    Authority, CA_CERTIFICATE_FILE, FileNames, IssueRequest, Issued, Selector, Validity,
+};
+use strongroom_protocol::tls::{CertificateFacts, TlsError, certificates_in, change_bundle};
 
 use super::{Failure, Printer};
-use crate::domain::ids::{ClusterName, Identity, Invalid, Role};
-use crate::tls::ca::{Authority, CA_CERTIFICATE_FILE, FileNames, IssueRequest, Issued, Selector, Validity};
-use crate::tls::{CertificateFacts, TlsError, certificates_in, change_bundle};
-
-use report::{CertReport, CertificateLine};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Longest validity of a certificate, in days.

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use strongroom_domain::ids::KeyId;
+use strongroom_protocol::proto;
 
 use super::output::table;
 use super::{Exit, Failure, Global, Printer, input};
-use crate::domain::ids::KeyId;
-use crate::proto;
 
 #[derive(Debug, Args)]
 pub(super) struct CustodyCommand {

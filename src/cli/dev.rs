@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use strongroom_domain::ids::ClusterName;
+use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 use tokio_util::sync::CancellationToken;
 
 use super::output::{cell, line, shell_word, table, wrapped};
 use super::server::stop_signals;
 use super::{Failure, Printer, portal};
-use crate::domain::ids::ClusterName;
-use crate::local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 
 #[derive(Debug, Args)]
 pub(super) struct DevCommand {
@@ -104,7 +104,8 @@ fn introduction(cluster: &LocalCluster, invitation: &str) -> String {
         ]
     });
     let nodes = table(&["NODE", "PID", "API", "ADMIN", "PORTAL", "LOG"], &[0, 1], rows.collect());
-    let endpoints: Vec<_> = layout.nodes.iter().map(crate::local_cluster::NodePlan::api_address).collect();
+    let endpoints: Vec<_> =
+        layout.nodes.iter().map(strongroom_local_cluster::NodePlan::api_address).collect();
     let profiles =
         format!("operator, officer, helpdesk, helpdesk-advanced, auditor, importer, agent-{AGENT_MACHINE}");
     format!(

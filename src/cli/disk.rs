@@ -27,9 +27,10 @@ impl Disk {
     pub(super) fn open(&self) -> Result<OfflineCopy, Failure> {
         OfflineCopy::open(&self.data, super::identity::load_identity(&self.identity)?).map_err(|error| {
             match error {
-                ServerError::Seal(_) => {
-                    Failure::new(Exit::Invalid, format!("identity: {}", crate::error::chain(&error)))
-                }
+                ServerError::Seal(_) => Failure::new(
+                    Exit::Invalid,
+                    format!("identity: {}", strongroom_util::error::chain(&error)),
+                ),
                 error => error.into(),
             }
         })

@@ -6,15 +6,17 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_client::Client;
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_protocol::proto::{
+    CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest,
+};
+use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
 use uuid::Uuid;
 
 use super::output::{facts, table};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Failure, Global, Printer};
-use crate::client::Client;
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::proto::{CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest};
-use crate::tls::{DeviceKey, EnrolmentKey};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum EnrolmentCommand {

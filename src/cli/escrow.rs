@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use strongroom_client::Deposit;
+use strongroom_domain::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
+use strongroom_domain::secrets::{self, FoundSecret, SecretKind};
 
 use super::{Failure, Global, OutputFormat, Printer, input, receipt};
-use crate::client::Deposit;
-use crate::domain::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
-use crate::domain::secrets::{self, FoundSecret, SecretKind};
 
 #[derive(Debug, Args)]
 pub(super) struct EscrowCommand {

@@ -3,9 +3,10 @@
 use std::sync::Once;
 use std::time::Duration;
 
+use strongroom_protocol::clock::{calendar, unix_now};
+use strongroom_protocol::tls::{CertificateExpiry, CertificateKind, EXPIRY_WARNING_SHARE, Tls};
+
 use super::Printer;
-use crate::clock::{calendar, unix_now};
-use crate::tls::{CertificateExpiry, CertificateKind, EXPIRY_WARNING_SHARE, Tls};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The warning begins this long before the end, or at the last third of the certificate's time if that is

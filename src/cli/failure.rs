@@ -6,19 +6,19 @@ use std::io;
 use std::process::ExitCode;
 
 use serde::Serialize;
+use strongroom_agent::{AgentError, AgentErrorKind};
+use strongroom_client::ClientError;
+use strongroom_domain::ids::Invalid;
+use strongroom_local_cluster::LocalClusterError;
+use strongroom_protocol::tls::TlsError;
+use strongroom_store::StoreError;
+use strongroom_util::error::chain;
 
 use super::output::{OutputFormat, shown_path};
-use crate::agent::{AgentError, AgentErrorKind};
 use crate::backup::BackupError;
-use crate::client::ClientError;
-use crate::domain::ids::Invalid;
-use crate::error::chain;
 use crate::install::InstallError;
-use crate::local_cluster::LocalClusterError;
 use crate::raft::NodeError;
 use crate::server::ServerError;
-use crate::store::StoreError;
-use crate::tls::TlsError;
 
 /// The exit code of a failed command. Scripts rely on the numbers, and on the names in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

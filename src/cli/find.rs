@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
+use strongroom_domain::ids::{KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto;
 
 use super::args::ReadArgs;
 use super::output::{WIDTH, freshness, table};
 use super::{Failure, Global, Printer};
-use crate::domain::ids::{KeyId, MachineId, Timestamp, UserName};
-use crate::domain::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use crate::domain::secrets::SecretKind;
-use crate::proto;
 
 /// Most keys of one response.
 const LIMIT_MAX: i64 = 1_000;

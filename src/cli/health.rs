@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
+use strongroom_config::ADMIN_PORT;
 
 use super::{Exit, Failure, Printer};
-use crate::config::ADMIN_PORT;
 
 /// Longest time of one request.
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);

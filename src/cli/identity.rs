@@ -5,16 +5,16 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use age::secrecy::SecretString;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::text::Utf8;
+use strongroom_util::error::chain;
+use strongroom_util::private_file::PermissionRule;
 
 use super::input::{read, stdin_unbuffered};
 use super::output::shown_path;
 use super::terminal::Terminal;
 use super::{Exit, Failure};
-use crate::error::chain;
-use crate::private_file::PermissionRule;
 use crate::seal::{OfflineIdentity, SealError};
-use crate::secret::Secret;
-use crate::text::Utf8;
 
 /// Reads the identity in the file at `path`. `-` stands for standard input, and asks for it if that is a terminal.
 pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {

@@ -6,12 +6,12 @@ use std::io::{self, IsTerminal, Read};
 use std::os::fd::AsFd;
 use std::path::Path;
 
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SECRET_MAX_BYTES;
+use strongroom_domain::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::failure::{Exit, Failure};
-use crate::domain::secrets::SECRET_MAX_BYTES;
-use crate::secret::Secret;
-use crate::text::Utf8;
 
 /// Most bytes read for a secret or a key package: the longest secret and a line end.
 pub const INPUT_MAX_BYTES: usize = SECRET_MAX_BYTES + 2;

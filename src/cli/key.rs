@@ -1,12 +1,12 @@
 //! `strongroom key`: corrections of one key. None of them deletes a secret.
 
 use clap::{Args, Subcommand};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup::KeyIdPrefix;
+use strongroom_protocol::proto::ChangeKeyRequest;
 
 use super::machine::text::print;
 use super::{Failure, Global, Printer};
-use crate::domain::ids::MachineId;
-use crate::domain::lookup::KeyIdPrefix;
-use crate::proto::ChangeKeyRequest;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {

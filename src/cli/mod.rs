@@ -1,5 +1,5 @@
 //! The command line: one file per command. A command checks its input as far as that is possible without a
-//! node, calls the [client](crate::client), and prints. It holds no domain logic.
+//! node, calls the [client](strongroom_client), and prints. It holds no domain logic.
 //!
 //! Every failure is a `Failure`. `failure.rs` turns it into an exit code.
 
@@ -59,16 +59,15 @@ use std::time::Duration;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use futures_util::future::LocalBoxFuture;
+use strongroom_client::{Client, ClientOptions, EndpointAddress, Preference};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::mutation;
+use strongroom_protocol::tls::ca::CA_CERTIFICATE_FILE;
+use strongroom_protocol::tls::{Tls, TlsPaths, TrustAnchors};
+use strongroom_util::error::chain;
 
 use self::failure::{Exit, Failure};
 use self::output::{OutputFormat, Printer};
-
-use crate::client::{Client, ClientOptions, EndpointAddress, Preference};
-use crate::domain::ids::Invalid;
-use crate::error::chain;
-use crate::mutation;
-use crate::tls::ca::CA_CERTIFICATE_FILE;
-use crate::tls::{Tls, TlsPaths, TrustAnchors};
 
 /// Longest `--timeout`, in seconds.
 const TIMEOUT_MAX_SECONDS: u64 = 3_600;
@@ -262,7 +261,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         .build()
         .map_err(|error| Failure::failed(format!("starting threads: {error}")))?;
     let Cli { global, command } = cli;
-    // Boxed to shorten the build: see `crate::task`.
+    // Boxed to shorten the build: see `strongroom_util::task`.
     let wait = |work: LocalBoxFuture<'_, Result<(), Failure>>| runtime.block_on(work);
     match command {
         RootCommand::Agent(agent) => wait(Box::pin(agent.run(&global, printer))),

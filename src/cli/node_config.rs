@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
+use strongroom_config::{Config, ConfigError, Loaded, Overrides};
+use strongroom_domain::ids::Invalid;
 
 use super::{Exit, Failure, Printer};
-use crate::config::{Config, ConfigError, Loaded, Overrides};
-use crate::domain::ids::Invalid;
 use crate::seal::SealError;
 use crate::server::identity;
 use crate::server::preflight::{Findings, ports_in_use, preflight};
@@ -97,7 +97,7 @@ fn refused(path: &Path, error: ConfigError) -> Failure {
             let lines: String = problems.iter().map(|problem| format!("\n  {problem}")).collect();
             format!("{path}: {} problems{lines}", problems.len())
         }
-        error => format!("{path}: {}", crate::error::chain(error)),
+        error => format!("{path}: {}", strongroom_util::error::chain(error)),
     };
     Failure::new(Exit::Invalid, message)
 }

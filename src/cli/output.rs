@@ -7,10 +7,10 @@ use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
+use strongroom_domain::secrets::check_is_none;
+use strongroom_protocol::proto;
 
 use super::failure::Failure;
-use crate::domain::secrets::check_is_none;
-use crate::proto;
 
 /// Columns of a terminal.
 pub(super) const WIDTH: usize = 80;

@@ -1,11 +1,11 @@
 //! `strongroom person`: the names and the account of a person.
 
 use clap::Subcommand;
+use strongroom_protocol::proto::{NameFacts, PersonFacts};
 
 use super::machine::text::{assignments, day};
 use super::output::{cell, facts, table};
 use super::{Failure, Global, Printer, steps};
-use crate::proto::{NameFacts, PersonFacts};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {

@@ -6,15 +6,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
+use strongroom_domain::state::StateError;
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::proto;
 
 use super::args::ConsistencyArgs;
 use super::output::{facts, freshness, shown_path};
 use super::{Exit, Failure, Global, Printer};
-use crate::domain::ids::{Invalid, Timestamp};
-use crate::domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
-use crate::domain::state::StateError;
-use crate::proto;
-use crate::text::Utf8;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
@@ -120,7 +120,7 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         policy;
     let kinds_of = |kinds: &[_]| match kinds {
         [] => "nothing".to_owned(),
-        kinds if kinds.len() == crate::domain::secrets::SecretKind::ALL.len() => "every kind".to_owned(),
+        kinds if kinds.len() == strongroom_domain::secrets::SecretKind::ALL.len() => "every kind".to_owned(),
         kinds => lines(kinds.iter()),
     };
     let limit = |hour: Option<u32>, day: Option<u32>| {

@@ -1,7 +1,8 @@
 //! `strongroom portal`: a link that signs a browser in.
 
+use strongroom_local_cluster::LocalCluster;
+
 use super::{Failure, Global, Printer};
-use crate::local_cluster::LocalCluster;
 use crate::service::sessions::LINK_LIFETIME_MS;
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {

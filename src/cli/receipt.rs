@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::{Value, json};
+use strongroom_domain::json::fault;
+use strongroom_protocol::signed::StatementError;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
+use strongroom_protocol::tls::{CertificateFault, TlsError};
+use strongroom_util::error::chain;
 
 use super::output::{facts, shown_path};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer};
-use crate::domain::json::fault;
-use crate::error::chain;
-use crate::signed::StatementError;
-use crate::signed::receipt::Receipt;
-use crate::signed::receipt::disclosure::DisclosureReceipt;
-use crate::tls::{CertificateFault, TlsError};
 
 /// Most bytes of a receipt file: ten times a receipt with a long certificate chain.
 const RECEIPT_MAX_BYTES: u64 = 256 * 1024;

@@ -6,20 +6,20 @@ use std::str::FromStr;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_client::{Client, RecoveredKey};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::lookup::KeyIdPrefix;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto;
+use strongroom_protocol::proto::json::RevealDetails;
+use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
 use super::find;
 use super::output::{OutputFormat, facts, freshness, line};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, receipt};
-use crate::client::{Client, RecoveredKey};
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use crate::domain::lookup::KeyIdPrefix;
-use crate::domain::secrets::SecretKind;
-use crate::proto;
-use crate::proto::json::RevealDetails;
-use crate::secret::Secret;
-use crate::signed::receipt::disclosure::DisclosureReceipt;
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverCommand {

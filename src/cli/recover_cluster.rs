@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_store::StoreError;
 use uuid::Uuid;
 
 use super::node_config::NodeConfig;
 use super::output::{cell, shell_word, table};
 use super::{Exit, Failure, Printer};
-use crate::domain::ids::{ClusterId, NodeId};
 use crate::raft::recovery::{Allowed, Loss, Survey, Survivor};
 use crate::server::ServerError;
 use crate::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
-use crate::store::StoreError;
 
 /// Start a new cluster from one surviving node, after the quorum is lost for good.
 ///
@@ -311,11 +311,12 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::records::LogPosition;
+    use strongroom_store::recovery::RecoveryNote;
+
     use super::*;
-    use crate::domain::records::LogPosition;
     use crate::raft::recovery::{KnownMembership, SurveyedMember};
     use crate::raft::types::Member;
-    use crate::store::recovery::RecoveryNote;
 
     /// Scripts rely on the names, formats and `null`s of the JSON.
     #[test]

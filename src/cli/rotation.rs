@@ -1,11 +1,11 @@
 //! `strongroom rotation`: whether a machine owes a rotation, and the confirmation that it uses a new key.
 
 use clap::Subcommand;
+use strongroom_domain::ids::{KeyId, MachineId, Timestamp};
+use strongroom_protocol::proto;
 
 use super::output::{facts, freshness, table};
 use super::{Failure, Global, Printer};
-use crate::domain::ids::{KeyId, MachineId, Timestamp};
-use crate::proto;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RotationCommand {

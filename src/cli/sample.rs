@@ -2,9 +2,8 @@
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rand;
-
-use crate::domain::secrets::{SecretKind, bitlocker, filevault, luks};
-use crate::secret::Secret;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{SecretKind, bitlocker, filevault, luks};
 
 /// A new secret of `kind`; random text for kinds without a format.
 pub(super) fn secret(kind: SecretKind) -> Result<Secret, Unspecified> {
@@ -34,8 +33,9 @@ pub(super) fn secret(kind: SecretKind) -> Result<Secret, Unspecified> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::secrets::canonical;
+
     use super::*;
-    use crate::domain::secrets::canonical;
 
     #[test]
     fn every_kind_has_samples_that_are_valid_and_differ() {

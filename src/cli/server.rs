@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use strongroom_util::task::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::filter::LevelFilter;
@@ -13,7 +14,6 @@ use super::{Exit, Failure, Printer};
 use crate::raft::NodeError;
 use crate::raft::StopReason;
 use crate::server::{Server, ServerError, StopSignals};
-use crate::task::spawn;
 use crate::telemetry;
 
 /// Pause between two checks for the parent process.
@@ -46,7 +46,7 @@ impl ServerCommand {
         let mut warnings = Vec::new();
         let config = self.node.load_checked(|warning| warnings.push(warning.to_owned()))?;
         telemetry::init(LevelFilter::INFO)
-            .map_err(|error| Failure::new(Exit::Invalid, crate::error::chain(&error)))?;
+            .map_err(|error| Failure::new(Exit::Invalid, strongroom_util::error::chain(&error)))?;
         for warning in warnings {
             tracing::warn!("configuration: {warning}");
         }

@@ -1,12 +1,12 @@
 //! `strongroom status`: nodes, roles, lag, digests and the failure tolerance.
 
 use serde::Serialize;
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::json::known;
+use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::output::{age, cell, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
-use crate::domain::ids::Timestamp;
-use crate::proto::json::known;
-use crate::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 use crate::service::remedy::advice;
 
 /// Digits of a digest in the table: enough to see a difference.
@@ -295,8 +295,9 @@ fn size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_protocol::proto::KeyringStatus;
+
     use super::*;
-    use crate::proto::KeyringStatus;
 
     /// A node with a value of its own in every field, if it is reachable.
     fn node(id: u64, role: &str, applied: u64) -> NodeStatus {

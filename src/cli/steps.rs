@@ -1,11 +1,11 @@
 //! Runs a correction that the nodes make in steps, and prints what it has changed.
 
 use serde_json::json;
+use strongroom_client::ClientError;
+use strongroom_protocol::proto::{CorrectionStep, StepChange};
 
 use super::output::{cell, table};
 use super::{Failure, Printer};
-use crate::client::ClientError;
-use crate::proto::{CorrectionStep, StepChange};
 
 /// Most changes that are listed. The audit trail has all.
 const LISTED_MAX: usize = 1_000;

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+use strongroom_domain::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::input::stdin_unbuffered;
-use crate::secret::Secret;
 
 /// Longest answer, in bytes: a terminal takes no longer line.
 const ANSWER_MAX_BYTES: usize = 4_096;

@@ -1,8 +1,9 @@
 //! The users and devices of machines, and the names of people. Repeating any of these calls is safe.
 
+use strongroom_domain::ids::UserName;
+use strongroom_protocol::proto;
+
 use super::{Client, ClientError, MachineNoted};
-use crate::domain::ids::UserName;
-use crate::proto;
 
 impl Client {
     /// The names, devices, assignments and keys of a machine.
@@ -42,7 +43,7 @@ impl Client {
         .await
     }
 
-    /// Links the names of up to [`PEOPLE_PER_ENTRY_MAX`](crate::domain::apply::PEOPLE_PER_ENTRY_MAX) people. Returns the
+    /// Links the names of up to [`PEOPLE_PER_ENTRY_MAX`](strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX) people. Returns the
     /// result for each.
     pub async fn import_people(&self, people: &[Vec<UserName>]) -> Result<Vec<MachineNoted>, ClientError> {
         let person = |names: &Vec<UserName>| proto::ImportedPerson {

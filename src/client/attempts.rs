@@ -7,6 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
+use strongroom_protocol::metadata::{DEGRADED_KEY, TraceId};
+use strongroom_protocol::proto;
+use strongroom_protocol::tls::Tls;
+use strongroom_util::error::root;
+use strongroom_util::mutex::lock;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
@@ -17,11 +22,6 @@ use super::connection::{DialError, dial, refusal, round_trip};
 use super::endpoint::{Endpoint, EndpointAddress, Established};
 use super::error::{ClientError, EndpointTrouble, is_temporary};
 use super::{Budget, ClientOptions, Preference, UnaryRequest};
-use crate::metadata::{DEGRADED_KEY, TraceId};
-use crate::mutex::lock;
-use crate::proto;
-use crate::tls::Tls;
-use strongroom_util::error::root;
 
 /// Longest time one endpoint may take for one attempt. A node that hangs (paused, or cut off behind its
 /// switch) delays a call by this much and no more. It is long enough for a node that is electing a leader.

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::audit_part::Part;
+use strongroom_protocol::proto::audit_service_client::AuditServiceClient;
+use strongroom_protocol::proto::{
+    AuditBegin, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, ReadAuditRequest,
+};
 use tonic::Streaming;
 
 use super::attempts::made_here;
 use super::{Budget, Client, ClientError};
-use crate::metadata::TraceId;
-use crate::proto::audit_part::Part;
-use crate::proto::audit_service_client::AuditServiceClient;
-use crate::proto::{
-    AuditBegin, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, ReadAuditRequest,
-};
 
 /// Longest time a node may take for one page: it reads a few hundred records.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,7 +43,7 @@ impl Client {
         // they have it.
         request.to = if request.to == 0 { begin.head } else { request.to.min(begin.head) };
         request.min_index = begin.freshness.as_ref().map_or(0, |freshness| freshness.applied);
-        request.consistency = crate::proto::Consistency::Local.into();
+        request.consistency = strongroom_protocol::proto::Consistency::Local.into();
         let complete = request.after >= request.to;
         Ok(AuditTrail { client: self.clone(), request, stream, trace, begin, progress: false, complete })
     }

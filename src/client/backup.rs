@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::backup_service_client::BackupServiceClient;
+use strongroom_protocol::proto::{
+    BackupChunk, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest, FreezeResponse, ThawRequest,
+};
 use tonic::Streaming;
 
 use super::stream::next;
 use super::{Budget, Client, ClientError};
-use crate::metadata::TraceId;
-use crate::proto::backup_service_client::BackupServiceClient;
-use crate::proto::{
-    BackupChunk, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest, FreezeResponse, ThawRequest,
-};
 
 /// Longest a node may take to write a snapshot, or for a drill.
 const WORK_TIMEOUT: Duration = Duration::from_secs(3_600);

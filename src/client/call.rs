@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
+use strongroom_domain::ids::USER_PART_MAX_BYTES;
+use strongroom_domain::lookup::FIND_LIMIT_MAX;
+use strongroom_domain::records::USERS_PER_MACHINE_MAX;
+use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
+use strongroom_protocol::proto::access_service_client::AccessServiceClient;
+use strongroom_protocol::proto::audit_service_client::AuditServiceClient;
+use strongroom_protocol::proto::backup_service_client::BackupServiceClient;
+use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
+use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
+use strongroom_protocol::proto::correction_service_client::CorrectionServiceClient;
+use strongroom_protocol::proto::enrolment_service_client::EnrolmentServiceClient;
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::keyring_service_client::KeyringServiceClient;
+use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
+use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
+use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
+use strongroom_protocol::proto::*;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::{Client, ClientError};
-use crate::domain::ids::USER_PART_MAX_BYTES;
-use crate::domain::lookup::FIND_LIMIT_MAX;
-use crate::domain::records::USERS_PER_MACHINE_MAX;
-use crate::metadata::{REQUEST_ID_KEY, TraceId};
-use crate::proto::access_service_client::AccessServiceClient;
-use crate::proto::audit_service_client::AuditServiceClient;
-use crate::proto::backup_service_client::BackupServiceClient;
-use crate::proto::cluster_service_client::ClusterServiceClient;
-use crate::proto::compliance_service_client::ComplianceServiceClient;
-use crate::proto::correction_service_client::CorrectionServiceClient;
-use crate::proto::enrolment_service_client::EnrolmentServiceClient;
-use crate::proto::escrow_service_client::EscrowServiceClient;
-use crate::proto::keyring_service_client::KeyringServiceClient;
-use crate::proto::policy_service_client::PolicyServiceClient;
-use crate::proto::portal_service_client::PortalServiceClient;
-use crate::proto::recovery_service_client::RecoveryServiceClient;
-use crate::proto::*;
 
 /// Largest response to a lookup: [`FIND_LIMIT_MAX`] keys, each with all users of its machine. With long names
 /// that is more than the 4 MiB that tonic accepts by default.

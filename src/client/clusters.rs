@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use strongroom_domain::lineage::Origin;
+use strongroom_protocol::proto::{OriginRequest, StatusResponse};
+use strongroom_util::mutex::lock;
 use tonic::{Code, Status};
 
 use super::endpoint::Established;
 use super::{Budget, UnaryRequest as _};
-use crate::domain::lineage::Origin;
-use crate::mutex::lock;
-use crate::proto::{OriginRequest, StatusResponse};
 
 /// What a node says of its cluster.
 #[derive(Debug, Clone)]

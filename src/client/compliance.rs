@@ -1,10 +1,10 @@
 //! Compliance of machines: reports of devices, exemptions, and the policy.
 
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_protocol::proto;
 use uuid::Uuid;
 
 use super::{Client, ClientError};
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::proto;
 
 /// An officer's decision about an exemption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

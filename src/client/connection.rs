@@ -9,12 +9,11 @@ use std::io;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use strongroom_protocol::metadata::USER_AGENT;
+use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
-
-use crate::metadata::USER_AGENT;
-use crate::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 
 /// Longest time for TCP, TLS and HTTP/2 together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

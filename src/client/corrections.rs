@@ -1,10 +1,10 @@
 //! Corrections of keys and imports, and erasing a person. Repeating any of these calls is safe.
 
+use strongroom_protocol::proto::{self, CorrectionStep};
 use uuid::Uuid;
 
 use super::escrow_many::{MESSAGE_FULL_BYTES, RECORDS_PER_MESSAGE_MAX, bytes, imported_request};
 use super::{Client, ClientError, ImportedDeposit, Label};
-use crate::proto::{self, CorrectionStep};
 
 impl Client {
     /// Moves, withdraws or restores a key, and returns its machine as it is then.

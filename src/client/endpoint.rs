@@ -5,14 +5,14 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_domain::ids::Invalid;
+use strongroom_protocol::tls::PeerCertificate;
+use strongroom_util::mutex::lock;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::clusters::Allegiance;
-use crate::domain::ids::Invalid;
-use crate::mutex::lock;
-use crate::tls::PeerCertificate;
 
 /// How long an endpoint that failed ranks behind the others.
 const REST_AFTER_FAILURE: Duration = Duration::from_secs(5);

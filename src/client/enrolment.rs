@@ -1,9 +1,10 @@
 //! Enrolment keys, and the certificates of devices. Repeating any of these calls is safe.
 
+use strongroom_domain::ids::MachineId;
+use strongroom_protocol::proto;
+use strongroom_protocol::tls::EnrolmentKey;
+
 use super::{Client, ClientError};
-use crate::domain::ids::MachineId;
-use crate::proto;
-use crate::tls::EnrolmentKey;
 
 impl Client {
     /// Registers an enrolment key, and returns it with its certificate.

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use strongroom_protocol::metadata::{FIELD_KEY, HINT_KEY, TraceId};
 use tonic::{Code, Status};
-
-use crate::metadata::{FIELD_KEY, HINT_KEY, TraceId};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use strongroom_domain::ids::{KeyId, Timestamp};
+use strongroom_domain::records::Fingerprint;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::escrow_many_answer::Answer;
+use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::{
+    EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, RefusedRecord,
+};
+use strongroom_protocol::signed::parse_fingerprint;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,13 +24,6 @@ use uuid::Uuid;
 
 use super::error::is_temporary;
 use super::{Budget, Client, ClientError, ImportedDeposit, Label, escrow_request};
-use crate::domain::ids::{KeyId, Timestamp};
-use crate::domain::records::Fingerprint;
-use crate::metadata::TraceId;
-use crate::proto::escrow_many_answer::Answer;
-use crate::proto::escrow_service_client::EscrowServiceClient;
-use crate::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest, RefusedRecord};
-use crate::signed::parse_fingerprint;
 
 /// Most records that may wait for their answers: enough to fill a node's batches.
 pub const UNANSWERED_MAX: usize = 2_048;

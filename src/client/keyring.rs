@@ -1,7 +1,8 @@
 //! The offline recipients of the keyring.
 
+use strongroom_protocol::proto::{self, Consistency, RecipientList};
+
 use super::{Client, ClientError};
-use crate::proto::{self, Consistency, RecipientList};
 
 impl Client {
     /// The offline recipients, and the requests for more.

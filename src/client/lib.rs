@@ -35,20 +35,26 @@ mod salvage;
 mod stream;
 mod upload;
 
-use strongroom_domain::{self as domain, secret};
-use strongroom_protocol::{metadata, proto, signed, tls};
-use strongroom_util::mutex;
-
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub use strongroom_domain::deposit::{Deposit, ImportedDeposit, Label};
+use strongroom_domain::ids::{KeyId, UserName};
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
+use strongroom_protocol::tls::Tls;
+use strongroom_util::mutex::lock;
 use tonic::Status;
 use uuid::Uuid;
 
 pub use self::attempts::ATTEMPT_MIN;
 pub use self::attempts::ATTEMPT_TIMEOUT;
+use self::attempts::Pool;
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
+use self::call::{Budget, UnaryRequest};
 pub use self::compliance::ExemptionDecision;
 // The old name. No type alias: `use Decision::Grant` does not work through one.
 #[doc(hidden)]
@@ -62,17 +68,6 @@ pub use self::machines::MachineNoted;
 pub use self::membership::MembershipChange;
 pub use self::report::Report;
 pub use self::salvage::Salvaged;
-pub use crate::domain::deposit::{Deposit, ImportedDeposit, Label};
-
-use self::attempts::Pool;
-use self::call::{Budget, UnaryRequest};
-use crate::domain::ids::{KeyId, UserName};
-use crate::metadata::TraceId;
-use crate::mutex::lock;
-use crate::secret::Secret;
-use crate::signed::receipt::Receipt;
-use crate::signed::receipt::disclosure::DisclosureReceipt;
-use crate::tls::Tls;
 
 /// Default bound of a call from end to end.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,11 +2,11 @@
 //! sent to another node, which is safe: a known machine is simply reported as known.
 
 use futures_util::stream::{Stream, StreamExt as _};
+use strongroom_domain::inventory::ImportedMachine;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 
 use super::{BulkRefused, Client, ClientError, Label};
-use crate::domain::inventory::ImportedMachine;
-use crate::metadata::TraceId;
-use crate::proto::{self, ImportMachinesRequest, MachineAnswer};
 
 /// Most machines of one message: it fits a node's limit even with every field at its maximum.
 pub const MACHINES_PER_MESSAGE_MAX: usize = 64;
@@ -112,13 +112,13 @@ pub(super) fn read(answer: MachineAnswer) -> MachineNoted {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
+    use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX};
+    use strongroom_domain::compliance::words::MachineType;
+    use strongroom_domain::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
+    use strongroom_domain::inventory::Description;
+    use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 
     use super::*;
-    use crate::domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX};
-    use crate::domain::compliance::words::MachineType;
-    use crate::domain::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
-    use crate::domain::inventory::Description;
-    use crate::metadata::API_MESSAGE_MAX_BYTES;
 
     #[test]
     fn a_node_takes_a_message_of_the_longest_machines() {

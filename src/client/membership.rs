@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto;
+use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
 use tonic::Streaming;
 
 use super::attempts::made_here;
 use super::{Budget, Client, ClientError};
-use crate::metadata::TraceId;
-use crate::proto;
-use crate::proto::cluster_service_client::ClusterServiceClient;
 
 /// Longest silence during a membership change: the leader reports progress far more often.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
+use strongroom_protocol::proto::report_chunk::Part;
+use strongroom_protocol::proto::{ReportChunk, ReportHeader, ReportRequest, ReportRow, ReportTotals};
 use tonic::Streaming;
 
 use super::stream::next;
 use super::{Budget, Client, ClientError};
-use crate::metadata::TraceId;
-use crate::proto::compliance_service_client::ComplianceServiceClient;
-use crate::proto::report_chunk::Part;
-use crate::proto::{ReportChunk, ReportHeader, ReportRequest, ReportRow, ReportTotals};
 
 /// Longest time for the next batch of rows. Before the first one, a node collects and perhaps sorts all rows.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(300);

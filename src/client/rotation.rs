@@ -1,8 +1,9 @@
 //! Rotation of recovery keys, as devices see it.
 
+use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_protocol::proto;
+
 use super::{Client, ClientError};
-use crate::domain::ids::{KeyId, MachineId};
-use crate::proto;
 
 impl Client {
     /// Whether `machine` owes a rotation. The answering node first waits until it has applied `min_index`.

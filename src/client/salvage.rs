@@ -2,17 +2,17 @@
 //! lacks, without their secrets.
 
 use prost::Message as _;
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, package_bytes};
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::deposit::LostKey;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::records::KeyRecord;
+use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::salvage_answer::Answer as SalvageResult;
+use strongroom_protocol::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
 
 use super::{BulkRefused, Client, ClientError, Deposit, escrow_request};
-use crate::domain::apply::{SALVAGED_PER_ENTRY_MAX, package_bytes};
-use crate::domain::command::SalvagedKey;
-use crate::domain::deposit::LostKey;
-use crate::domain::ids::KeyId;
-use crate::domain::records::KeyRecord;
-use crate::metadata::API_MESSAGE_MAX_BYTES;
-use crate::metadata::TraceId;
-use crate::proto::salvage_answer::Answer as SalvageResult;
-use crate::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
 
 /// Most bytes of the keys in one message, with room for the rest of it.
 const KEYS_MAX_BYTES: usize = API_MESSAGE_MAX_BYTES - 1_024;
@@ -52,7 +52,7 @@ impl Client {
     async fn salvage_by_messages(
         &self,
         keyring: &[u8; 32],
-        keys: impl Iterator<Item = crate::proto::LostKey> + Send,
+        keys: impl Iterator<Item = strongroom_protocol::proto::LostKey> + Send,
     ) -> Result<Vec<Salvaged>, ClientError> {
         let (trace, mut answers, mut keys) = (TraceId::draw(), Vec::new(), keys.peekable());
         while keys.peek().is_some() {
@@ -79,13 +79,13 @@ impl Client {
 }
 
 /// The size of a key within a message.
-fn bytes(key: &crate::proto::LostKey) -> usize {
+fn bytes(key: &strongroom_protocol::proto::LostKey) -> usize {
     let length = key.encoded_len();
     length + prost::length_delimiter_len(length) + 1
 }
 
-fn without_secret(key: &KeyRecord) -> crate::proto::LostKey {
-    crate::proto::LostKey {
+fn without_secret(key: &KeyRecord) -> strongroom_protocol::proto::LostKey {
+    strongroom_protocol::proto::LostKey {
         key_id: key.id.to_string(),
         fingerprint: key.fingerprint.0.to_vec(),
         package_bytes: package_bytes(&key.sealed_package).map(|bytes| bytes as u32),
@@ -93,7 +93,7 @@ fn without_secret(key: &KeyRecord) -> crate::proto::LostKey {
     }
 }
 
-fn with_secret(lost: &LostKey) -> crate::proto::LostKey {
+fn with_secret(lost: &LostKey) -> strongroom_protocol::proto::LostKey {
     let LostKey { found: SalvagedKey { key, history, seen, .. }, opened } = lost;
     let deposit = Deposit {
         machine: key.machine.clone(),
@@ -105,7 +105,7 @@ fn with_secret(lost: &LostKey) -> crate::proto::LostKey {
         user: None,
         pending: false,
     };
-    let history = history.as_ref().map(|history| crate::proto::KeyHistory {
+    let history = history.as_ref().map(|history| strongroom_protocol::proto::KeyHistory {
         disclosed_at_ms: history.disclosed_at.map(|at| at.0),
         retired_at_ms: history.retired_at.map(|at| at.0),
         replaced_by: history.replaced_by.map(|id| id.to_string()).unwrap_or_default(),
@@ -121,7 +121,7 @@ fn with_secret(lost: &LostKey) -> crate::proto::LostKey {
         history,
         seen: seen.iter().map(|(user, at)| SeenUser { user: user.to_string(), at_ms: at.0 }).collect(),
     };
-    crate::proto::LostKey { kept: Some(kept), ..without_secret(key) }
+    strongroom_protocol::proto::LostKey { kept: Some(kept), ..without_secret(key) }
 }
 
 fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
@@ -137,14 +137,15 @@ fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::domain::deposit::OpenedKey;
-    use crate::domain::ids::{MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
-    use crate::domain::records::{
+    use strongroom_domain::deposit::OpenedKey;
+    use strongroom_domain::ids::{MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
+    use strongroom_domain::records::{
         Fingerprint, KeyHistory, KeyState, LogPosition, Sealed, USERS_PER_MACHINE_MAX,
     };
-    use crate::domain::secrets::{SECRET_MAX_BYTES, SecretKind};
-    use crate::secret::Secret;
+    use strongroom_domain::secret::Secret;
+    use strongroom_domain::secrets::{SECRET_MAX_BYTES, SecretKind};
+
+    use super::*;
 
     #[test]
     fn a_node_takes_a_message_of_the_largest_key() {
@@ -152,7 +153,7 @@ mod tests {
         let sealed = Sealed { key_version: 1, nonce: [0; 12], ciphertext: vec![0; SECRET_MAX_BYTES + 16] };
         let at = Timestamp(u64::MAX);
         let part = "u".repeat(USER_PART_MAX_BYTES);
-        let user: crate::domain::ids::UserName = format!(r"{part}\{part}").parse().unwrap();
+        let user: strongroom_domain::ids::UserName = format!(r"{part}\{part}").parse().unwrap();
         let found = SalvagedKey {
             key: KeyRecord {
                 id,

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use strongroom_protocol::metadata::{HINT_KEY, TraceId};
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use super::attempts::made_here;
 use super::{Budget, Client, ClientError, EndpointTrouble};
-use crate::metadata::{HINT_KEY, TraceId};
 
 impl Client {
     /// Opens a stream at the first node that sends a first message within `patience`. Returns that message, the

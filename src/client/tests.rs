@@ -6,6 +6,16 @@ use std::sync::Mutex;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use strongroom_domain::ids::{Role, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
+use strongroom_domain::lookup::FIND_LIMIT_MAX;
+use strongroom_domain::records::USERS_PER_MACHINE_MAX;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
+use strongroom_protocol::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
+use strongroom_protocol::proto::recovery_service_server::{RecoveryService, RecoveryServiceServer};
+use strongroom_protocol::tls::RevocationFile;
+use strongroom_protocol::tls::ca::{IssueRequest, Selector};
+use strongroom_protocol::tls::testing::TestCa;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -16,16 +26,6 @@ use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::ids::{Role, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
-use crate::domain::lookup::FIND_LIMIT_MAX;
-use crate::domain::records::USERS_PER_MACHINE_MAX;
-use crate::domain::secrets::SecretKind;
-use crate::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
-use crate::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
-use crate::proto::recovery_service_server::{RecoveryService, RecoveryServiceServer};
-use crate::tls::RevocationFile;
-use crate::tls::ca::{IssueRequest, Selector};
-use crate::tls::testing::TestCa;
 
 const CLUSTER: &str = "test";
 
@@ -34,10 +34,10 @@ macro_rules! unused_methods {
     ($($method:ident($request:ident) -> $response:ident;)+) => { $(
         fn $method<'life0, 'async_trait>(
             &'life0 self,
-            _: tonic::Request<crate::proto::$request>,
+            _: tonic::Request<strongroom_protocol::proto::$request>,
         ) -> std::pin::Pin<
             Box<
-                dyn Future<Output = Result<tonic::Response<crate::proto::$response>, tonic::Status>>
+                dyn Future<Output = Result<tonic::Response<strongroom_protocol::proto::$response>, tonic::Status>>
                     + Send
                     + 'async_trait,
             >,
@@ -378,7 +378,7 @@ async fn a_failure_is_the_answer_only_if_all_nodes_fail() {
 async fn a_refusal_without_a_quorum_counts_only_if_no_other_node_answers() {
     let ca = TestCa::new(CLUSTER);
     let mut degraded = Status::not_found("x");
-    degraded.metadata_mut().insert(crate::metadata::DEGRADED_KEY, "true".parse().unwrap());
+    degraded.metadata_mut().insert(strongroom_protocol::metadata::DEGRADED_KEY, "true".parse().unwrap());
     let alone = ScriptedNode::start(ca.tls(Role::Node, "1"), vec![degraded.clone(), degraded]).await;
     let good = ScriptedNode::start(ca.tls(Role::Node, "2"), vec![]).await;
     client(&ca, &[&alone, &good]).escrow(&deposit()).await.unwrap();

@@ -3,15 +3,15 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
+use strongroom_protocol::proto::{PutManyRequest, PutManyResponse, UploadOutcome};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
 use super::stream::next;
 use super::{Budget, Client, ClientError};
-use crate::metadata::TraceId;
-use crate::proto::compliance_service_client::ComplianceServiceClient;
-use crate::proto::{PutManyRequest, PutManyResponse, UploadOutcome};
 
 /// Most documents and most bytes of one batch: the limit of a node for one message.
 pub const BATCH_DOCUMENTS_MAX: usize = 256;

@@ -4,12 +4,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use strongroom_domain::compliance::facts::USERS_MAX;
+use strongroom_domain::ids::{LOCAL_DOMAIN, MachineId, UserName};
+use strongroom_domain::text::Utf8;
+
 use super::load::syntax;
 use super::read::FieldReader;
 use super::{ConfigError, Overrides};
-use crate::domain::compliance::facts::USERS_MAX;
-use crate::domain::ids::{LOCAL_DOMAIN, MachineId, UserName};
-use crate::text::Utf8;
 
 /// The file that the agent reads unless it is given another.
 pub const AGENT_CONFIG_FILE: &str = "/etc/strongroom/agent.toml";

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Serialize, Serializer};
+use strongroom_domain::ids::Invalid;
 
 use super::read::FieldReader;
-use crate::domain::ids::Invalid;
 
 /// The units of a period, with their lengths in seconds.
 const UNITS: [(&str, u64); 5] =

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::{Serialize, Serializer};
+use strongroom_domain::ids::VolumeId;
 
 use super::read::FieldReader;
-use crate::domain::ids::VolumeId;
 
 /// Longest name of a fleet, in bytes. It becomes part of an identity.
 const FLEET_NAME_MAX_BYTES: usize = 32;

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
+use strongroom_domain::features::FeatureLevel;
 
 use super::Upgrade;
 use super::read::FieldReader;
-use crate::domain::features::FeatureLevel;
 
 /// The name of the identity in the data directory.
 const FILE_NAME: &str = "identity.key";

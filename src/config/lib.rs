@@ -15,14 +15,14 @@ mod load;
 mod read;
 mod web;
 
-use strongroom_domain::{self as domain, text};
-
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterName, Invalid, NodeId};
 
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
@@ -32,8 +32,6 @@ pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 use self::read::FieldReader;
 pub use self::web::{OidcSettings, WEB_PORT, WebSettings, provider_url};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterName, Invalid, NodeId};
 
 /// Default port of the API (gRPC over mTLS).
 pub const API_PORT: u16 = 7420;

@@ -5,11 +5,12 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::text::Utf8;
+
 use super::Config;
 use super::layers::{Overrides, ValueSource};
 use super::read::FieldReader;
-use crate::domain::ids::Invalid;
-use crate::text::Utf8;
 
 /// The reason why a configuration cannot be used. It does not name the file, which the caller knows.
 #[derive(Debug, thiserror::Error)]

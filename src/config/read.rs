@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::ids::Invalid;
 use toml::{Table, Value};
 
 use super::layers::{Overrides, ValueSource};
-use crate::domain::ids::Invalid;
 
 /// How the content of a private file begins. Somebody may paste it where its path belongs.
 const SECRET_MARKS: [&str; 2] = ["-----BEGIN", "AGE-SECRET-KEY-"];

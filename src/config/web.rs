@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use http::Uri;
 use serde::{Serialize, Serializer};
+use strongroom_domain::ids::{Invalid, Role};
 
 use super::read::FieldReader;
 use super::{Advertise, CheckinSettings, Listen, check_host_and_port, clash};
-use crate::domain::ids::{Invalid, Role};
 
 /// Default port of the portal and the JSON API (HTTPS).
 pub const WEB_PORT: u16 = 7443;

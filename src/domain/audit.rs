@@ -23,10 +23,9 @@ pub mod readers;
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 pub use event::{AuditEvent, AuditRecord};
 pub use hash::record_hash;
+use serde::{Deserialize, Serialize};
 
 use super::lookup;
 use super::state::{Rows, StateError};

@@ -2,6 +2,10 @@
 
 mod reply;
 
+pub use reply::{
+    ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Refusal, Reply, Revealed,
+    SalvageOutcome, UploadOutcome,
+};
 use serde::{Deserialize, Serialize};
 
 use super::access::changes::AccessAction;
@@ -20,11 +24,6 @@ use super::records::{
     Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
 };
 use super::secrets::SecretKind;
-
-pub use reply::{
-    ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Refusal, Reply, Revealed,
-    SalvageOutcome, UploadOutcome,
-};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -78,8 +78,9 @@ fn shortened(text: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde::Deserialize;
+
+    use super::*;
 
     const PASSWORD: &str = "000011-000022-000033-000044-000055-000066-000077-720885";
 

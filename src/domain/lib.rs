@@ -89,5 +89,3 @@ pub mod unapplied;
 
 #[cfg(test)]
 mod tests;
-
-use crate as domain;

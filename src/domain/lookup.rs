@@ -4,6 +4,11 @@
 pub mod find;
 mod user_filter;
 
+pub use find::{
+    FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_DEFAULT, FIND_LIMIT_MAX, FIND_ROWS_MAX, FoundKey, FoundKeys,
+    KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix, LookupError, Query, find, find_at, find_briefly, find_briefly_at,
+};
+
 use super::access::MachineAccess;
 use super::audit::ChainHead;
 use super::audit::expiry::AuditExpiry;
@@ -26,11 +31,6 @@ use super::rows::{Heads, ONLY_ROW, UserMachine, number_key};
 use super::state::{Rows, StateError};
 use super::tally::Slots;
 use super::typed::lower;
-
-pub use find::{
-    FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_DEFAULT, FIND_LIMIT_MAX, FIND_ROWS_MAX, FoundKey, FoundKeys,
-    KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix, LookupError, Query, find, find_at, find_briefly, find_briefly_at,
-};
 
 /// Most audit records read at once.
 pub const AUDIT_PAGE_MAX: usize = 1_000;

@@ -129,7 +129,7 @@ fn readable(value: Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::rows::UserMachine;
+    use crate::rows::UserMachine;
 
     fn row(user: &str, machine: &str) -> UserMachine {
         UserMachine { user: user.parse().unwrap(), machine: machine.parse().unwrap() }

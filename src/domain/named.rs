@@ -4,14 +4,14 @@
 /// name.
 macro_rules! named {
     ($type:ident, $field:literal: $($variant:ident = $name:literal,)+) => {
-        $crate::domain::named::named!($type: $($variant = $name,)+);
+        $crate::named::named!($type: $($variant = $name,)+);
 
         impl std::str::FromStr for $type {
-            type Err = $crate::domain::ids::Invalid;
+            type Err = $crate::ids::Invalid;
             fn from_str(text: &str) -> Result<Self, Self::Err> {
                 Self::ALL.into_iter().find(|value| value.as_str() == text).ok_or_else(|| {
                     let names = Self::ALL.map(Self::as_str).join(", ");
-                    $crate::domain::ids::Invalid::new($field, format!("one of {names}"))
+                    $crate::ids::Invalid::new($field, format!("one of {names}"))
                 })
             }
         }

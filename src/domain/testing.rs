@@ -3,17 +3,17 @@
 
 use uuid::Uuid;
 
-use crate::domain::apply::{apply, sealed_digest};
-use crate::domain::command::{
+use crate::apply::{apply, sealed_digest};
+use crate::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey, Reveal,
 };
-use crate::domain::compliance::MachineReport;
-use crate::domain::features::FeatureLevel;
-use crate::domain::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use crate::domain::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::domain::memory::Memory;
-use crate::domain::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
-use crate::domain::secrets::SecretKind;
+use crate::compliance::MachineReport;
+use crate::features::FeatureLevel;
+use crate::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use crate::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::memory::Memory;
+use crate::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
+use crate::secrets::SecretKind;
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {

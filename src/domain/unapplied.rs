@@ -140,12 +140,12 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::domain::command::BatchedEscrow;
-    use crate::domain::features::FeatureLevel;
-    use crate::domain::filing::Correction;
-    use crate::domain::ids::{KeyId, RequestId, Role};
-    use crate::domain::records::Fingerprint;
-    use crate::domain::testing::{TestReplica, command, escrow};
+    use crate::command::BatchedEscrow;
+    use crate::features::FeatureLevel;
+    use crate::filing::Correction;
+    use crate::ids::{KeyId, RequestId, Role};
+    use crate::records::Fingerprint;
+    use crate::testing::{TestReplica, command, escrow};
 
     /// The state in which the key of a command is offered to `replica`.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {

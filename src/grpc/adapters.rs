@@ -1,23 +1,23 @@
 //! The gRPC services for clients. Each method finds its caller and calls one operation, which checks the role.
 
 use futures_util::TryStreamExt as _;
+use strongroom_protocol::proto;
+use strongroom_protocol::proto::access_service_server::AccessService;
+use strongroom_protocol::proto::audit_service_server::AuditService;
+use strongroom_protocol::proto::backup_service_server::BackupService;
+use strongroom_protocol::proto::cluster_service_server::ClusterService;
+use strongroom_protocol::proto::compliance_service_server::ComplianceService;
+use strongroom_protocol::proto::correction_service_server::CorrectionService;
+use strongroom_protocol::proto::enrolment_service_server::EnrolmentService;
+use strongroom_protocol::proto::escrow_service_server::EscrowService;
+use strongroom_protocol::proto::keyring_service_server::KeyringService;
+use strongroom_protocol::proto::policy_service_server::PolicyService;
+use strongroom_protocol::proto::portal_service_server::PortalService;
+use strongroom_protocol::proto::recovery_service_server::RecoveryService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::audit_reader::reader_of;
 use super::{CallerConnection, StatusStream, connection, streamed};
-use crate::proto;
-use crate::proto::access_service_server::AccessService;
-use crate::proto::audit_service_server::AuditService;
-use crate::proto::backup_service_server::BackupService;
-use crate::proto::cluster_service_server::ClusterService;
-use crate::proto::compliance_service_server::ComplianceService;
-use crate::proto::correction_service_server::CorrectionService;
-use crate::proto::enrolment_service_server::EnrolmentService;
-use crate::proto::escrow_service_server::EscrowService;
-use crate::proto::keyring_service_server::KeyringService;
-use crate::proto::policy_service_server::PolicyService;
-use crate::proto::portal_service_server::PortalService;
-use crate::proto::recovery_service_server::RecoveryService;
 use crate::service::authz::{Caller, no_certificate};
 use crate::service::{RequestStream, Service, ServiceError};
 

@@ -4,12 +4,12 @@
 //! These programs do not state their version. A wrong guess grants no access: the caller gets either an error or
 //! a record that it may read anyway.
 
+use strongroom_domain::audit::readers::Reader;
+use strongroom_protocol::metadata::REQUEST_ID_KEY;
+use strongroom_protocol::proto::ReadAuditRequest;
 use tonic::Request;
 
 use super::CallerConnection;
-use crate::domain::audit::readers::Reader;
-use crate::metadata::REQUEST_ID_KEY;
-use crate::proto::ReadAuditRequest;
 
 /// The program that will check the records of this request.
 pub(super) fn reader_of(request: &Request<ReadAuditRequest>) -> Reader {

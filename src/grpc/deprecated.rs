@@ -1,11 +1,11 @@
 //! The released names of the methods that authorise a gRPC request.
 
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::policy::Operation;
 use tonic::{Request, Status};
 
 use super::connection;
 use super::peer_authz::PeerCaller;
-use crate::domain::ids::NodeId;
-use crate::domain::policy::Operation;
 use crate::service::Service;
 use crate::service::authz::Caller;
 

@@ -19,11 +19,11 @@ use std::net::SocketAddr;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use strongroom_protocol::tls::PeerCertificate;
 use tonic::{Request, Response, Status};
 
 use crate::service::authz::no_certificate;
 use crate::service::{ResponseStream, ServiceError};
-use crate::tls::PeerCertificate;
 
 /// The other end of a connection. Every request on the connection carries it as an extension.
 #[derive(Clone)]

@@ -4,15 +4,12 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
-use tonic::{Request, Response, Status, Streaming};
-use tracing::Instrument;
-
-use crate::domain::ids::NodeId;
-use crate::domain::records::Source;
-use crate::metadata::TraceId;
-use crate::proto::MemberProgress;
-use crate::proto::peer::peer_service_server::PeerService;
-use crate::proto::peer::{
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::Source;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::MemberProgress;
+use strongroom_protocol::proto::peer::peer_service_server::PeerService;
+use strongroom_protocol::proto::peer::{
     AuditCheckpointRequest, AuditCheckpointResponse, CallBackRequest, CallBackResponse, DescribeRequest,
     DescribeResponse, DigestsRequest, DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange,
     ForwardedCommand, HandOverRequest, HandOverResponse, Introduction, KeepJournalRequest,
@@ -20,16 +17,18 @@ use crate::proto::peer::{
     ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
     SnapshotChunk,
 };
+use strongroom_store::format;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::Instrument;
+
+use super::peer_authz::PeerCaller;
+use super::{StatusStream, streamed};
 use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError, error, wire};
-use crate::store::format;
-
-use super::peer_authz::PeerCaller;
-use super::{StatusStream, streamed};
 
 #[tonic::async_trait]
 impl PeerService for Service {
@@ -278,15 +277,15 @@ where
 mod tests {
     use std::time::Duration;
 
+    use strongroom_domain::ids::Role;
+    use strongroom_protocol::tls::ca::{IssueRequest, Selector};
+    use strongroom_protocol::tls::testing::TestCa;
+    use strongroom_protocol::tls::{ExpectedPeer, RevocationFile, Tls};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::ReceiverStream;
 
     use super::*;
-    use crate::domain::ids::Role;
-    use crate::tls::ca::{IssueRequest, Selector};
-    use crate::tls::testing::TestCa;
-    use crate::tls::{ExpectedPeer, RevocationFile, Tls};
 
     #[tokio::test]
     async fn a_command_in_a_group_is_logged_under_its_own_request() {

@@ -2,16 +2,16 @@
 
 use std::sync::Once;
 
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::tls::{PeerCertificate, Tls};
 use tonic::Request;
 
 use super::connection;
-use crate::domain::ids::NodeId;
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::admission::{removed, succession};
 use crate::raft::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
 use crate::service::authz::check_certificate;
 use crate::service::{Service, ServiceError};
-use crate::tls::{PeerCertificate, Tls};
 
 /// A node that calls on the peer port.
 #[derive(Debug, Clone)]

@@ -33,11 +33,13 @@ pub fn detail<'a>(status: &'a Status, key: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::ids::RequestId;
+    use strongroom_protocol::metadata::{
+        APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+    };
     use uuid::Uuid;
 
     use super::*;
-    use crate::domain::ids::RequestId;
-    use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY};
     use crate::service::ErrorKind;
 
     #[test]

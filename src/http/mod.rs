@@ -15,9 +15,9 @@ use axum::http::StatusCode;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use strongroom_util::task::spawn_blocking;
 
 use crate::metrics::{Metric, TextFormat, encode};
-use crate::task::spawn_blocking;
 
 /// A node, as the admin port sees it.
 pub trait Admin: Clone + Send + Sync + 'static {

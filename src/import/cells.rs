@@ -1,10 +1,11 @@
 //! The text of one cell: a placeholder for nothing, or recovery keys with labels, ids and drive letters.
 
+use strongroom_domain::ids::{Invalid, KeyId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
+use strongroom_domain::typed::is_dash;
+
 use super::volumes::drive_letters;
-use crate::domain::ids::{Invalid, KeyId};
-use crate::domain::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
-use crate::domain::typed::is_dash;
-use crate::secret::Secret;
 
 /// What databases print for a missing value. Not even a generic secret is one of these.
 const NULLS: [&str; 7] = ["", "NULL", "null", "(null)", "<null>", "[NULL]", r"\N"];

@@ -6,10 +6,11 @@
 //! For the machine, the user and the time, the next column counts in a row where that one has nothing
 //! usable. Unknown columns are skipped and reported.
 
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::typed::letters;
+
 use super::dropped::DroppedFields;
 use super::notes;
-use crate::domain::ids::Invalid;
-use crate::domain::typed::letters;
 
 /// A field that a column can fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

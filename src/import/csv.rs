@@ -19,11 +19,12 @@ mod tests;
 use std::collections::VecDeque;
 use std::io::Read;
 
+use strongroom_domain::ids::Invalid;
+
 pub(super) use self::records::RecordReader;
 use super::columns::{TableHeader, TableKind};
 use super::table::{FileHabits, RowReader, RowValues};
 use super::{FormatRows, ImportDefaults, ImportError, ImportRow, Reopen};
-use crate::domain::ids::Invalid;
 
 /// Possible separators. The header decides, unless a line before it says which one it is.
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];

@@ -1,9 +1,8 @@
 //! Distinguished names in Active Directory: of a recovery object, `CN=<time>{<key id>},CN=<computer>,…`, and
 //! of the computer above it.
 
+use strongroom_domain::ids::Invalid;
 use uuid::Uuid;
-
-use crate::domain::ids::Invalid;
 
 /// The field of errors about a name.
 const FIELD: &str = "dn";

@@ -3,16 +3,17 @@
 //! A key needs only its secret, and a machine only its id. Any other field that is wrong is left out, with a
 //! remark. The exception is a recovery key in the wrong field: it would be lost, so the record is refused.
 
-use super::{ImportDefaults, ImportRecord, ImportRow, UNKNOWN_VOLUME, volumes};
-use crate::client::{Deposit, ImportedDeposit};
-use crate::domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX, check_text};
-use crate::domain::compliance::words::MachineType;
-use crate::domain::ids::{
+use strongroom_client::{Deposit, ImportedDeposit};
+use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX, check_text};
+use strongroom_domain::compliance::words::MachineType;
+use strongroom_domain::ids::{
     Invalid, KeyId, LOCAL_DOMAIN, MachineId, Timestamp, UserName, is_plain, with_domain_before,
 };
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::secrets::{self, SecretKind, check_is_none};
-use crate::secret::Secret;
+use strongroom_domain::inventory::{Description, ImportedMachine};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{self, SecretKind, check_is_none};
+
+use super::{ImportDefaults, ImportRecord, ImportRow, UNKNOWN_VOLUME, volumes};
 
 /// What is left out of a record, or changed in it. At most one remark for each field.
 #[derive(Clone, Default)]

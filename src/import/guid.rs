@@ -3,10 +3,10 @@
 
 use std::borrow::Cow;
 
+use strongroom_domain::ids::{Invalid, KeyId};
 use uuid::{Uuid, Variant, Version};
 
 use super::table::hexadecimal;
-use crate::domain::ids::{Invalid, KeyId};
 
 /// The order of the bytes in an id of 32 digits without hyphens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -26,6 +26,8 @@ mod value;
 use std::collections::{HashSet, VecDeque};
 use std::io::Read;
 
+use strongroom_domain::ids::Invalid;
+
 use self::machines::{MachineIndex, ReferredMachine};
 pub(crate) use self::objects::ObjectReader;
 use self::record::JsonRecord;
@@ -34,7 +36,6 @@ use super::dropped::DroppedFields;
 use super::lines::LINE_MAX_BYTES;
 use super::table::{FIELD, FileHabits, RowReader};
 use super::{FormatRows, ImportDefaults, ImportError, ImportRecord, ImportRow, Reopen};
-use crate::domain::ids::Invalid;
 
 /// Most secrets of Crypt-Server whose approved requests are remembered.
 const APPROVED_MAX: usize = 1_000_000;

@@ -34,6 +34,11 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use strongroom_domain::ids::{Invalid, KeyId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::times::DateOrder;
+use strongroom_domain::typed::letters;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -43,11 +48,6 @@ use super::fields::{KeyFields, MachineFields, Remarks};
 use super::lines::{LINE_MAX_BYTES, LineReader};
 use super::table::base64;
 use super::{FormatRows, ImportDefaults, ImportError, ImportRecord, ImportRow, SourceNotes};
-use crate::domain::ids::{Invalid, KeyId};
-use crate::domain::secrets::SecretKind;
-use crate::domain::times::DateOrder;
-use crate::domain::typed::letters;
-use crate::secret::Secret;
 
 /// The class of recovery objects, in lower case like the other classes.
 const RECOVERY_INFORMATION: &[u8] = b"msfve-recoveryinformation";

@@ -2,10 +2,10 @@
 
 use std::io::{self, Read};
 
+use strongroom_domain::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::ImportError;
-use crate::text::Utf8;
 
 /// Longest line that is read whole: the largest key package in base64, and room for the other values. The
 /// rest of a longer line is skipped.

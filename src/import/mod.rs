@@ -37,12 +37,6 @@ mod volumes;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use self::retired::RetiredMachines;
-use crate::client::{ImportedDeposit, Label};
-use crate::domain::ids::{Invalid, VolumeId};
-use crate::domain::inventory::ImportedMachine;
-use crate::domain::secrets::SecretKind;
-
 pub use columns::ColumnMapping;
 pub use csv::CsvRows;
 pub use json::JsonRows;
@@ -50,9 +44,15 @@ pub(crate) use json::ObjectReader;
 pub use ldif::LdifRows;
 pub use lines::LINE_MAX_BYTES;
 pub use people::PeopleRows;
+use strongroom_client::{ImportedDeposit, Label};
+use strongroom_domain::ids::{Invalid, VolumeId};
+use strongroom_domain::inventory::ImportedMachine;
+use strongroom_domain::secrets::SecretKind;
+
+use self::retired::RetiredMachines;
 
 /// The volume of a key if the file does not name one.
-pub const UNKNOWN_VOLUME: &str = crate::domain::ids::VolumeId::UNKNOWN;
+pub const UNKNOWN_VOLUME: &str = strongroom_domain::ids::VolumeId::UNKNOWN;
 
 /// What to assume where the file is silent.
 #[derive(Debug, Clone, Default)]

@@ -1,8 +1,9 @@
 //! The fields in which other systems say that a key was seen or is wrong, or that a machine has left.
 
+use strongroom_domain::times::DateOrder;
+use strongroom_domain::typed::letters;
+
 use super::SourceNotes;
-use crate::domain::times::DateOrder;
-use crate::domain::typed::letters;
 
 /// Our own names of such columns.
 pub(super) const OWN_NAMES: [&str; 3] = ["disclosed", "invalid", "retired"];

@@ -3,12 +3,13 @@
 
 use std::io::Read;
 
+use strongroom_domain::ids::{Invalid, UserName};
+use strongroom_domain::people::STATED_NAMES_MAX;
+use strongroom_domain::typed::letters;
+
 use super::ImportError;
 use super::csv::{RecordReader, find_header, names};
 use super::table::{FIELD, RowValues, text};
-use crate::domain::ids::{Invalid, UserName};
-use crate::domain::people::STATED_NAMES_MAX;
-use crate::domain::typed::letters;
 
 /// The columns with names, without case and punctuation. The first name of a row says who is meant.
 #[rustfmt::skip]

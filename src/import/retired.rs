@@ -4,9 +4,10 @@
 
 use std::collections::HashMap;
 
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::typed::lower;
+
 use super::{ImportFormat, ImportRecord, ImportRow};
-use crate::domain::ids::MachineId;
-use crate::domain::typed::lower;
 
 /// Most machines that are remembered.
 const MACHINES_MAX: usize = 1_000_000;

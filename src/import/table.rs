@@ -3,6 +3,12 @@
 
 mod keys;
 
+use strongroom_client::Label;
+use strongroom_domain::ids::{Invalid, KeyId, with_domain_before};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{check_is_none, is_type_name};
+use strongroom_domain::times::DateOrder;
+use strongroom_domain::typed::lower;
 use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};
@@ -13,12 +19,6 @@ use super::fields::{MachineFields, Remarks, shown_text};
 use super::guid::ByteOrder;
 use super::lines::LINE_MAX_BYTES;
 use super::{ImportDefaults, ImportRecord, ImportRow, SourceNotes};
-use crate::client::Label;
-use crate::domain::ids::{Invalid, KeyId, with_domain_before};
-use crate::domain::secrets::{check_is_none, is_type_name};
-use crate::domain::times::DateOrder;
-use crate::domain::typed::lower;
-use crate::secret::Secret;
 
 /// Parts of the names of columns that may hold keys.
 const KEY_WORDS: [&str; 5] = ["key", "protector", "recovery", "password", "bitlocker"];

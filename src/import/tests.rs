@@ -2,10 +2,11 @@
 
 use std::io;
 
+use strongroom_client::Deposit;
+use strongroom_domain::inventory::Description;
+use strongroom_domain::secrets::bitlocker;
+
 use super::*;
-use crate::client::Deposit;
-use crate::domain::inventory::Description;
-use crate::domain::secrets::bitlocker;
 
 /// The `n`th recovery password.
 pub(super) fn password(n: u16) -> String {

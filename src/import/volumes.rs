@@ -1,11 +1,11 @@
 //! Volumes as exports name them. A row number or a type of drive is not the name that the device has for its
 //! volume. It becomes a name [of a directory](VolumeId::is_of_directory), which the device's name replaces.
 
+use strongroom_domain::ids::{Invalid, VolumeId};
+use strongroom_domain::typed::letters;
 use uuid::Uuid;
 
 use super::guid;
-use crate::domain::ids::{Invalid, VolumeId};
-use crate::domain::typed::letters;
 
 /// The names that Microsoft Graph has for types of drives, in the order of its numbers for them.
 pub(super) const DRIVE_TYPES: [&str; 3] = ["operatingSystemVolume", "fixedDataVolume", "removableDataVolume"];

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{ClusterName, Invalid, NodeId, Role};
+use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
 
 use super::LocalClusterError;
-use crate::domain::ids::{ClusterName, Invalid, NodeId, Role};
-use crate::tls::ca::{Authority, FileNames, IssueRequest};
 
 /// The machine of the profile `agent-PC-0001`.
 pub const AGENT_MACHINE: &str = "PC-0001";
@@ -274,7 +274,8 @@ impl Layout {
         let text = |path: PathBuf| toml::Value::String(path.display().to_string()).to_string();
         let NodePlan { id, dir, .. } = node;
         let (api, peer, admin) = (node.api_address(), node.peer_address(), node.admin_address());
-        let (data, crl) = (text(node.data_path()), text(self.authority().join(crate::tls::ca::CRL_FILE)));
+        let (data, crl) =
+            (text(node.data_path()), text(self.authority().join(strongroom_protocol::tls::ca::CRL_FILE)));
         let (ca, cert, key) = (dir.join("ca.crt"), dir.join("node.crt"), dir.join("node.key"));
         let (ca, cert, key) = (text(ca), text(cert), text(key));
         let (cluster, web) = (&self.cluster, node.web_address().unwrap_or_default());
@@ -410,9 +411,10 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), LocalClusterErr
 
 #[cfg(test)]
 mod tests {
+    use strongroom_config::{Config, TlsFiles};
+    use strongroom_protocol::tls::{Tls, TlsPaths};
+
     use super::*;
-    use crate::config::{Config, TlsFiles};
-    use crate::tls::{Tls, TlsPaths};
 
     fn plan(nodes: u64, base_port: Option<u16>) -> ClusterPlan {
         let name = "test".parse().unwrap();

@@ -8,27 +8,21 @@
 mod layout;
 mod process;
 
-use strongroom_client as client;
-use strongroom_config as config;
-use strongroom_domain as domain;
-use strongroom_protocol::{proto, tls};
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
+use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
+use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::tls::{Tls, TlsError, TlsPaths};
 use tokio::time::{Instant, sleep};
 
-pub use self::layout::{AGENT_MACHINE, ClusterPlan, Layout, NODES_MAX, NodePlan, Ports};
-
 use self::layout::Claim;
+pub use self::layout::{AGENT_MACHINE, ClusterPlan, Layout, NODES_MAX, NodePlan, Ports};
 use self::process::NodeProcess;
-use crate::client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
-use crate::domain::ids::{Invalid, NodeId};
-use crate::proto::StatusResponse;
-use crate::tls::{Tls, TlsError, TlsPaths};
 
 /// Longest time until a started node answers.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -166,7 +160,8 @@ impl LocalCluster {
         let members =
             self.wait_for("a leader", SETTLE_TIMEOUT, &[1], |status| status.leader.is_some()).await?;
         for node in self.layout.members() {
-            let is_voter = |member: &crate::proto::NodeStatus| member.id == node.id && member.voter;
+            let is_voter =
+                |member: &strongroom_protocol::proto::NodeStatus| member.id == node.id && member.voter;
             if !members.nodes.iter().any(is_voter) {
                 add(&operator, &node.peer_address()).await?;
             }
@@ -248,7 +243,7 @@ impl LocalCluster {
 
     /// A client with the credentials of `profile`, for the given nodes in this order.
     pub fn client(&self, profile: &str, nodes: &[NodeId]) -> Result<Client, LocalClusterError> {
-        self.client_within(profile, nodes, crate::client::CALL_TIMEOUT)
+        self.client_within(profile, nodes, strongroom_client::CALL_TIMEOUT)
     }
 
     /// As [`LocalCluster::client`] with another bound on each call.
@@ -387,8 +382,9 @@ fn have_diverged(status: &StatusResponse, nodes: &[NodeId]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_protocol::proto::NodeStatus;
+
     use super::*;
-    use crate::proto::NodeStatus;
 
     #[test]
     fn a_node_that_lags_or_is_away_has_not_diverged() {

@@ -6,6 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use strongroom_config::ENVIRONMENT_PREFIX;
+use strongroom_domain::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
@@ -13,8 +15,6 @@ use tokio::time::timeout;
 
 use super::layout::{Layout, NodePlan, file_error};
 use super::{LocalClusterError, START_TIMEOUT};
-use crate::config::ENVIRONMENT_PREFIX;
-use crate::domain::ids::NodeId;
 
 /// Hidden flag of `server`: the id of the parent process, which the node must not outlive.
 const WITH_PARENT_FLAG: &str = "--with-parent";

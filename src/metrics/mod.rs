@@ -11,12 +11,11 @@
 mod labels;
 mod requests;
 
+pub use labels::{EscrowOutcome, PortName, ProposalOutcome, RefusalReason, RevealOutcome};
+pub use requests::{CODES, MethodMetrics, RequestMetrics};
 pub use strongroom_store::metrics::{LogMetrics, SnapshotAction, StateStoreMetrics};
 pub(crate) use strongroom_util::metric_list;
 pub use strongroom_util::metrics::*;
-
-pub use labels::{EscrowOutcome, PortName, ProposalOutcome, RefusalReason, RevealOutcome};
-pub use requests::{CODES, MethodMetrics, RequestMetrics};
 
 /// All counters and timers of a node. Clones share them.
 #[derive(Debug, Clone, Default)]

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use strongroom_protocol::proto::METHODS;
+
 use super::{Histogram, Metric, MetricValues, Sample, metric_list};
-use crate::proto::METHODS;
 
 /// The names of the gRPC codes, by number.
 pub const CODES: [&str; 17] = [

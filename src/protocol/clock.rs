@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::domain::ids::Timestamp;
+use strongroom_domain::ids::Timestamp;
 
 /// The current time of this machine, for timestamps in commands.
 pub fn now() -> Timestamp {

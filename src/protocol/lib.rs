@@ -5,6 +5,3 @@ pub mod metadata;
 pub mod proto;
 pub mod signed;
 pub mod tls;
-
-use strongroom_domain::{self as domain, secret};
-use strongroom_util::{error, mutex, private_file, task};

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
-use crate::domain::command::Refusal;
-use crate::domain::ids::{Invalid, NodeId};
-use crate::domain::lookup::LookupError;
-use crate::domain::state::StateError;
-use crate::seal::SealError;
-use crate::store::StoreError;
-use crate::store::format::FormatError;
-use crate::store::journal::JournalError;
-use crate::store::quarantine::Quarantine;
+use strongroom_domain::command::Refusal;
+use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_domain::lookup::LookupError;
+use strongroom_domain::state::StateError;
+use strongroom_store::StoreError;
+use strongroom_store::format::FormatError;
+use strongroom_store::journal::JournalError;
+use strongroom_store::quarantine::Quarantine;
 
 use super::admission::clock_skew::Skew;
 use super::membership::Refused;
 use super::network::PeerError;
 use super::stop_reason::StopReason;
+use crate::seal::SealError;
 
 /// A failure of the replicated service.
 #[derive(Debug, thiserror::Error)]

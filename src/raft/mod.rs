@@ -30,12 +30,6 @@ pub mod types;
 
 use std::time::Duration;
 
-use tokio::time::{Interval, MissedTickBehavior, interval};
-
-use crate::domain::command::Reply;
-
-pub use crate::clock::now;
-pub use crate::store::quarantine::Quarantine;
 pub use consensus::{Committed, Consensus, NodeOptions, forwarding, leader};
 pub use error::NodeError;
 pub use maintenance::digest_vote::Agreement;
@@ -45,6 +39,10 @@ pub use maintenance::reseal::RotationOrder;
 pub use node::Node;
 pub use observe::{Freshness, PeerView, Vitals};
 pub use stop_reason::StopReason;
+use strongroom_domain::command::Reply;
+pub use strongroom_protocol::clock::now;
+pub use strongroom_store::quarantine::Quarantine;
+use tokio::time::{Interval, MissedTickBehavior, interval};
 
 /// Runs a long read of the store on a blocking thread. For a few rows, use [`Consensus::read_briefly`].
 pub(crate) async fn on_own_thread<T: Send + 'static>(

@@ -3,14 +3,15 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use strongroom_protocol::tls::Tls;
+use strongroom_store::directory::DataDir;
+
 use super::consensus::{Consensus, NodeOptions, check_start};
 use super::error::NodeError;
 use super::maintenance::{Maintenance, MaintenanceFiles};
 use super::membership::Membership;
 use super::storage::Storage;
 use crate::seal::NodeKey;
-use crate::store::directory::DataDir;
-use crate::tls::Tls;
 
 /// A member of the cluster. Clones share it. It dereferences to [`Consensus`].
 #[derive(Clone)]

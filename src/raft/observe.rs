@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
+use strongroom_domain::ids::NodeId;
+use strongroom_store::digest::Digest;
 
 use super::node::Node;
 use super::storage::HeldLog;
-use crate::domain::ids::NodeId;
-use crate::store::digest::Digest;
 
 /// The Raft state of this node.
 #[derive(Debug, Clone)]

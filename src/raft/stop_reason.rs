@@ -1,7 +1,8 @@
 //! Why a node refuses to start, or cannot go on.
 
+use strongroom_domain::features::FeatureLevel;
+
 use super::storage::HeldLog;
-use crate::domain::features::FeatureLevel;
 
 /// Why a node refuses to start, or cannot go on.
 #[derive(Debug, thiserror::Error)]

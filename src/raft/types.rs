@@ -5,11 +5,10 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::ids::NodeId;
+use strongroom_store::format::{self, Payload};
 use uuid::Uuid;
-
-use crate::domain::command::{Command, Reply};
-use crate::domain::ids::NodeId;
-use crate::store::format::{self, Payload};
 
 /// The [`Command`]s of a log entry. Each one is encoded once, by the node that received it, and decoded when
 /// it is applied (see `store::format`).
@@ -88,7 +87,7 @@ pub type Vote = openraft::alias::VoteOf<TypeConfig>;
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
 /// A snapshot file and its metadata.
-pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::store::snapshot::SnapshotFile>;
+pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, strongroom_store::snapshot::SnapshotFile>;
 
 /// openraft's handle for this group.
 pub type Raft = openraft::Raft<TypeConfig, super::storage::state_machine::StateMachine>;

@@ -11,13 +11,12 @@ use aws_lc_rs::rsa::{Pkcs1PrivateDecryptingKey, PrivateDecryptingKey};
 use cbc::cipher::{Block, BlockCipher, BlockDecryptMut, KeyInit, KeyIvInit as _};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use strongroom_domain::ids::{Invalid, KeyId, RequestId};
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::tls::{TlsError, read_private};
 use x509_parser::asn1_rs::{Any, FromBer as _, oid};
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate};
 use zeroize::Zeroizing;
-
-use crate::domain::ids::{Invalid, KeyId, RequestId};
-use crate::secret::Secret;
-use crate::tls::{TlsError, read_private};
 
 /// Longest envelope, in bytes. One for a key of 2,048 bits has about 450.
 const ENVELOPE_MAX_BYTES: usize = 4_096;

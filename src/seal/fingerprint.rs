@@ -14,12 +14,12 @@
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
+use strongroom_domain::ids::{ClusterId, KeyId, NodeId, RequestId};
+use strongroom_domain::records::Fingerprint;
+use strongroom_domain::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::keyring::Keyring;
-use crate::domain::ids::{ClusterId, KeyId, NodeId, RequestId};
-use crate::domain::records::Fingerprint;
-use crate::secret::Secret;
 
 const FINGERPRINT_LABEL: &[u8] = b"strongroom/fingerprint/v1\0";
 const CUSTODY_LABEL: &[u8] = b"strongroom/custody/v1\0";
@@ -39,7 +39,7 @@ impl Keyring {
         self.keyed_hash(&[MARK_LABEL, self.realm.as_bytes()])
     }
 
-    /// The private key of the [CA of enrolled devices](crate::tls::ca::DeviceAuthority).
+    /// The private key of the [CA of enrolled devices](strongroom_protocol::tls::ca::DeviceAuthority).
     pub fn device_authority_seed(&self) -> Zeroizing<[u8; 32]> {
         self.keyed_hash(&[DEVICES_LABEL, self.realm.as_bytes()]).into()
     }
@@ -73,7 +73,7 @@ impl Keyring {
     }
 
     /// Proves that `node` of `cluster` has opened a keyring with this [mark](Keyring::mark), and knows the
-    /// [token](crate::domain::lineage::Lineage::tokens). The receiver takes `node` from the certificate, so that no other
+    /// [token](strongroom_domain::lineage::Lineage::tokens). The receiver takes `node` from the certificate, so that no other
     /// node can use the proof.
     pub fn prove_kinship(&self, node: NodeId, cluster: ClusterId, token: Option<RequestId>) -> [u8; 32] {
         let token = token.map(|token| token.0).unwrap_or_default();

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process_group};
+use strongroom_domain::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::error::SealError;
 use super::node_key::{IDENTITY_FILE_MAX_BYTES, NodeKey};
-use crate::secret::Secret;
 
 /// Longest that the program may run.
 const RUN_TIMEOUT: Duration = Duration::from_secs(30);

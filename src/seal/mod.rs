@@ -1,8 +1,8 @@
 //! Sealing: a stolen disk, log or backup does not give away a key.
 //!
-//! A plaintext enters this module as a [`Secret`](crate::secret::Secret), at the node that received it. It
-//! leaves as a [`Sealed`](crate::domain::records::Sealed) record, a
-//! [`Fingerprint`](crate::domain::records::Fingerprint) or a custody proof. Only those are forwarded,
+//! A plaintext enters this module as a [`Secret`](strongroom_domain::secret::Secret), at the node that received it. It
+//! leaves as a [`Sealed`](strongroom_domain::records::Sealed) record, a
+//! [`Fingerprint`](strongroom_domain::records::Fingerprint) or a custody proof. Only those are forwarded,
 //! replicated and stored.
 //!
 //! There are three layers of keys:
@@ -39,11 +39,10 @@ pub use offline_identity::{OfflineIdentity, Opener};
 pub use recipient::{is_recipient, missing_plugins, offline_recipient, plugin_of};
 pub use resealed::{Resealed, context_of};
 pub use sealed::{Part, SealContext};
-pub use token::Token;
-
-pub use crate::signed::{
+pub use strongroom_protocol::signed::{
     Manifest, Signed, Statement, StatementError, checkpoint, group, parse_fingerprint, receipt,
 };
+pub use token::Token;
 
 #[cfg(test)]
 mod tests;

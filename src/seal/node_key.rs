@@ -7,11 +7,11 @@ use std::path::Path;
 
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
+use strongroom_domain::secret::Secret;
+use strongroom_util::private_file::{self, PermissionRule};
 use zeroize::Zeroizing;
 
 use super::error::SealError;
-use crate::private_file::{self, PermissionRule};
-use crate::secret::Secret;
 
 /// Largest identity file that is read, in bytes: one key and some comments.
 pub(super) const IDENTITY_FILE_MAX_BYTES: u64 = 4 * 1_024;

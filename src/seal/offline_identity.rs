@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use age::plugin::IdentityPluginV1;
+use strongroom_domain::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::error::SealError;
 use super::node_key::NodeKey;
 use super::plugin;
-use crate::secret::Secret;
 
 /// A private identity that may open a keyring.
 pub trait Opener {

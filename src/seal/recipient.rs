@@ -7,11 +7,11 @@ use age_core::format::{FileKey, Stanza};
 use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
 use aws_lc_rs::rand::SystemRandom;
 use data_encoding::{Encoding, Specification};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::recipients::OFFLINE_RECIPIENT_MAX_BYTES;
 
 use super::error::SealError;
 use super::plugin;
-use crate::domain::ids::Invalid;
-use crate::domain::recipients::OFFLINE_RECIPIENT_MAX_BYTES;
 
 /// The prefix of every recipient.
 const PREFIX: &str = "age1";

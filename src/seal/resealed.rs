@@ -1,12 +1,13 @@
 //! Escrowed keys: checking that one opens, and sealing it under the current data key.
 
+use strongroom_domain::filing::KeyPlace;
+use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_domain::records::{KeyRecord, Sealed};
+use strongroom_domain::secret::Secret;
+
 use super::error::SealError;
 use super::keyring::Keyring;
 use super::sealed::{Part, SealContext};
-use crate::domain::filing::KeyPlace;
-use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::records::{KeyRecord, Sealed};
-use crate::secret::Secret;
 
 /// An escrowed key, sealed again.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -25,15 +25,15 @@
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use aws_lc_rs::rand;
+use strongroom_domain::ids::{KeyId, MachineId, VolumeId};
+use strongroom_domain::records::Sealed;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
 use super::error::SealError;
 use super::keyring::{KEY_BYTES, Key, Keyring};
-use crate::domain::ids::{KeyId, MachineId, VolumeId};
-use crate::domain::records::Sealed;
-use crate::domain::secrets::SecretKind;
-use crate::secret::Secret;
 
 const BINDING_LABEL: &[u8] = b"strongroom/sealed/v1";
 const RECORD_KEY_LABEL: &[u8] = b"strongroom/record-key/v1";

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::Timestamp;
-use crate::domain::lookup;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::lookup;
+use strongroom_protocol::tls::CertificateKind;
+use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
+
 use crate::http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
 use crate::service::{Service, now, wire};
-use crate::store::journal::{JournalStats, OWN_ENTRIES_MAX};
-use crate::tls::CertificateKind;
 
 /// The values of the label `role`.
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "stopped"];
@@ -51,7 +52,7 @@ impl Admin for AdminView {
         match node.cluster() {
             Ok(Some(_)) => {}
             Ok(None) => reasons.push("belongs to no cluster yet".to_owned()),
-            Err(error) => reasons.push(crate::error::chain(&error)),
+            Err(error) => reasons.push(strongroom_util::error::chain(&error)),
         }
         if let Err(error) = node.running() {
             reasons.push(error.to_string());

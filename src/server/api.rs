@@ -1,25 +1,25 @@
 //! The services on the API port and the peer port.
 
+use strongroom_protocol::proto::DESCRIPTORS;
+use strongroom_protocol::proto::access_service_server::AccessServiceServer;
+use strongroom_protocol::proto::audit_service_server::AuditServiceServer;
+use strongroom_protocol::proto::backup_service_server::BackupServiceServer;
+use strongroom_protocol::proto::cluster_service_server::ClusterServiceServer;
+use strongroom_protocol::proto::compliance_service_server::ComplianceServiceServer;
+use strongroom_protocol::proto::correction_service_server::CorrectionServiceServer;
+use strongroom_protocol::proto::enrolment_service_server::EnrolmentServiceServer;
+use strongroom_protocol::proto::escrow_service_server::EscrowServiceServer;
+use strongroom_protocol::proto::keyring_service_server::KeyringServiceServer;
+use strongroom_protocol::proto::peer::peer_service_server::PeerServiceServer;
+use strongroom_protocol::proto::policy_service_server::PolicyServiceServer;
+use strongroom_protocol::proto::portal_service_server::PortalServiceServer;
+use strongroom_protocol::proto::recovery_service_server::RecoveryServiceServer;
 use tonic::server::NamedService;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::grpc::GrpcServices;
 use super::observe::CallerKind;
-use crate::proto::DESCRIPTORS;
-use crate::proto::access_service_server::AccessServiceServer;
-use crate::proto::audit_service_server::AuditServiceServer;
-use crate::proto::backup_service_server::BackupServiceServer;
-use crate::proto::cluster_service_server::ClusterServiceServer;
-use crate::proto::compliance_service_server::ComplianceServiceServer;
-use crate::proto::correction_service_server::CorrectionServiceServer;
-use crate::proto::enrolment_service_server::EnrolmentServiceServer;
-use crate::proto::escrow_service_server::EscrowServiceServer;
-use crate::proto::keyring_service_server::KeyringServiceServer;
-use crate::proto::peer::peer_service_server::PeerServiceServer;
-use crate::proto::policy_service_server::PolicyServiceServer;
-use crate::proto::portal_service_server::PortalServiceServer;
-use crate::proto::recovery_service_server::RecoveryServiceServer;
 use crate::raft::network::peers::PEER_MESSAGE_MAX_BYTES;
 use crate::service::{API_MESSAGE_MAX_BYTES, Service};
 

@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use strongroom_domain::ids::Role;
 use tonic::Status;
 use tonic::server::NamedService;
 use tower::Service;
@@ -15,7 +16,6 @@ use tower::Service;
 use super::observe::{CallerKind, Observer};
 use super::port::RequestHandler;
 use super::slots::{NoSlot, PoolSlot, SlotPool};
-use crate::domain::ids::Role;
 use crate::grpc::CallerConnection;
 use crate::metrics::RequestMetrics;
 

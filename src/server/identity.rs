@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use strongroom_config::{Config, IdentityFile};
+
 use super::ServerError;
-use crate::config::{Config, IdentityFile};
 use crate::seal::{NodeKey, SealError};
 
 /// The types of file systems that live in memory, from statfs(2): tmpfs and ramfs. systemd and Kubernetes

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use strongroom_client::Client;
+use strongroom_config::Config;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::Source;
+use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::client::Client;
-use crate::config::Config;
-use crate::domain::ids::NodeId;
-use crate::domain::records::Source;
-use crate::local_cluster::{ClusterPlan, LocalCluster};
 use crate::raft::membership::{Change, ChangeContext, ChangeKind, PROGRESS_MAX};
 use crate::raft::{Node, NodeError};
 use crate::server::{Server, ServerError, StopSignals, initialize};

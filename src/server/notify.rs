@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use sd_notify::NotifyState;
+use strongroom_domain::ids::NodeId;
+use strongroom_util::task::{spawn, spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::domain::ids::NodeId;
 use crate::raft::Node;
-use crate::task::{spawn, spawn_blocking};
 
 /// How often a starting node is checked for progress.
 const START_POLL: Duration = Duration::from_secs(2);

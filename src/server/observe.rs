@@ -15,11 +15,11 @@ use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
+use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use tonic::body::Body as GrpcBody;
 use tonic::{Code, Status};
 use tracing::{Instrument, Span};
 
-use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::metrics::{CODES, MethodMetrics, RequestMetrics};
 
 /// The kind of caller that a port serves.

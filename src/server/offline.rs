@@ -1,5 +1,5 @@
 //! The keys on the disk of one node, opened without a running node: with the organisation's offline identity, or any
-//! other identity that the keyring is sealed to. The disk may be damaged, and [is not changed](crate::store::remains).
+//! other identity that the keyring is sealed to. The disk may be damaged, and [is not changed](strongroom_store::remains).
 //!
 //! This is the last resort when no node is left. There is no authorisation and no audit; keeping the offline
 //! identity locked away takes their place.
@@ -9,20 +9,21 @@ mod loose_keys;
 
 use std::path::Path;
 
+use strongroom_domain::apply::salvaged;
+pub use strongroom_domain::deposit::{LostKey, OpenedKey};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
+use strongroom_domain::names::find_by_name;
+use strongroom_domain::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord, LogPosition};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_store::StoreError;
+use strongroom_store::remains::Remains;
+
 use self::keyrings::Keyrings;
 use self::loose_keys::LooseKeys;
 use super::ServerError;
-use crate::domain::apply::salvaged;
-pub use crate::domain::deposit::{LostKey, OpenedKey};
-use crate::domain::features::FeatureLevel;
-use crate::domain::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
-use crate::domain::names::find_by_name;
-use crate::domain::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord, LogPosition};
-use crate::domain::state::{Rows, StateError};
 use crate::raft::{NodeError, StopReason};
 use crate::seal::{Keyring, OfflineIdentity, Part, SealError, context_of};
-use crate::store::StoreError;
-use crate::store::remains::Remains;
 
 /// Keys in one page.
 const PAGE: usize = 256;

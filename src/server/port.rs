@@ -19,6 +19,8 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use strongroom_domain::ids::{Identity, Role};
+use strongroom_protocol::tls::{ForeignDevice, PeerCertificate, Tls, WebTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -27,10 +29,8 @@ use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
 
 use super::slots::{NoSlot, PoolSlot, SlotPool};
-use crate::domain::ids::{Identity, Role};
 use crate::grpc::CallerConnection;
 use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
-use crate::tls::{ForeignDevice, PeerCertificate, Tls, WebTls};
 use crate::web::{LongAnswer, WebConnection};
 
 /// Concurrent handshakes on one port; more connections wait to be accepted. Enough for hundreds of new ones a
@@ -246,7 +246,7 @@ impl PortState {
         let (stream, certificate, device) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                let error = crate::error::chain(&error);
+                let error = strongroom_util::error::chain(&error);
                 if error.contains(LEFT_AT_ONCE) {
                     // A client that measures the round trip, or a port check.
                     tracing::debug!(%address, error, "a connection was not used");
@@ -346,7 +346,7 @@ impl PortState {
         };
         drop(slot);
         if let Err(error) = served {
-            tracing::debug!(%address, error = crate::error::chain(&*error), "a connection ended");
+            tracing::debug!(%address, error = strongroom_util::error::chain(&*error), "a connection ended");
         }
     }
 }

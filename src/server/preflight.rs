@@ -9,16 +9,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
+use strongroom_config::Config;
+use strongroom_domain::ids::{Invalid, Role};
+use strongroom_protocol::clock::unix_now;
+use strongroom_protocol::tls::{CertificateKind, CredentialFile, Tls, certificates_in};
+use strongroom_store::directory::{DataDir, Inspection, Owner};
+use strongroom_store::is_of_the_disk;
+use strongroom_util::error::chain;
 
 use super::tls_paths;
-use crate::clock::unix_now;
-use crate::config::Config;
-use crate::domain::ids::{Invalid, Role};
-use crate::error::chain;
 use crate::seal::{NodeKey, SealError};
-use crate::store::directory::{DataDir, Inspection, Owner};
-use crate::store::is_of_the_disk;
-use crate::tls::{CertificateKind, CredentialFile, Tls, certificates_in};
 use crate::web::WebSetup;
 
 /// The kernel's code for a listening socket (`TCP_LISTEN`, include/net/tcp_states.h).

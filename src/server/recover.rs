@@ -17,21 +17,21 @@ mod damaged;
 
 use std::collections::BTreeMap;
 
+use strongroom_config::Config;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_store::StoreError;
+use strongroom_store::directory::{DataDir, holds_data};
+use strongroom_store::recovery::RecoveryNote;
 use uuid::Uuid;
 
 pub use self::damaged::lacks_identity;
 use super::{Claimed, ServerError, claim};
-use crate::config::Config;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, NodeId};
 use crate::raft::consensus::LEADER_LOST_ELECTIONS;
 use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
 use crate::raft::storage::Storage;
 use crate::raft::{Node, NodeError, StopReason};
-use crate::store::StoreError;
-use crate::store::directory::{DataDir, holds_data};
-use crate::store::recovery::RecoveryNote;
 
 /// The operator's order.
 #[derive(Debug, Clone, Default)]

@@ -1,29 +1,29 @@
 //! `backup restore`: begins a new cluster from a backup, in the empty data directory of its first node.
 //!
 //! It opens no port. A crash leaves a directory in which no node starts, and the command can be repeated: see
-//! [`staging`](crate::store::staging).
+//! [`staging`](strongroom_store::staging).
 
 use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use serde::Serialize;
+use strongroom_config::Config;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
+use strongroom_domain::lineage::{Lineage, Origin};
+use strongroom_domain::lookup;
+use strongroom_domain::records::{MachineRecord, NodeRecord};
+use strongroom_domain::state::{Rows as _, StateError};
+use strongroom_protocol::proto::peer::DescribeResponse;
+use strongroom_store::staging::Staging;
+use strongroom_util::error::chain;
 
 use super::{ServerError, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
-use crate::config::Config;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, MachineId, NodeId};
-use crate::domain::lineage::{Lineage, Origin};
-use crate::domain::lookup;
-use crate::domain::records::{MachineRecord, NodeRecord};
-use crate::domain::state::{Rows as _, StateError};
-use crate::error::chain;
-use crate::proto::peer::DescribeResponse;
 use crate::raft::network::peers::{Peers, describe};
 use crate::raft::recovery::ASK_TIMEOUT;
 use crate::seal::Keyring;
-use crate::store::staging::Staging;
 
 /// Machines that are read at once.
 const PAGE_MACHINES: usize = 1_024;
@@ -105,7 +105,7 @@ pub(crate) async fn plan_as(
 }
 
 /// Restores a backup, whose `keyring` is open and whose [`plan`] has no objections. Returns the id of the new
-/// cluster, which replaces the old one: see [`lineage`](crate::domain::lineage).
+/// cluster, which replaces the old one: see [`lineage`](strongroom_domain::lineage).
 ///
 /// # Errors
 /// [`ServerError::Store`], [`ServerError::Backup`] if the disk fails; [`ServerError::Seal`] if the node's identity

@@ -3,10 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use strongroom_domain::ids::Identity;
+use strongroom_util::mutex::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::domain::ids::Identity;
-use crate::mutex::lock;
 
 /// A fixed number of slots. Clones share them.
 #[derive(Clone)]

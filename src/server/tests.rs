@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::client::ATTEMPT_MIN;
-use crate::config::{Config, QUORUM_TIMEOUT_MS};
+use strongroom_client::ATTEMPT_MIN;
+use strongroom_config::{Config, QUORUM_TIMEOUT_MS};
+
 use crate::raft::leader::{PROPOSE_TIMEOUT, READ_TIMEOUT};
 
 const MINIMAL: &str = r#"

@@ -2,26 +2,27 @@
 
 pub(super) mod facts;
 
-use super::authz::Caller;
-use super::corrections::CORRECTIONS;
-use super::error::unexpected;
-use super::{Service, ServiceError, machines, now, wire};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::changes::{AccessAction, MachineChange};
-use crate::domain::apply::PEOPLE_PER_ENTRY_MAX;
-use crate::domain::command::{Action, Command, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::filing::{Correction, Filing};
-use crate::domain::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
-use crate::domain::lookup;
-use crate::domain::names::find_by_name;
-use crate::domain::people::Person;
-use crate::domain::policy::Operation;
-use crate::proto::{
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
+use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::filing::{Correction, Filing};
+use strongroom_domain::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
+use strongroom_domain::lookup;
+use strongroom_domain::names::find_by_name;
+use strongroom_domain::people::Person;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,
 };
+
+use super::authz::Caller;
+use super::corrections::CORRECTIONS;
+use super::error::unexpected;
+use super::{Service, ServiceError, machines, now, wire};
 use crate::raft::NodeError;
 
 /// Fewest characters by which a device is named.

@@ -10,29 +10,28 @@ mod released;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::timeout;
-
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::line::render;
-use crate::domain::audit::query::{Filter, Window};
-use crate::domain::audit::readers::Reader;
-use crate::domain::ids::{Invalid, NodeId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::AuditRecord;
-use crate::proto::audit_part::Part;
-use crate::proto::peer::AuditCheckpointRequest;
-use crate::proto::{
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::line::render;
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::audit::readers::Reader;
+use strongroom_domain::ids::{Invalid, NodeId, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::records::AuditRecord;
+use strongroom_protocol::proto::audit_part::Part;
+use strongroom_protocol::proto::peer::AuditCheckpointRequest;
+use strongroom_protocol::proto::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,
     ReadAuditRequest,
 };
-use crate::raft::NodeError;
-use crate::signed::checkpoint::Checkpoint;
-use crate::store::view::View;
+use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_store::view::View;
+use tokio::time::timeout;
 
 use super::authz::Caller;
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now};
+use crate::raft::NodeError;
 
 /// Most readers of the trail at once: more would slow the disk down for people who wait for a key.
 pub const AUDIT_READERS_MAX: usize = 4;
@@ -221,7 +220,7 @@ impl Service {
         let (cluster, position, expired, head) = self.read_state(read).await?;
         Checkpoint::sign(head, position, cluster, now(), &self.tls)
             .map(|checkpoint| (expired, checkpoint))
-            .map_err(|error| ServiceError::internal(crate::error::chain(&error)))
+            .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
     }
 
     /// The checkpoint of a member, or the reason why there is none.
@@ -242,7 +241,7 @@ impl Service {
         let mut client = self.node.member_client(id).ok_or("no longer a member")?;
         match timeout(CHECKPOINT_TIMEOUT, client.audit_checkpoint(AuditCheckpointRequest {})).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().checkpoint),
-            Ok(Err(status)) => Err(crate::proto::status_text(&status)),
+            Ok(Err(status)) => Err(strongroom_protocol::proto::status_text(&status)),
             Err(_) => Err(format!("no answer within {} s", CHECKPOINT_TIMEOUT.as_secs())),
         }
     }
@@ -261,7 +260,10 @@ fn window(request: &ReadAuditRequest, head: u64) -> Result<Window, Invalid> {
 }
 
 /// `machines` are all names under which records can mention the machine in `message`.
-fn filter(message: &crate::proto::AuditFilter, machines: Vec<String>) -> Result<Filter, Invalid> {
+fn filter(
+    message: &strongroom_protocol::proto::AuditFilter,
+    machines: Vec<String>,
+) -> Result<Filter, Invalid> {
     if message.actor.len() > ACTOR_MAX_BYTES {
         return Err(Invalid::new("actor", "an identity, role/name, or a name"));
     }

@@ -3,22 +3,21 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use strongroom_domain::apply::too_new;
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::disclosure::DenialCause;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{DeviceId, Identity, RequestId};
+use strongroom_domain::policy::{self, Operation};
+use strongroom_domain::records::Source;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::tls::{PeerCertificate, Tls};
+use strongroom_store::quarantine::Cause;
+use strongroom_util::error::chain;
 use uuid::Uuid;
 
-use crate::domain::apply::too_new;
-use crate::domain::command::{Action, Command};
-use crate::domain::disclosure::DenialCause;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{DeviceId, Identity, RequestId};
-use crate::domain::policy::{self, Operation};
-use crate::domain::records::Source;
-use crate::error::chain;
-use crate::metadata::TraceId;
-use crate::raft::NodeError;
-use crate::store::quarantine::Cause;
-use crate::tls::{PeerCertificate, Tls};
-
 use super::{Service, ServiceError, now};
+use crate::raft::NodeError;
 
 /// An authenticated caller. It has shown a certificate or, on the web port, a session or a token.
 #[derive(Debug, Clone)]
@@ -164,7 +163,7 @@ impl Service {
         Err(ServiceError::unavailable(too_new(required, allowed).to_string()))
     }
 
-    /// Whether the cluster has assignments, and its commands may have [credentials](crate::domain::credential). A node
+    /// Whether the cluster has assignments, and its commands may have [credentials](strongroom_domain::credential). A node
     /// that cannot read its level fails the request elsewhere.
     pub fn has_assignments(&self) -> bool {
         !self.node.feature_level().is_ok_and(|level| level < FeatureLevel::VERSION_0_2)

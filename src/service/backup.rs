@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, stream};
+use strongroom_domain::backup::{BackupAction, BackupRecord, DrillOutcome, backup_records};
+use strongroom_domain::command::Action;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
+    BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
+    FreezeResponse, ThawRequest, ThawResponse,
+};
+use strongroom_util::error::chain;
 use tokio::time::{Instant, timeout_at};
 
 use super::authz::{Caller, stopping};
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now};
 use crate::backup::{Backup, BackupError};
-use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, backup_records};
-use crate::domain::command::Action;
-use crate::domain::features::FeatureLevel;
-use crate::domain::policy::Operation;
-use crate::error::chain;
-use crate::proto::{
-    BackupChunk, BackupStatus, Consistency, CreateBackupRequest, DrillRequest, DrillResponse, FreezeRequest,
-    FreezeResponse, ThawRequest, ThawResponse,
-};
 use crate::raft::NodeError;
 
 /// Most backups that a node sends at once. Each may keep an old snapshot on its disk.

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::command::{Action, Refusal, Reply};
+use strongroom_domain::credential::Subject;
+use strongroom_domain::ids::UserName;
+use strongroom_domain::people::{Person, taken};
+use strongroom_util::mutex::lock;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
-use crate::domain::access::changes::AccessAction;
-use crate::domain::command::{Action, Refusal, Reply};
-use crate::domain::credential::Subject;
-use crate::domain::ids::UserName;
-use crate::domain::people::{Person, taken};
-use crate::mutex::lock;
 use crate::raft::NodeError;
 
 /// Most sign-ins that wait for a quorum. A further one is bound at its first request with a quorum.

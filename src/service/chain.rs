@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
+use strongroom_domain::audit::{self, BrokenChain, ChainHead};
+use strongroom_domain::lookup;
+use strongroom_protocol::proto::CheckpointsRequest;
+use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_store::view::View;
+use strongroom_util::mutex::lock;
 use utoipa::ToSchema;
 
 use super::authz::Caller;
 use super::{Service, ServiceError};
-use crate::domain::audit::{self, BrokenChain, ChainHead};
-use crate::domain::lookup;
-use crate::mutex::lock;
-use crate::proto::CheckpointsRequest;
-use crate::signed::checkpoint::Checkpoint;
-use crate::store::view::View;
 
 /// Longest that a request follows the chain.
 const FOLLOW_FOR: Duration = Duration::from_millis(200);

@@ -3,25 +3,24 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::NodeId;
-use crate::domain::lineage::Lineage;
-use crate::domain::policy::Operation;
-use crate::proto::peer::DescribeResponse;
-use crate::proto::{
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lineage::Lineage;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::peer::DescribeResponse;
+use strongroom_protocol::proto::{
     ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
     RotateKeyringResponse, StatusRequest, StatusResponse,
 };
-use crate::raft::admission::feature_level::{held_back, supported_by};
-use crate::raft::network::peers::{describe, process};
-use crate::raft::types::Member;
-use crate::raft::{NodeError, RotationOrder};
 
 use super::authz::Caller;
 use super::remedy::{Concern, Remedy};
 use super::serving::ResponseStream;
 use super::{Service, ServiceError, health, now, wire};
+use crate::raft::admission::feature_level::{held_back, supported_by};
+use crate::raft::network::peers::{describe, process};
+use crate::raft::types::Member;
+use crate::raft::{NodeError, RotationOrder};
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);

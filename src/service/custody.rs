@@ -11,19 +11,17 @@ mod guesses;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+pub use guesses::Guesses;
+use strongroom_domain::ids::{KeyId, NodeId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets;
+use strongroom_protocol::proto::peer::{ProveCustodyRequest, ProveCustodyResponse};
+use strongroom_protocol::proto::{CustodyAnswer, CustodyRequest, CustodyResponse};
 use tokio::time::timeout;
-
-use crate::domain::ids::{KeyId, NodeId};
-use crate::domain::secrets;
-use crate::proto::peer::{ProveCustodyRequest, ProveCustodyResponse};
-use crate::proto::{CustodyAnswer, CustodyRequest, CustodyResponse};
-use crate::secret::Secret;
 
 use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError};
-
-pub use guesses::Guesses;
 
 /// Longest wait for a quorum. Together with [`CUSTODY_TIMEOUT`] this is less than a client waits for an
 /// answer.
@@ -113,7 +111,7 @@ impl Service {
                 ("proven", proof.to_vec(), String::new())
             }
             Ok(None) => ("absent", Vec::new(), format!("no key {key_id} at index {applied}")),
-            Err(error) => ("cannot-open", Vec::new(), crate::error::chain(&error)),
+            Err(error) => ("cannot-open", Vec::new(), strongroom_util::error::chain(&error)),
         };
         ProveCustodyResponse { outcome: outcome.to_owned(), proof: proof.into(), applied, detail }
     }
@@ -164,7 +162,7 @@ impl Service {
         let mut client = self.node.member_client(node).ok_or("no longer a member")?;
         match timeout(CUSTODY_TIMEOUT, client.prove_custody(challenge)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(crate::proto::status_text(&status)),
+            Ok(Err(status)) => Err(strongroom_protocol::proto::status_text(&status)),
             Err(_) => Err(format!("no answer within {} ms", CUSTODY_TIMEOUT.as_millis())),
         }
     }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use strongroom_domain::disclosure::assigned_since;
+use strongroom_domain::ids::{Identity, Role, VolumeId};
+use strongroom_domain::key_requests::{self, KeyRequest, RequestState};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::tally::DAY_MS;
 use tokio::time::timeout;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
-use crate::domain::disclosure::assigned_since;
-use crate::domain::ids::{Identity, Role, VolumeId};
-use crate::domain::key_requests::{self, KeyRequest, RequestState};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::tally::DAY_MS;
 
 /// Longest wait for a quorum before a page is made from this replica as it is.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

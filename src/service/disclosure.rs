@@ -1,20 +1,22 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
-use crate::domain::access::MachineAccess;
-use crate::domain::command::Reveal;
-use crate::domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
-use crate::domain::ids::{Identity, Timestamp, UserName};
-use crate::domain::lookup;
-use crate::domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::state::Rows as _;
-use crate::proto::{Freshness, RecoverResponse};
-use crate::raft::{Consensus, NodeError};
-use crate::signed::receipt::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord};
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::command::Reveal;
+use strongroom_domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
+use strongroom_domain::ids::{Identity, Timestamp, UserName};
+use strongroom_domain::lookup;
+use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
+use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::proto::{Freshness, RecoverResponse};
+use strongroom_protocol::signed::receipt::disclosure::{
+    DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
+};
 
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
+use crate::raft::{Consensus, NodeError};
 
 /// A reveal that was allowed and is recorded.
 #[derive(Debug, Clone)]
@@ -154,7 +156,7 @@ impl Service {
             node,
         };
         DisclosureReceipt::new(statement, &self.tls).map_err(|error| {
-            ServiceError::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
+            ServiceError::internal(format!("signing the receipt: {}", strongroom_util::error::chain(&error)))
         })
     }
 }

@@ -2,28 +2,29 @@
 
 use std::time::Duration;
 
-use super::authz::Caller;
-use super::refusals::{DeviceAttempt, DeviceRequest};
-use super::{Service, ServiceError, error, now, wire};
-use crate::domain::command::{Action, Refusal};
-use crate::domain::enrolment::{
+use strongroom_domain::command::{Action, Refusal};
+use strongroom_domain::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{EnrolmentKeyId, Identity, Invalid, MachineId, Role};
-use crate::domain::policy::Operation;
-use crate::domain::records::Source;
-use crate::domain::state::Rows as _;
-use crate::proto::{
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::records::Source;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,
     ListEnrolmentKeysResponse, ListRefusalsRequest, ListRefusalsResponse, RevokeEnrolmentRequest,
     RevokeEnrolmentResponse,
 };
+use strongroom_protocol::tls::ca::{DeviceAuthority, RequestedKey};
+use strongroom_protocol::tls::{EnrolmentKey, PeerCertificate, TlsError};
+
+use super::authz::Caller;
+use super::refusals::{DeviceAttempt, DeviceRequest};
+use super::{Service, ServiceError, error, now, wire};
 use crate::raft::NodeError;
-use crate::secret::Secret;
-use crate::tls::ca::{DeviceAuthority, RequestedKey};
-use crate::tls::{EnrolmentKey, PeerCertificate, TlsError};
 
 /// Most rows in a page of a list.
 const PAGE_ROWS_MAX: usize = 1_000;

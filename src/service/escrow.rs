@@ -1,28 +1,27 @@
 //! Escrow of single keys. Plaintext never leaves the node that receives it: the node seals a key before it
 //! forwards or replicates it.
 
-use tokio::time::{Instant, timeout_at};
-
-use crate::domain::command::{Action, Escrow, Escrowed, Reply};
-use crate::domain::deposit::{Deposit, ImportedDeposit};
-use crate::domain::ids::{KeyId, MachineId, RequestId};
-use crate::domain::lookup;
-use crate::domain::names::domain_by;
-use crate::domain::policy::Operation;
-use crate::metrics::EscrowOutcome;
-use crate::proto::{
+use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
+use strongroom_domain::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::ids::{KeyId, MachineId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::names::domain_by;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
     self, EscrowRequest, EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, SalvageRequest,
     SalvageResponse,
 };
-use crate::raft::leader::PROPOSE_TIMEOUT;
-use crate::raft::{Committed, NodeError};
-use crate::seal::{Keyring, Part, SealContext};
-use crate::signed::Signed;
-use crate::signed::receipt::EscrowStatement;
+use strongroom_protocol::signed::Signed;
+use strongroom_protocol::signed::receipt::EscrowStatement;
+use tokio::time::{Instant, timeout_at};
 
 use super::authz::Caller;
 use super::error::unexpected;
 use super::{ErrorKind, Service, ServiceError, wire};
+use crate::metrics::EscrowOutcome;
+use crate::raft::leader::PROPOSE_TIMEOUT;
+use crate::raft::{Committed, NodeError};
+use crate::seal::{Keyring, Part, SealContext};
 
 /// How often one secret is sealed: a second time if the data key was rotated meanwhile, which is rare, and
 /// once more if its machine turns out to have another name.
@@ -158,7 +157,7 @@ impl Service {
             Signed::new(statement, &self.tls)
         };
         signed.map(proto::Receipt::from).map_err(|error| {
-            ServiceError::internal(format!("signing the receipt: {}", crate::error::chain(&error)))
+            ServiceError::internal(format!("signing the receipt: {}", strongroom_util::error::chain(&error)))
         })
     }
 }

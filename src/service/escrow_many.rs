@@ -16,18 +16,17 @@ use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use self::batch::{Batch, outcome};
-use crate::domain::features::FeatureLevel;
-use crate::domain::policy::Operation;
-use crate::metrics::EscrowOutcome;
-use crate::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest};
-
 use super::authz::Caller;
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{RequestStream, Service, ServiceError, wire};
+use crate::metrics::EscrowOutcome;
 
 /// Most imports at once: more would delay people who wait for a key.
 pub const IMPORTS_MAX: usize = 4;

@@ -1,19 +1,19 @@
 //! The node's part in a command that moves keys: it seals them for the places that apply asks for, and sends the command
 //! again. A dry run does the same on a copy of the state.
 
+use strongroom_domain::apply::{apply, sealed_digest};
+use strongroom_domain::command::{Command, Reply, ResealedKey};
+use strongroom_domain::filing::{SealedCopy, SealingRequest};
+use strongroom_domain::lookup;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::StateError;
+use strongroom_store::view::Transaction;
 use tokio::time::Instant;
 
 use super::{Service, ServiceError};
-use crate::domain::apply::{apply, sealed_digest};
-use crate::domain::command::{Command, Reply, ResealedKey};
-use crate::domain::filing::{SealedCopy, SealingRequest};
-use crate::domain::lookup;
-use crate::domain::records::LogPosition;
-use crate::domain::state::StateError;
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError, on_own_thread};
 use crate::seal::{Keyring, Resealed};
-use crate::store::view::Transaction;
 
 /// Most entries that one command takes: enough to rename a machine with 16,000 keys. A repetition goes on from there.
 pub(super) const ROUNDS_MAX: usize = 256;

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_protocol::proto::stray::Kind;
+use strongroom_protocol::proto::{NodeStatus, StatusResponse};
+use strongroom_protocol::tls::{CertificateKind, Urgency};
+
 use super::remedy::{Concern, Remedy};
-use crate::proto::stray::Kind;
-use crate::proto::{NodeStatus, StatusResponse};
 use crate::raft::admission::strays;
-use crate::tls::{CertificateKind, Urgency};
 
 /// Free disk space below this share, in percent, is warned about, and so is…
 const DISK_LOW_PERCENT: u64 = 10;
@@ -237,8 +238,9 @@ fn certificate_warning(node: &NodeStatus, now: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_protocol::tls::EXPIRY_WARNING;
+
     use super::*;
-    use crate::tls::EXPIRY_WARNING;
 
     const NOW: u64 = 1_800_000_000;
 
@@ -403,8 +405,9 @@ mod tests {
 
     #[test]
     fn keys_under_an_older_data_key_cause_a_warning() {
-        let keyring =
-            |keys_not_resealed| Some(crate::proto::KeyringStatus { keys_not_resealed, ..Default::default() });
+        let keyring = |keys_not_resealed| {
+            Some(strongroom_protocol::proto::KeyringStatus { keys_not_resealed, ..Default::default() })
+        };
         for (left, warnings) in [(0, 0), (2, 1)] {
             let mut status = judged(vec![node(1), node(2), node(3)]);
             status.keyring = keyring(left);

@@ -1,19 +1,20 @@
 //! The offline recipients.
 
-use super::authz::Caller;
-use super::remedy::{Concern, Remedy};
-use super::{Service, ServiceError, now, wire};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::Identity;
-use crate::domain::policy::Operation;
-use crate::domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
-use crate::domain::records::KeyringRecord;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::Rows as _;
-use crate::proto::{
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::Identity;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
+use strongroom_domain::records::KeyringRecord;
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::proto::{
     AddRecipientRequest, ListRecipientsRequest, NodeStatus, RecipientFacts, RecipientList,
     RemoveRecipientsRequest,
 };
+
+use super::authz::Caller;
+use super::remedy::{Concern, Remedy};
+use super::{Service, ServiceError, now, wire};
 use crate::raft::RotationOrder;
 use crate::seal::{offline_recipient, plugin_of};
 

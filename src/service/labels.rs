@@ -1,17 +1,18 @@
 //! Serial numbers and further names that come with keys and reports. They are committed first, since they decide which
 //! machine an importer means. A label that says nothing new costs no log entry.
 
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::Action;
+use strongroom_domain::ids::{MachineId, Role};
+use strongroom_domain::lookup;
+use strongroom_domain::names::{domain_by, resolve};
+use strongroom_domain::state::{Rows, StateError};
+
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::changes::AccessAction;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::apply::MACHINES_PER_ENTRY_MAX;
-use crate::domain::command::Action;
-use crate::domain::ids::{MachineId, Role};
-use crate::domain::lookup;
-use crate::domain::names::{domain_by, resolve};
-use crate::domain::state::{Rows, StateError};
 use crate::raft::NodeError;
 
 impl Service {

@@ -1,20 +1,21 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::{Action, ImportOutcome, Reply};
+use strongroom_domain::compliance::facts::USERS_MAX;
+use strongroom_domain::compliance::words::MachineType;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::filing::Filing;
+use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::inventory::{Description, ImportedMachine};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer};
+
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::{Service, ServiceError, wire};
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::apply::MACHINES_PER_ENTRY_MAX;
-use crate::domain::command::{Action, ImportOutcome, Reply};
-use crate::domain::compliance::facts::USERS_MAX;
-use crate::domain::compliance::words::MachineType;
-use crate::domain::features::FeatureLevel;
-use crate::domain::filing::Filing;
-use crate::domain::ids::{Invalid, MachineId};
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::proto::{self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer};
 use crate::raft::{Committed, NodeError};
 
 impl Service {

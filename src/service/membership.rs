@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::{MemberProgress, MembershipChange, peer};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::serving::spawn;
-use crate::domain::ids::NodeId;
-use crate::proto::{MemberProgress, MembershipChange, peer};
-use crate::raft::NodeError;
-use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};
-
 use super::authz::Caller;
 use super::serving::ResponseStream;
+use super::serving::spawn;
 use super::{Service, ServiceError, error, now, wire};
+use crate::raft::NodeError;
+use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};
 
 /// Longest a membership change looks for a leader that accepts it.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);

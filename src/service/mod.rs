@@ -44,25 +44,25 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+pub use error::{ErrorKind, ServiceError};
+pub use serving::{NodeStreams, RequestStream, ResponseStream};
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
+use strongroom_domain::mutation::Mutation;
+use strongroom_domain::policy::document::Policy;
+pub use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
+use strongroom_protocol::proto::Freshness;
+use strongroom_protocol::signed::group::GroupSigner;
+use strongroom_protocol::tls::Tls;
+use strongroom_protocol::tls::ca::DeviceAuthority;
+use strongroom_store::view::View;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::BackupKeeper;
-use crate::domain::command::{Command, Reply};
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
-use crate::domain::policy::document::Policy;
-pub use crate::metadata::API_MESSAGE_MAX_BYTES;
-use crate::mutation::Mutation;
-use crate::proto::Freshness;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
-use crate::signed::group::GroupSigner;
-use crate::store::view::View;
-use crate::tls::Tls;
-use crate::tls::ca::DeviceAuthority;
-pub use error::{ErrorKind, ServiceError};
-pub use serving::{NodeStreams, RequestStream, ResponseStream};
 
 /// The figures of the portal are first made this long after a start, when the node has caught up, and then hourly.
 const FIGURES_AFTER: Duration = Duration::from_secs(120);

@@ -1,13 +1,14 @@
 //! Which machine and which user a caller means. Machines and users have several spellings; the cluster stores
 //! one.
 
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Invalid, MachineId, UserName};
+use strongroom_domain::lookup;
+use strongroom_domain::names::{resolve, sealed_for, speaks_for, with_domain};
+use strongroom_domain::policy::Operation;
+
 use super::authz::Caller;
 use super::{Service, ServiceError};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Invalid, MachineId, UserName};
-use crate::domain::lookup;
-use crate::domain::names::{resolve, sealed_for, speaks_for, with_domain};
-use crate::domain::policy::Operation;
 use crate::raft::NodeError;
 
 impl Service {

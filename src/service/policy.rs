@@ -1,22 +1,22 @@
 //! The reveal policy, and approvals by a second person.
 
-use crate::domain::command::{Action, Command, DecideApproval, Reply, SetPolicy};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Invalid, RequestId};
-use crate::domain::journal::{DegradedDecision, JournalEvent};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::policy::document::Policy;
-use crate::domain::records::Approval;
-use crate::proto::{
+use strongroom_domain::command::{Action, Command, DecideApproval, Reply, SetPolicy};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Invalid, RequestId};
+use strongroom_domain::journal::{DegradedDecision, JournalEvent};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::records::Approval;
+use strongroom_protocol::proto::{
     self, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
     SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
-use crate::raft::{NodeError, on_own_thread};
 
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::{Service, ServiceError, now, wire};
+use crate::raft::{NodeError, on_own_thread};
 
 impl Service {
     /// Returns the policy for reveals.

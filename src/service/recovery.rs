@@ -5,30 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout, timeout_at};
-
-use crate::domain::command::{Action, Command, Refusal, Reply, Reveal};
-use crate::domain::ids::KeyId;
-use crate::domain::journal::{JournalEntry, JournalEvent};
-use crate::domain::lookup::{self, FoundKeys, Query};
-use crate::domain::policy::document::WithoutQuorum;
-use crate::domain::policy::{Operation, must_name_user};
-use crate::domain::records::KeyRecord;
-use crate::domain::sources::KeySources;
-use crate::metrics::RevealOutcome;
-use crate::proto::{
+use strongroom_domain::command::{Action, Command, Refusal, Reply, Reveal};
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::lookup::{self, FoundKeys, Query};
+use strongroom_domain::policy::document::WithoutQuorum;
+use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::records::KeyRecord;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::sources::KeySources;
+use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
-use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
-use crate::raft::{Committed, Consensus, NodeError};
-use crate::seal::{Keyring, Part, context_of};
-use crate::secret::Secret;
-use crate::signed::receipt::disclosure::OnRecord;
+use strongroom_protocol::signed::receipt::disclosure::OnRecord;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::authz::Caller;
 use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
 use super::{ErrorKind, Service, ServiceError, now, wire};
+use crate::metrics::RevealOutcome;
+use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
+use crate::raft::{Committed, Consensus, NodeError};
+use crate::seal::{Keyring, Part, context_of};
 
 impl Service {
     /// Finds keys. The answer has no secrets.

@@ -7,15 +7,16 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use strongroom_domain::disclosure::DenialCause;
+use strongroom_domain::ids::{MachineId, is_plain};
+use strongroom_domain::records::Source;
+use strongroom_domain::secrets::check_is_none;
+use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
+use strongroom_util::mutex::lock;
+
 use super::checkin::limit::HourlyLimit;
 use super::{ErrorKind, Service, ServiceError, now};
-use crate::domain::disclosure::DenialCause;
-use crate::domain::ids::{MachineId, is_plain};
-use crate::domain::records::Source;
-use crate::domain::secrets::check_is_none;
 use crate::metrics::{Label as _, RefusalReason};
-use crate::mutex::lock;
-use crate::proto::{DeviceRefusal, ListRefusalsResponse};
 
 /// Most entries of senders with a credential, and most of those without. The least recent one is dropped first.
 const ENTRIES_MAX: usize = 1_000;

@@ -9,27 +9,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
+use strongroom_domain::ids::{Identity, Invalid, KeyId, NodeId, UserName};
+use strongroom_domain::lookup;
+use strongroom_domain::people::Person;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::records::{KeyRecord, KeyringRecord, Source};
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::state::Rows as _;
+use strongroom_domain::typed::lower;
+use strongroom_protocol::proto::peer::relay_request::Question;
+use strongroom_protocol::proto::peer::relay_response::Answer;
+use strongroom_protocol::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
+use strongroom_protocol::proto::{FindRequest, FindResponse, RecoverRequest, RecoverResponse};
+use strongroom_store::format;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::authz::Caller;
 use super::recovery::{Hop, SealedKey};
 use super::{ErrorKind, Service, ServiceError, error};
-use crate::domain::apply::SOURCE_ADDRESS_MAX_BYTES;
-use crate::domain::ids::{Identity, Invalid, KeyId, NodeId, UserName};
-use crate::domain::lookup;
-use crate::domain::people::Person;
-use crate::domain::policy::Operation;
-use crate::domain::records::{KeyRecord, KeyringRecord, Source};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::Rows as _;
-use crate::domain::typed::lower;
-use crate::proto::peer::relay_request::Question;
-use crate::proto::peer::relay_response::Answer;
-use crate::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
-use crate::proto::{FindRequest, FindResponse, RecoverRequest, RecoverResponse};
 use crate::raft::NodeError;
-use crate::store::format;
 
 /// Longest wait for the other nodes to say how much they have applied.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,10 +1,9 @@
 //! What to do about each warning of the status. The commands are those of a node that runs under systemd.
 
 use serde::Serialize;
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::NodeStatus;
 use utoipa::ToSchema;
-
-use crate::domain::ids::NodeId;
-use crate::proto::NodeStatus;
 
 /// A warning with its next steps.
 #[derive(Debug, Serialize, ToSchema)]

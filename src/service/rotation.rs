@@ -1,21 +1,21 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
-use crate::domain::apply::apply;
-use crate::domain::command::{Action, Command, ConfirmKey, Reply};
-use crate::domain::compliance::contact::is_contact_due;
-use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::policy::Operation;
-use crate::domain::state::StateError;
-use crate::domain::{lookup, rotation};
-use crate::proto::{
+use strongroom_domain::apply::apply;
+use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
+use strongroom_domain::compliance::contact::is_contact_due;
+use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::state::StateError;
+use strongroom_domain::{lookup, rotation};
+use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, Consistency, RotationKey, RotationRequest, RotationResponse,
 };
-use crate::raft::{Committed, NodeError};
-use crate::store::view::{Transaction, View};
+use strongroom_store::view::{Transaction, View};
 
 use super::authz::Caller;
 use super::error::unexpected;
 use super::{Service, ServiceError, wire};
+use crate::raft::{Committed, NodeError};
 
 impl Service {
     /// The rotations that a machine owes, as this replica knows. It answers without a quorum too: a device

@@ -6,26 +6,26 @@
 
 use std::sync::Arc;
 
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
+use strongroom_domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::names::sealed_for;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
+use strongroom_protocol::proto::salvage_answer::Answer;
+use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
+use strongroom_store::view::View;
 use tokio::time::Instant;
 
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::escrow::{SEALINGS_MAX, seal};
 use super::{Service, ServiceError, wire};
-use crate::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
-use crate::domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
-use crate::domain::deposit::{Deposit, ImportedDeposit};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp, UserName};
-use crate::domain::names::sealed_for;
-use crate::domain::policy::Operation;
-use crate::domain::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
-use crate::proto::salvage_answer::Answer;
-use crate::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, Node, NodeError};
 use crate::seal::Keyring;
-use crate::store::view::View;
 
 /// A key on the disk.
 struct DiskKey {

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _, future, stream};
+use strongroom_protocol::metadata::carried;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -23,7 +24,6 @@ use super::compliance::UPLOADERS_MAX;
 use super::escrow_many::IMPORTS_MAX;
 use super::report::{LISTS_MAX, REPORTS_MAX};
 use super::{Service, ServiceError};
-use crate::metadata::carried;
 
 /// Longest a client may send nothing. A client that comes back later opens a new stream anyway.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,7 +32,7 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `work` in a task of its own, as a part of the current request.
 pub(super) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    crate::task::spawn(carried(work.boxed()).in_current_span())
+    strongroom_util::task::spawn(carried(work.boxed()).in_current_span())
 }
 
 /// The answers of a streaming operation. An error ends them.

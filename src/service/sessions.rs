@@ -5,17 +5,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::command::Action;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Identity, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
+use strongroom_util::mutex::lock;
 
 use super::authz::Caller;
 use super::bindings::WaitingBindings;
 use super::{Service, ServiceError, now};
-use crate::domain::command::Action;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Identity, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::mutex::lock;
-use crate::proto::{SignInLinkRequest, SignInLinkResponse};
 use crate::raft::NodeError;
 use crate::seal::Token;
 
@@ -77,7 +77,7 @@ impl Service {
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
 
-    /// The [generation](crate::domain::records::SessionGeneration) of a session that `identity` begins now.
+    /// The [generation](strongroom_domain::records::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
     /// # Errors

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
+use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
+use strongroom_domain::command::Reveal;
+use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, check_text};
+use strongroom_domain::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::filing::{Renaming, RowNotes};
+use strongroom_domain::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
+use strongroom_domain::lookup::{self, FoundKey, Query};
+use strongroom_domain::policy::Domains;
+use strongroom_domain::records::{KeyringRecord, ResealRecord};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{self, SecretKind};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_protocol::proto;
 use uuid::Uuid;
 
-use crate::domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
-use crate::domain::command::Reveal;
-use crate::domain::compliance::facts::{TEXT_MAX_BYTES, check_text};
-use crate::domain::deposit::{Deposit, ImportedDeposit};
-use crate::domain::filing::{Renaming, RowNotes};
-use crate::domain::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
-use crate::domain::lookup::{self, FoundKey, Query};
-use crate::domain::policy::Domains;
-use crate::domain::records::{KeyringRecord, ResealRecord};
-use crate::domain::secrets::{self, SecretKind};
-use crate::domain::state::{Rows, StateError};
-use crate::proto;
 use crate::raft;
 use crate::raft::membership::{Change, ChangeKind, Replacement};
-use crate::secret::Secret;
 
 /// The key of an escrow request, its secret in canonical form, and the id that all retries of the request
 /// share.

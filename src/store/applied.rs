@@ -1,10 +1,10 @@
 //! The applied position, the digest and the counts. Every batch, snapshot and comparison carries them.
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::records::LogPosition;
 
 use super::digest::{Digest, DigestValue, MILESTONE_EVERY, MILESTONES_MAX};
 use super::memtable::Changes;
-use crate::domain::records::LogPosition;
 
 /// The position and digest of the state. Written in the same batch as the rows it describes: kept apart, a
 /// crash between the two would apply an entry twice or never (seen in etcd 3.5.0 to 3.5.2).

@@ -9,6 +9,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use strongroom_domain::apply::sealed_bytes;
+use strongroom_domain::command::Command;
+use strongroom_domain::lookup;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::unapplied::{Unapplied, UnappliedKey};
 
 use super::StoreError;
 use super::directory::DataDir;
@@ -16,11 +21,6 @@ use super::files::{create_dir, entries, remove_durably, unless_gone, write_durab
 use super::format::{self, Payload};
 use super::log::Log;
 use super::state_store::StateStore;
-use crate::domain::apply::sealed_bytes;
-use crate::domain::command::Command;
-use crate::domain::lookup;
-use crate::domain::records::LogPosition;
-use crate::domain::unapplied::{Unapplied, UnappliedKey};
 
 /// Most files. Beyond it the oldest are removed.
 pub const FILES_MAX: usize = 512;

@@ -345,7 +345,7 @@ fn boot_id() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::memtable::Changes;
+    use crate::memtable::Changes;
 
     #[test]
     fn a_switch_whose_note_cannot_be_written_counts_and_vouches_for_nothing() {

@@ -29,11 +29,11 @@ use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{ClusterName, NodeId};
 use uuid::Uuid;
 
 use super::files::{create_dir, lock_file, read_if_present, write_durably};
 use super::{StoreError, format};
-use crate::domain::ids::{ClusterName, NodeId};
 
 /// The layout that is written, and the newest one that is opened. Raise it when rows or log records change
 /// before the first release: the formats within do not show such a change. From the first release on, layouts

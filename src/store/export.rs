@@ -5,12 +5,13 @@
 //! Unlike a snapshot, a report can be repeated: it is given up when the node closes, or when writes would
 //! have to wait for it.
 
+use strongroom_domain::state::Table;
+
 use super::StoreError;
 use super::applied::Applied;
 use super::flusher::Flusher;
 use super::scan::{self, Scan};
 use super::shared::SharedState;
-use crate::domain::state::Table;
 
 /// Most of the memtable, in percent, that may be in use during an export. At 100 percent applying waits.
 pub const MEMTABLE_MAX_PERCENT: usize = 75;

@@ -6,8 +6,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::mutation::Mutation;
+
 use super::StoreError;
-use crate::mutation::Mutation;
 
 /// Only the owner enters: secrets are sealed here, but names and times are private too.
 const DIRECTORY_MODE: u32 = 0o700;

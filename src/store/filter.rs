@@ -9,7 +9,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
-use crate::domain::state::Table;
+use strongroom_domain::state::Table;
 
 /// Bits set for each row. All are in one word, so that a lookup misses the processor's cache at most once.
 const BITS_PER_ROW: u32 = 4;

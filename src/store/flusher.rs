@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use strongroom_domain::mutation::Mutation;
 use tokio::sync::oneshot;
 
 use super::StoreError;
@@ -22,7 +23,6 @@ use super::scrub::{self, Scrub, ScrubStep};
 use super::shared::{OpenDatabase, SharedState};
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::metrics::{SnapshotAction, StateStoreMetrics};
-use crate::mutation::Mutation;
 
 /// How long an installation waits for readers of the old rows. After that, the next start removes the old
 /// files.

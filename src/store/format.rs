@@ -104,7 +104,7 @@ pub(super) fn read_bytes(reader: &mut impl Read, length: usize) -> io::Result<By
 pub enum Payload<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
-    /// At least one encoded [`Command`](crate::domain::command::Command). They are applied in order and take
+    /// At least one encoded [`Command`](strongroom_domain::command::Command). They are applied in order and take
     /// effect together.
     Commands(Vec<&'a [u8]>),
     /// An encoded membership. Only the `raft` module decodes it.

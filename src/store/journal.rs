@@ -31,17 +31,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_domain::journal::degraded::PendingEntries;
+use strongroom_domain::journal::{JournalEntry, JournalEvent, JournalPlace};
+use strongroom_domain::mutation::Mutation;
+use strongroom_util::mutex::lock;
 use uuid::Uuid;
 
 use self::peers::PeerEntries;
 use super::files::{create_dir, read_if_present, remove_durably, write_durably};
 use super::{StoreError, format};
-use crate::domain::audit::ChainHead;
-use crate::domain::ids::{NodeId, Timestamp};
-use crate::domain::journal::degraded::PendingEntries;
-use crate::domain::journal::{JournalEntry, JournalEvent, JournalPlace};
-use crate::mutation::Mutation;
-use crate::mutex::lock;
 
 /// Most entries of this node that wait for the audit trail.
 pub const OWN_ENTRIES_MAX: usize = 4_096;

@@ -129,14 +129,10 @@ mod versions;
 pub mod view;
 pub mod watermark;
 
-use crate as store;
-use strongroom_domain::{self as domain, mutation};
-use strongroom_util::{mutex, task};
-
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::domain::state::StateError;
+use strongroom_domain::state::StateError;
 
 /// A failure of this node's storage: of its disk or of this program, never of a caller.
 #[derive(Debug, thiserror::Error)]

@@ -15,10 +15,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use strongroom_util::mutex::lock;
 
 use super::applied::Applied;
 use super::versions::VersionedRows;
-use crate::mutex::lock;
 
 /// A row's new value, or `None` where the row was removed.
 pub(super) type RowChange = Option<Bytes>;
@@ -220,8 +220,9 @@ pub(super) fn row_bytes(key: &Bytes, change: &RowChange) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::time::Duration;
+
+    use super::*;
 
     fn change(key: &'static str, value: Option<&'static str>) -> Changes {
         Changes::from([(Bytes::from(key), value.map(Bytes::from))])

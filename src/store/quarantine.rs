@@ -72,7 +72,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::store::StoreError;
+    use crate::StoreError;
 
     const DIFFERS: Quarantine =
         Quarantine { cause: Cause::Differs, index: 2_048, since_ms: 1, stage: Stage::Waiting };

@@ -1,5 +1,7 @@
 //! Opening the database, or rebuilding it from a snapshot.
 
+use strongroom_domain::records::LogPosition;
+
 use super::StoreError;
 use super::applied::Applied;
 use super::database::Database;
@@ -9,7 +11,6 @@ use super::memtable::Changes;
 use super::replaced;
 use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
-use crate::domain::records::LogPosition;
 
 /// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;

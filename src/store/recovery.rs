@@ -8,12 +8,12 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::records::LogPosition;
 
 use super::StoreError;
 use super::directory::DataDir;
 use super::files::remove_durably;
-use crate::domain::ids::{ClusterId, NodeId};
-use crate::domain::records::LogPosition;
 
 const NOTE_FILE: &str = "recovery.json";
 

@@ -9,6 +9,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::records::KeyRecord;
+use strongroom_domain::state::Table;
+
 use super::StoreError;
 use super::database::Database;
 use super::database_dir::{DatabaseDir, REPLACED};
@@ -18,8 +21,6 @@ use super::format;
 use super::removal;
 use super::shared::{OpenDatabase, SharedState};
 use super::view::View;
-use crate::domain::records::KeyRecord;
-use crate::domain::state::Table;
 
 /// Memory of sled's cache for such a state. It is read once, from one end to the other.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;

@@ -11,12 +11,12 @@ use std::ops::{Bound, RangeBounds};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use strongroom_domain::state::Table;
 
 use super::StoreError;
 use super::database::{Database, Slice};
 use super::flusher::Flusher;
 use super::memtable::{Changes, RowChange, row_bytes};
-use crate::domain::state::Table;
 
 /// Bounds of a scan; smaller in tests.
 #[derive(Debug, Clone, Copy)]

@@ -99,7 +99,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::store::database_dir::DatabaseDir;
+    use crate::database_dir::DatabaseDir;
 
     /// A database with more rows than one step reads.
     struct Filled {

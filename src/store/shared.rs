@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
+use strongroom_util::mutex::lock;
+
 use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
 use super::memtable::{Changes, Generation, Memtable};
 use super::view::View;
-use crate::mutex::lock;
 
 /// With less space than this on the disk, generations are small. A large one may rewrite hundreds of
 /// megabytes of blocks, and a node takes writes until a few dozen are left.

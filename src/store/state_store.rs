@@ -11,6 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use strongroom_domain::apply;
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::Table;
+use strongroom_util::mutex::lock;
 use tokio::sync::oneshot;
 
 use super::StoreError;
@@ -29,12 +34,7 @@ use super::scrub::Scrub;
 use super::shared::SharedState;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::view::{Transaction, View};
-use crate::domain::apply;
-use crate::domain::command::{Command, Reply};
-use crate::domain::records::LogPosition;
-use crate::domain::state::Table;
 use crate::metrics::{SnapshotAction, StateStoreMetrics};
-use crate::mutex::lock;
 
 /// Use of the memtable, in percent, past which an entry may have to wait for the database.
 const APPLIES_AT_ONCE_MAX_PERCENT: usize = 50;

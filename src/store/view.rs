@@ -6,14 +6,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::{Row, Rows, State, StateError};
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::Database;
 use super::format;
 use super::memtable::{Changes, Epoch, MemtableRows, RowChange};
-use crate::domain::records::LogPosition;
-use crate::domain::state::{Row, Rows, State, StateError};
 
 /// The state after one entry, however much is applied meanwhile. Cheap to make. Drop it soon, because no
 /// write reaches the database while it lives: use it within a request, not while a report is sent (which
@@ -234,10 +234,11 @@ impl State for Transaction {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::ids::Timestamp;
+    use strongroom_domain::records::DepartedNode;
+
     use super::*;
-    use crate::domain::ids::Timestamp;
-    use crate::domain::records::DepartedNode;
-    use crate::store::shared::{OpenDatabase, SharedState};
+    use crate::shared::{OpenDatabase, SharedState};
 
     fn departed(id: u64, at: u64) -> DepartedNode {
         DepartedNode { id, at: Timestamp(at) }

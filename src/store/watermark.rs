@@ -26,10 +26,10 @@ use std::time::UNIX_EPOCH;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use strongroom_util::mutex::lock;
 
 use super::StoreError;
 use super::note::{Note, NoteValue};
-use crate::mutex::lock;
 
 /// Slots are written in turns, so a power loss during a write leaves the other one intact. Each is in a
 /// sector of its own.

@@ -4,12 +4,12 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::command::Refusal;
+use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role, UserName};
+use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::typed::lower;
 
 use super::http_request::HttpRequest;
-use crate::domain::command::Refusal;
-use crate::domain::ids::{ClusterName, Identity, Invalid, Role, UserName};
-use crate::domain::policy::{Operation, allows};
-use crate::domain::typed::lower;
 use crate::service::bindings::SignIn;
 use crate::service::desk::ListedRequest;
 use crate::service::{Service, ServiceError};

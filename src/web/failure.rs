@@ -2,9 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use strongroom_domain::disclosure::DenialCause;
 
 use super::with_header;
-use crate::domain::disclosure::DenialCause;
 use crate::service::{ErrorKind, ServiceError, now};
 
 /// Seconds after which a request that found no quorum may succeed: an election is over by then.

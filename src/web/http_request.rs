@@ -7,14 +7,14 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
+use strongroom_domain::credential::Subject;
+use strongroom_domain::ids::{Identity, Invalid};
+use strongroom_domain::records::Source;
+use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 
 use super::Web;
-use crate::domain::credential::Subject;
-use crate::domain::ids::{Identity, Invalid};
-use crate::domain::records::Source;
 use crate::service::authz::Caller;
 use crate::service::{API_MESSAGE_MAX_BYTES, ServiceError};
-use crate::tls::{ForeignDevice, PeerCertificate};
 
 /// Longest a client may take to send a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);

@@ -11,13 +11,12 @@ use futures_util::future::BoxFuture;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
+use strongroom_config::provider_url;
+use strongroom_util::task::spawn;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::config::provider_url;
-use crate::task::spawn;
 
 /// Longest time from the lookup of the host to the end of the answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -55,7 +54,7 @@ async fn exchange(
     let request = request
         .uri(url.path_and_query().map_or("/", |path| path.as_str()))
         .header(HOST, url.authority().map_or("", |authority| authority.as_str()))
-        .header(USER_AGENT, crate::metadata::USER_AGENT);
+        .header(USER_AGENT, strongroom_protocol::metadata::USER_AGENT);
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(Box::new(stream))).await.map_err(io::Error::other)?;
     // An error of the connection also fails the request.

@@ -30,16 +30,16 @@ use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use strongroom_config::WebSettings;
+use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
+use strongroom_protocol::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
 use tracing::Instrument as _;
 
 pub use self::http_request::{LongAnswer, WebConnection};
 use self::oidc::Provider;
-use crate::config::WebSettings;
-use crate::metadata::{REQUEST_ID_KEY, TraceId};
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
 use crate::service::{ErrorKind, Service};
-use crate::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
 
 /// The headers of every answer, unless it has its own.
 const HEADERS: [(&str, &str); 6] = [

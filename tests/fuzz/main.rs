@@ -28,10 +28,9 @@ mod texts;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
+use mangled::mangled;
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
 use strongroom_testing::{self as common, sample, support};
-
-use mangled::mangled;
 
 /// Longest one input may take. Far more than any needs; what loops takes longer.
 const CASE_MAX: Duration = Duration::from_secs(60);

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use crate::common::*;
 use strongroom::domain::ids::Role;
 use strongroom::tls::ca::{Authority, IssueRequest, Selector, Validity};
+
+use crate::common::*;
 
 /// One cluster for the whole file: forming one takes longer than all that is asked of it.
 struct Access {

@@ -5,11 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use crate::common::*;
 use serde_json::Value;
 use strongroom::client::Client;
 use strongroom::domain::audit::line;
 use strongroom::domain::ids::{KeyId, NodeId};
+
+use crate::common::*;
 
 /// A cluster with some history: what forming it left, reveals that were allowed and denied, a conflict.
 struct Desk {

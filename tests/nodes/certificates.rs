@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::common::*;
 use strongroom::client::{Client, ClientError, ClientOptions, Preference};
 use strongroom::domain::ids::{NodeId, Role};
 use strongroom::local_cluster::LocalCluster;
@@ -16,6 +15,8 @@ use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+
+use crate::common::*;
 
 /// How often a client looks at its files.
 const CLIENT_POLL: Duration = Duration::from_millis(200);

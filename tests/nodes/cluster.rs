@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::domain::apply::apply;
 use strongroom::domain::ids::{NodeId, Role};
@@ -17,6 +16,8 @@ use strongroom::store::directory::DataDir;
 use strongroom::store::format::{self, Payload};
 use strongroom::tls::ca::{Authority, FileNames, IssueRequest};
 use uuid::Uuid;
+
+use crate::common::*;
 
 fn find_machine(machine: &str, consistency: Consistency) -> FindRequest {
     FindRequest { machine: machine.to_owned(), consistency: consistency.into(), ..FindRequest::default() }

@@ -4,12 +4,13 @@
 use std::process::{Command, Output};
 use std::time::Instant;
 
-use crate::common::*;
 use serde_json::{Value, json};
 use strongroom::client::{BulkAnswer, Deposit};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Timestamp};
 use strongroom::proto::ReportRequest;
+
+use crate::common::*;
 
 const NODE_DOWN: NodeId = 3;
 const MINUTE_MS: u64 = 60_000;

@@ -1,8 +1,6 @@
 //! Every node must hold each acknowledged key and be able to decrypt it. The command `custody` checks this on request,
 //! and each node also checks itself.
 
-use crate::common::peers::{caller_as, propose};
-use crate::common::*;
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use strongroom::client::Deposit;
@@ -12,6 +10,9 @@ use strongroom::domain::records::{Fingerprint, Sealed, Source};
 use strongroom::proto::NodeStatus;
 use strongroom::store::format;
 use uuid::Uuid;
+
+use crate::common::peers::{caller_as, propose};
+use crate::common::*;
 
 /// Requests under way at once.
 const AT_ONCE: usize = 8;

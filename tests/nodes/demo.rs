@@ -6,10 +6,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::common::*;
 use strongroom::domain::ids::KeyId;
 use strongroom::local_cluster::LocalCluster;
 use strongroom::proto::FindRequest;
+
+use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_demo_succeeds_and_leaves_no_secret_behind() {

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::process::Output;
 
-use crate::common::*;
 use strongroom::client::{Client, ClientError, ClientOptions};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{KeyId, NodeId, Role};
@@ -14,6 +13,8 @@ use strongroom::tls::ca::{Authority, IssueRequest};
 use strongroom::tls::{Tls, TlsPaths};
 use tokio::task::JoinSet;
 use uuid::Uuid;
+
+use crate::common::*;
 
 struct Desk {
     test: TestCluster,

@@ -5,7 +5,6 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::config::Config;
@@ -16,6 +15,8 @@ use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
+
+use crate::common::*;
 
 const POLL: Duration = Duration::from_millis(20);
 /// What the node says, in the directory of the test.

@@ -5,7 +5,6 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom::client::Deposit;
 use strongroom::domain::ids::{KeyId, NodeId};
@@ -15,6 +14,8 @@ use strongroom::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
 use strongroom::secret::Secret;
 use strongroom::store::applied::Applied;
 use strongroom::store::format;
+
+use crate::common::*;
 
 /// Detection, fetching and comparing, on a busy machine.
 const HEALS: Duration = Duration::from_secs(240);

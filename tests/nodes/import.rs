@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use futures_util::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -16,6 +15,8 @@ use strongroom::domain::ids::NodeId;
 use strongroom::proto::{FindRequest, Key, ReadAuditRequest, StatusResponse};
 use strongroom::secret::Secret;
 use uuid::Uuid;
+
+use crate::common::*;
 
 const HEADER: &str = "machine,volume,kind,key_id,secret,user\n";
 

@@ -3,7 +3,6 @@
 
 use std::process::Command;
 
-use crate::common::*;
 use strongroom::proto::cluster_service_client::ClusterServiceClient;
 use strongroom::proto::escrow_service_client::EscrowServiceClient;
 use strongroom::proto::recovery_service_client::RecoveryServiceClient;
@@ -12,6 +11,8 @@ use strongroom::proto::{
     membership_change,
 };
 use tonic::{Code, Status};
+
+use crate::common::*;
 
 /// A well-formed BitLocker password (every group is divisible by 11) and ones that are not.
 const GOOD: &str = "000000-000011-000022-000033-000044-000055-000066-000077";

@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use crate::common::*;
 use strongroom::client::Deposit;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::MachineId;
 use strongroom::proto::{FindRequest, ReadAuditRequest};
+
+use crate::common::*;
 
 /// The last level at which each name is a machine of its own.
 const HOLD: &str = "[upgrade]\nhold_feature_level = 6\n";

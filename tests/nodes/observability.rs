@@ -7,11 +7,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use serde_json::Value;
 use strongroom::domain::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+
+use crate::common::*;
 
 const UNKNOWN_KEY: &str = "00000000-0000-4000-8000-00000000dead";
 /// As Prometheus asks.

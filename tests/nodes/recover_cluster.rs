@@ -5,8 +5,6 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use crate::common::peers::{caller_of, every_peer_call};
-use crate::common::*;
 use serde_json::Value;
 use strongroom::client::{Client, ClientError, Deposit};
 use strongroom::domain::audit;
@@ -17,6 +15,9 @@ use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::signed::receipt::Receipt;
 use strongroom::store::directory::DataDir;
+
+use crate::common::peers::{caller_of, every_peer_call};
+use crate::common::*;
 
 const POLL: Duration = Duration::from_millis(100);
 

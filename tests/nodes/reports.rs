@@ -6,7 +6,6 @@ use std::io::{Read as _, Write as _};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::common::*;
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::client::{Client, ClientError, Report};
 use strongroom::domain::features::FeatureLevel;
@@ -21,6 +20,8 @@ use strongroom::service::report::REPORTS_MAX;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
+
+use crate::common::*;
 
 /// Machines whose report is several times what connections and nodes hold ahead of a reader.
 const MACHINES: u64 = 1_200;

@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 
-use crate::common::*;
 use strongroom::client::{ClientError, Deposit};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{KeyId, MachineId, NodeId, Role};
@@ -11,6 +10,8 @@ use strongroom::domain::secrets::bitlocker;
 use strongroom::proto::{FindRequest, Key};
 use strongroom::secret::Secret;
 use strongroom::tls::ca::{Authority, IssueRequest};
+
+use crate::common::*;
 
 /// The machine of the agent's profile that every test cluster has.
 const MACHINE: &str = "PC-0001";

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use crate::common::*;
 use strongroom::client::Deposit;
 use strongroom::domain::command::{Action, Command as Entry};
 use strongroom::domain::features::FeatureLevel;
@@ -17,6 +16,8 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::signed::receipt::Receipt;
 use strongroom::store::directory::{DIRECTORY_FORMAT, DataDir};
 use strongroom::store::format::{self, Payload, VERSION};
+
+use crate::common::*;
 
 const HOLD: &str = "[upgrade]\nhold_feature_level = 1\n";
 

@@ -6,8 +6,6 @@ use std::io::Write as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::common::trail::*;
-use crate::common::*;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use strongroom::client::{Client, ClientError, RecoveredKey};
@@ -24,6 +22,9 @@ use strongroom::proto::{
 };
 use strongroom::store::journal::{Journal, JournalError};
 use strongroom::store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
+
+use crate::common::trail::*;
+use crate::common::*;
 
 const FIVE: [NodeId; 5] = [1, 2, 3, 4, 5];
 

@@ -13,11 +13,11 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::directory::DataDir;
 use strongroom::store::journal::{Journal, JournalError};
 use strongroom::store::log::{Log, LogOptions, StoredVote};
+use strongroom_testing::loop_disk::Disk;
 use uuid::Uuid;
 
 use super::sample;
 use super::support::{Node, assert_same, files, small, undrained};
-use strongroom_testing::loop_disk::Disk;
 
 /// A disk whose power can be cut, and a directory on it. `None` if this process may not mount one.
 fn disk() -> Option<(tempfile::TempDir, Disk, PathBuf)> {

@@ -4,13 +4,13 @@ use std::fs::{self, File};
 use std::io::Write as _;
 
 use super::VolumeWork;
-use crate::agent::cryptsetup::Unlocker;
-use crate::agent::error::AgentErrorKind::{Failed, Invalid};
-use crate::agent::error::{AgentError, at};
-use crate::agent::header::{read_part, volume_on};
-use crate::agent::key_files::KeyFile;
-use crate::agent::plain::{HEADER_BYTES, SECTOR_BYTES, check_is_unused, has_torn_header, head_digest};
-use crate::agent::state::{EncryptOrder, KeyStep};
+use crate::cryptsetup::Unlocker;
+use crate::error::AgentErrorKind::{Failed, Invalid};
+use crate::error::{AgentError, at};
+use crate::header::{read_part, volume_on};
+use crate::key_files::KeyFile;
+use crate::plain::{HEADER_BYTES, SECTOR_BYTES, check_is_unused, has_torn_header, head_digest};
+use crate::state::{EncryptOrder, KeyStep};
 
 /// The slot of the escrowed key. `cryptsetup` takes no other key until the encryption is finished.
 const FIRST_SLOT: u8 = 0;

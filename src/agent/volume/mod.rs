@@ -8,6 +8,8 @@ mod encrypt;
 mod other_keys;
 mod unlock;
 
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::tally::DAY_MS;
 use uuid::Uuid;
 
 pub use self::unlock::{Asking, ask_new_passphrase};
@@ -20,8 +22,6 @@ use super::now;
 use super::round::AgentRound;
 use super::state::{AgentKey, AgentState, KeyStep, ManagedVolume};
 use super::uplink::KeyStanding;
-use crate::domain::ids::KeyId;
-use crate::domain::tally::DAY_MS;
 
 /// The work of one round on one volume of the state.
 pub(super) struct VolumeWork<'a> {

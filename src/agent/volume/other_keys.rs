@@ -3,12 +3,13 @@
 //! They are reported, and removed only on command. The agent cannot tell a copy from a disk that two machines share,
 //! and there each would remove the key of the other in every round.
 
+use strongroom_domain::ids::is_plain;
+
 use super::VolumeWork;
-use crate::agent::error::AgentError;
-use crate::agent::error::AgentErrorKind::Failed;
-use crate::agent::header::LuksHeader;
-use crate::agent::state::{AgentKey, ManagedVolume, OtherKey};
-use crate::domain::ids::is_plain;
+use crate::error::AgentError;
+use crate::error::AgentErrorKind::Failed;
+use crate::header::LuksHeader;
+use crate::state::{AgentKey, ManagedVolume, OtherKey};
 
 /// Longest owner that is shown, in bytes: the name of a cluster, a slash, and the id of a machine.
 const OWNER_MAX_BYTES: usize = 127;

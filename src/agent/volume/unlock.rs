@@ -5,19 +5,19 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{SecretKind, canonical};
+use strongroom_domain::text::Utf8;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
 use super::VolumeWork;
-use crate::agent::cryptsetup::Unlocker;
-use crate::agent::error::AgentError;
-use crate::agent::error::AgentErrorKind::{Away, Invalid, NeedsPerson};
-use crate::agent::header::{LuksHeader, volume_on};
-use crate::agent::key_files::KeyFile;
-use crate::agent::program;
-use crate::domain::secrets::{SecretKind, canonical};
-use crate::secret::Secret;
-use crate::text::Utf8;
+use crate::cryptsetup::Unlocker;
+use crate::error::AgentError;
+use crate::error::AgentErrorKind::{Away, Invalid, NeedsPerson};
+use crate::header::{LuksHeader, volume_on};
+use crate::key_files::KeyFile;
+use crate::program;
 
 /// How often a person may mistype.
 const TRIES_MAX: usize = 3;

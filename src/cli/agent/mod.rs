@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_agent::{Agent, AgentErrorKind, AgentState, Asking, RoundOutcome, UsersKey};
+use strongroom_config::{AGENT_CONFIG_FILE, AgentSettings};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::secret::Secret;
+use strongroom_util::error::chain;
 use tracing::level_filters::LevelFilter;
 
 use super::output::{OutputFormat, shown_path, wrapped};
 use super::{Endpoints, Exit, Failure, Global, Printer};
-use crate::agent::{Agent, AgentErrorKind, AgentState, Asking, RoundOutcome, UsersKey};
-use crate::config::{AGENT_CONFIG_FILE, AgentSettings};
-use crate::domain::ids::Invalid;
-use crate::error::chain;
-use crate::secret::Secret;
 use crate::telemetry;
 
 /// The longest key file that `cryptsetup` reads.

@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 use serde_json::json;
+use strongroom_agent::{AgentErrorKind, AgentState, ManagedVolume, OtherKey};
+use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
 
-use crate::agent::{AgentErrorKind, AgentState, ManagedVolume, OtherKey};
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Printer};
-use crate::domain::ids::{KeyId, Timestamp, VolumeId};
 
 /// The state of a volume, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

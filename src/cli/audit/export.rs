@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
+use strongroom_client::{AuditTrail, ClientError};
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::check::{Checker, Expectation, Fault};
+use strongroom_protocol::proto;
+use strongroom_protocol::signed::checkpoint::Checkpoint;
 
 use super::file::{ExportedSoFar, exported_so_far, unreadable};
 use super::{RECORDS_TEMPLATE, believed, last_expired};
 use crate::cli::args::ReadArgs;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::{AuditTrail, ClientError};
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::check::{Checker, Expectation, Fault};
-use crate::proto;
-use crate::signed::checkpoint::Checkpoint;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportCommand {

@@ -4,13 +4,14 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::expiry::last_expired_in;
+use strongroom_domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
+use strongroom_protocol::signed::checkpoint::CHECKPOINT_TYPE;
+
 use crate::cli::lines::FileLines;
 use crate::cli::output::shown_path;
 use crate::cli::{Exit, Failure};
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::expiry::last_expired_in;
-use crate::domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
-use crate::signed::checkpoint::CHECKPOINT_TYPE;
 
 /// Opens an export to read its lines.
 pub(super) fn open(path: &Path) -> Result<FileLines<File>, Failure> {

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
+use strongroom_domain::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_protocol::proto;
 
 use crate::cli::args::{ReadArgs, time};
 use crate::cli::output::{freshness, table};
 use crate::cli::{Failure, Global, Printer};
-use crate::domain::audit::facts::{AnsweredBy, AuditOutcome};
-use crate::domain::ids::{Invalid, MachineId, Timestamp, UserName};
-use crate::proto;
 
 /// Most records of one response.
 const LIMIT_MAX: i64 = 1_000;
@@ -60,7 +60,7 @@ pub(in crate::cli) struct ListCommand {
 }
 
 fn key_id(text: &str) -> Result<String, Invalid> {
-    text.parse::<crate::domain::lookup::KeyIdPrefix>().map(|_| text.to_owned())
+    text.parse::<strongroom_domain::lookup::KeyIdPrefix>().map(|_| text.to_owned())
 }
 
 /// The listed records.

@@ -6,15 +6,15 @@ mod list;
 mod verify;
 
 use clap::Subcommand;
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::check::SignedHead;
+use strongroom_protocol::proto::AuditBegin;
+use strongroom_protocol::signed::StatementError;
+use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_protocol::tls::{CertificateFault, TlsError, TrustAnchors};
+use strongroom_util::error::chain;
 
 use super::{Failure, Global, Printer};
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::check::SignedHead;
-use crate::error::chain;
-use crate::proto::AuditBegin;
-use crate::signed::StatementError;
-use crate::signed::checkpoint::Checkpoint;
-use crate::tls::{CertificateFault, TlsError, TrustAnchors};
 
 /// Progress bar of commands that read the trail.
 const RECORDS_TEMPLATE: &str = "{bar:20} {pos} of {len} records, {eta} left";

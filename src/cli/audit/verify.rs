@@ -5,17 +5,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
+use strongroom_client::Client;
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
+use strongroom_protocol::proto;
+use strongroom_protocol::signed::checkpoint::Checkpoint;
+use strongroom_protocol::tls::TrustAnchors;
 
 use super::file::{expired_before, is_checkpoint, not_an_export, open, unreadable};
 use super::{RECORDS_TEMPLATE, believed, last_expired};
 use crate::cli::output::table;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::Client;
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::check::{Checked, Checker, Expectation, Fault, SignedHead, Tampering};
-use crate::proto;
-use crate::signed::checkpoint::Checkpoint;
-use crate::tls::TrustAnchors;
 
 /// Most files of one export.
 const FILES_MAX: usize = 1_024;

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::future::join_all;
+use strongroom_client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
+use strongroom_protocol::signed::{Manifest, Signed};
+use strongroom_store::snapshot::SnapshotHash;
 use tokio::time::timeout;
 
 use super::BackupReport;
@@ -13,9 +16,6 @@ use crate::backup::{Backup, BackupContents};
 use crate::cli::output::facts;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
-use crate::signed::{Manifest, Signed};
-use crate::store::snapshot::SnapshotHash;
 
 /// Most attempts at a file, if nodes go away while they send it.
 const ATTEMPTS_MAX: usize = 3;

@@ -1,9 +1,10 @@
 //! `strongroom backup drill`: has a node restore its newest backup for practice.
 
+use strongroom_client::{ClientError, Preference};
+use strongroom_protocol::proto::DrillResponse;
+
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
-use crate::client::{ClientError, Preference};
-use crate::proto::DrillResponse;
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
     let drill = at_first_node_with_a_backup(global).await?;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
+use strongroom_client::{Client, ClientOptions};
+use strongroom_config::Config;
 use tokio::net::TcpStream;
 
 use crate::backup::FREEZE_MAX;
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::wrapped;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::{Client, ClientOptions};
-use crate::config::Config;
 use crate::server::{identity, load_tls};
 use crate::service::remedy::plain_identity;
 

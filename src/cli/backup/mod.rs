@@ -11,16 +11,16 @@ mod verify;
 use clap::Subcommand;
 use indicatif::HumanBytes;
 use serde::Serialize;
+use strongroom_domain::ids::{ClusterId, ClusterName, NodeId};
+use strongroom_domain::state::Table;
+use strongroom_protocol::signed::{Manifest, Signed};
 
 use super::identity::{load_identity, wrong_identity};
 use super::output::age;
 use super::{Failure, Global, Printer};
 use crate::backup::BackupContents;
-use crate::domain::ids::{ClusterId, ClusterName, NodeId};
-use crate::domain::state::Table;
 use crate::raft::now;
 use crate::seal::{Keyring, OfflineIdentity};
-use crate::signed::{Manifest, Signed};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

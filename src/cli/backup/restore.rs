@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Serialize;
+use strongroom_config::Config;
+use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
@@ -12,8 +14,6 @@ use crate::backup::BackupContents;
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::{facts, line, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
-use crate::config::Config;
-use crate::domain::ids::{ClusterId, MachineId, NodeId};
 use crate::seal::missing_plugins;
 use crate::server::restore::{self, OldMember, RestorePlan};
 

@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup::{self, FoundKeys, KeyIdPrefix, Query};
+use strongroom_domain::secrets::check_is_none;
+use strongroom_protocol::signed::Manifest;
 
 use super::{load_identity, open_keyring};
 use crate::backup::{Backup, BackupContents};
 use crate::cli::keyring::show_keys;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::domain::ids::MachineId;
-use crate::domain::lookup::{self, FoundKeys, KeyIdPrefix, Query};
-use crate::domain::secrets::check_is_none;
 use crate::raft::{NodeError, now};
 use crate::seal::OfflineIdentity;
 use crate::server::offline::open_key;
-use crate::signed::Manifest;
 
 /// Show the keys of one machine out of a backup, without any node.
 ///

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::Serialize;
+use strongroom_domain::ids::Identity;
+use strongroom_protocol::clock::{calendar, unix_now};
+use strongroom_protocol::tls::CertificateFacts;
+use strongroom_protocol::tls::ca::index::IndexRecord;
 
 use crate::cli::output::table;
-use crate::clock::{calendar, unix_now};
-use crate::domain::ids::Identity;
-use crate::tls::CertificateFacts;
-use crate::tls::ca::index::IndexRecord;
 
 const DAY_SECONDS: u64 = 24 * 3600;
 

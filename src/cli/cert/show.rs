@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use strongroom_domain::ids::Invalid;
+use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FileNames};
+use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, certificates_in};
+use strongroom_util::error::chain;
+
 use super::report::{CertReport, CertificateLine};
-use crate::domain::ids::Invalid;
-use crate::error::chain;
-use crate::tls::ca::{CA_CERTIFICATE_FILE, FileNames};
-use crate::tls::{Tls, TlsError, TlsPaths, certificates_in};
 
 pub(super) fn show(path: &Path) -> Result<CertReport, TlsError> {
     if path.is_dir() {

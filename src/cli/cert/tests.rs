@@ -1,9 +1,9 @@
 use std::os::unix::fs::PermissionsExt;
 
 use clap::{CommandFactory, Parser};
+use strongroom_protocol::tls::{ExpectedPeer, RevocationFile, Tls, TlsPaths};
 
 use super::*;
-use crate::tls::{ExpectedPeer, RevocationFile, Tls, TlsPaths};
 
 #[derive(Parser)]
 struct Cli {

@@ -2,14 +2,14 @@
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_client::{Client, ExemptionDecision};
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_protocol::proto;
 use uuid::Uuid;
 
 use crate::cli::args::{ConsistencyArgs, time};
 use crate::cli::output::{facts, freshness};
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::{Client, ExemptionDecision};
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::proto;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum ExemptCommand {

@@ -6,15 +6,15 @@ mod put;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
+use strongroom_domain::compliance::facts::SCHEMA;
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_protocol::proto;
 
 use super::args::{ReadArgs, time};
 use super::output::{freshness, line};
 use super::report::computer::computer_text;
 use super::report::render::object;
 use super::{Failure, Global, Printer};
-use crate::domain::compliance::facts::SCHEMA;
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::proto;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ComplianceCommand {

@@ -1,16 +1,16 @@
 //! `strongroom compliance policy`: the requirements on every machine.
 
 use clap::Subcommand;
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
+use strongroom_domain::compliance::words::{Cipher, VolumeKind};
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto;
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, freshness};
 use crate::cli::policy::{SetArgs, print_set, print_valid, unknown_policy};
 use crate::cli::{Failure, Global, Printer};
-use crate::domain::compliance::CompliancePolicy;
-use crate::domain::compliance::policy::POLICY_MAX_BYTES;
-use crate::domain::compliance::words::{Cipher, VolumeKind};
-use crate::domain::ids::Timestamp;
-use crate::proto;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CompliancePolicyCommand {

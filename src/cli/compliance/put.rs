@@ -8,17 +8,17 @@ use clap::Args;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::json;
+use strongroom_client::Client;
+use strongroom_domain::compliance::ComplianceDocument;
+use strongroom_domain::compliance::facts::DOCUMENT_MAX_BYTES;
+use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::proto;
 
 use crate::cli::lines::FileLines;
 use crate::cli::output::{facts, shown_path};
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::client::Client;
-use crate::domain::compliance::ComplianceDocument;
-use crate::domain::compliance::facts::DOCUMENT_MAX_BYTES;
-use crate::domain::ids::{Invalid, Timestamp};
 use crate::import::ObjectReader;
-use crate::proto;
-use crate::text::Utf8;
 
 /// Most documents of one stream, and about how many bytes. If the stream breaks, those without an answer are
 /// uploaded again.

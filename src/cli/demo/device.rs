@@ -4,15 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use strongroom_agent::{Agent, AgentErrorKind, Asking, RoundOutcome};
+use strongroom_client::CALL_TIMEOUT;
+use strongroom_config::AgentSettings;
+use strongroom_domain::ids::{KeyId, NodeId};
+use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
 use tempfile::TempDir;
 
 use super::{USER, expect};
-use crate::agent::{Agent, AgentErrorKind, Asking, RoundOutcome};
 use crate::cli::Failure;
-use crate::client::CALL_TIMEOUT;
-use crate::config::AgentSettings;
-use crate::domain::ids::{KeyId, NodeId};
-use crate::local_cluster::{AGENT_MACHINE, LocalCluster};
 
 /// The line that fills the disk.
 const PLAINTEXT: &str = "the quarterly figures\n";

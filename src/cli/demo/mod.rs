@@ -13,6 +13,15 @@ use clap::Args;
 use hyper::Request;
 use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
+use strongroom_agent::has_cryptsetup;
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::ids::{Invalid, NodeId, UserName};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::tls::ca::CA_CERTIFICATE_FILE;
+use strongroom_protocol::tls::{TrustAnchors, https_connector};
 
 use self::device::DemoDevice;
 use super::dev::{own_program, watch};
@@ -20,15 +29,6 @@ use super::output::{OutputFormat, line, wrapped};
 use super::sample;
 use super::server::stop_signals;
 use super::{Failure, Printer};
-use crate::agent::has_cryptsetup;
-use crate::client::{ClientError, Deposit};
-use crate::domain::ids::{Invalid, NodeId, UserName};
-use crate::domain::secrets::SecretKind;
-use crate::local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
-use crate::proto::StatusResponse;
-use crate::signed::receipt::Receipt;
-use crate::tls::ca::CA_CERTIFICATE_FILE;
-use crate::tls::{TrustAnchors, https_connector};
 use crate::web::https;
 
 /// The nodes of the demo.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use serde_json::json;
+use strongroom_client::{Client, EndpointAddress, Preference};
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::json::known;
+use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Global, Printer};
-use crate::client::{Client, EndpointAddress, Preference};
-use crate::domain::ids::Timestamp;
-use crate::proto::json::known;
-use crate::proto::{DeviceRefusal, ListRefusalsResponse};
 
 pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> Result<(), Failure> {
     let members = client.status().await?.nodes;

@@ -1,10 +1,10 @@
 //! The summary of an import.
 
 use serde::Serialize;
+use strongroom_domain::ids::RequestId;
 
 use super::run::Purpose;
 use crate::cli::output::facts;
-use crate::domain::ids::RequestId;
 
 /// The number of records by outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -1,11 +1,12 @@
 //! `strongroom import list` and `import undo`.
 
+use strongroom_client::Client;
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::ImportFacts;
+
 use crate::cli::find::minute;
 use crate::cli::output::{cell, table};
 use crate::cli::{Failure, Printer, steps};
-use crate::client::Client;
-use crate::domain::ids::Timestamp;
-use crate::proto::ImportFacts;
 
 pub(super) async fn list(client: &Client, printer: Printer) -> Result<(), Failure> {
     let listed = client.imports().await?;

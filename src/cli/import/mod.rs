@@ -12,12 +12,12 @@ mod surprises;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use strongroom_domain::ids::VolumeId;
+use strongroom_domain::secrets::SecretKind;
 
 use self::run::{ImportRun, Purpose};
 use self::source::SourceFile;
 use super::{Failure, Global, Printer};
-use crate::domain::ids::VolumeId;
-use crate::domain::secrets::SecretKind;
 use crate::import::{ColumnMapping, ImportFormat};
 
 #[derive(Debug, Subcommand)]

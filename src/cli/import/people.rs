@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
+use strongroom_client::MachineNoted;
+use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 
 use super::run::PRINTED_MAX;
 use super::source::{SourceFile, unreadable};
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
-use crate::client::MachineNoted;
-use crate::domain::apply::PEOPLE_PER_ENTRY_MAX;
 use crate::import::PeopleRows;
 
 #[derive(Debug, Args)]

@@ -6,11 +6,11 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use strongroom_client::BulkRefused;
+use strongroom_domain::ids::{Invalid, KeyId, MachineId};
 use tonic::Code;
 
 use crate::cli::{Exit, Failure};
-use crate::client::BulkRefused;
-use crate::domain::ids::{Invalid, KeyId, MachineId};
 
 /// A rejected record. Scripts rely on the names.
 #[derive(Debug, Serialize)]

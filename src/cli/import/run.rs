@@ -13,6 +13,12 @@ use std::time::Instant;
 
 use futures_util::{StreamExt as _, stream};
 use indicatif::ProgressBar;
+use strongroom_client::{
+    BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
+};
+use strongroom_domain::filing::{Renaming, RowNotes};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::inventory::ImportedMachine;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -23,12 +29,6 @@ use super::rejected::{Rejection, RejectionFile};
 use super::source::{SourceFile, unreadable};
 use super::surprises::Surprises;
 use crate::cli::{Failure, Printer};
-use crate::client::{
-    BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
-};
-use crate::domain::filing::{Renaming, RowNotes};
-use crate::domain::ids::{Invalid, KeyId, MachineId, RequestId};
-use crate::domain::inventory::ImportedMachine;
 use crate::import::{
     ImportDefaults, ImportFormat, ImportRecord, ImportRow, ImportRows, Reopen, SourceNotes, rows,
 };

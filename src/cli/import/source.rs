@@ -7,13 +7,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use strongroom_domain::ids::RequestId;
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::metadata::TraceId;
 use zeroize::Zeroizing;
 
 use crate::cli::{Exit, Failure};
-use crate::domain::ids::RequestId;
 use crate::import::{ImportError, ImportFormat};
-use crate::metadata::TraceId;
-use crate::text::Utf8;
 
 /// Stands for standard input.
 const STANDARD_INPUT: &str = "-";

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
 
-use crate::client::Deposit;
-use crate::domain::ids::MachineId;
-use crate::domain::secrets::SecretKind;
-use crate::domain::typed::lower;
+use strongroom_client::Deposit;
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::typed::lower;
 
 /// Most volumes and machines that are compared. Further ones in a large file are not.
 const COMPARED_MAX: usize = 1_000_000;
@@ -63,8 +63,9 @@ fn hash(value: &impl std::hash::Hash) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::secret::Secret;
+
     use super::*;
-    use crate::secret::Secret;
 
     fn key(machine: &str, user: Option<&str>, kind: SecretKind) -> Deposit {
         Deposit {

@@ -5,10 +5,10 @@ mod recipient;
 
 use clap::Subcommand;
 use serde_json::json;
+use strongroom_protocol::proto::KeyringStatus;
 
 pub(super) use self::open::show_keys;
 use super::{Exit, Failure, Global, Printer};
-use crate::proto::KeyringStatus;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyringCommand {

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
+use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
+use strongroom_domain::records::{KeyRecord, KeyState};
 
 use crate::cli::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
-use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
-use crate::domain::records::{KeyRecord, KeyState};
 use crate::seal::SealError;
 use crate::server::offline::{OfflineCopy, OpenedKey};
 
@@ -126,8 +126,9 @@ pub(in crate::cli) fn show_keys(
 ) -> Result<(), Failure> {
     let mut documents = Vec::new();
     for FoundKey { key, .. } in &found.keys {
-        let opened = open(key)
-            .map_err(|error| Failure::failed(format!("key {}: {}", key.id, crate::error::chain(&error))))?;
+        let opened = open(key).map_err(|error| {
+            Failure::failed(format!("key {}: {}", key.id, strongroom_util::error::chain(&error)))
+        })?;
         match format {
             OutputFormat::Json => documents.push(document(key, &opened)?),
             OutputFormat::Table => {
@@ -171,7 +172,7 @@ fn facts_of(key: &KeyRecord) -> String {
     ])
 }
 
-fn text(secret: &crate::secret::Secret, key: KeyId) -> Result<&str, Failure> {
+fn text(secret: &strongroom_domain::secret::Secret, key: KeyId) -> Result<&str, Failure> {
     secret.expose_text().ok_or_else(|| Failure::failed(format!("the secret of key {key} is not text")))
 }
 

@@ -1,12 +1,12 @@
 //! `strongroom keyring recipient`: the offline recipients, whose identities open backups and disks.
 
 use clap::Subcommand;
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::{RecipientFacts, RecipientList};
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Global, Printer};
-use crate::domain::ids::Timestamp;
-use crate::proto::{RecipientFacts, RecipientList};
 use crate::seal::offline_recipient;
 
 #[derive(Debug, Subcommand)]

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
+use strongroom_client::{Client, ClientError};
+use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
 
 use super::text::print;
 use crate::cli::output::table;
 use crate::cli::{Exit, Failure, Printer};
-use crate::client::{Client, ClientError};
-use crate::domain::ids::{Invalid, MachineId};
 use crate::import::{ImportDefaults, ImportFormat, ImportRecord, rows};
-use crate::proto::{ChangeMachineRequest, MachineFacts};
-use crate::text::Utf8;
 
 /// Largest file of machines: a million names with some columns each.
 const FILE_MAX_BYTES: u64 = 256 * 1024 * 1024;

@@ -5,14 +5,14 @@ pub(super) mod text;
 
 use clap::Subcommand;
 use serde_json::json;
+use strongroom_client::Client;
+use strongroom_domain::ids::{MachineId, UserName};
+use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
 
 use self::many::Machines;
 use self::text::{day, encrypted_then, print};
 use super::output::{cell, table};
 use super::{Failure, Global, Printer};
-use crate::client::Client;
-use crate::domain::ids::{MachineId, UserName};
-use crate::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MachineCommand {

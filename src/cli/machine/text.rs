@@ -1,9 +1,10 @@
 //! A machine, in words and tables.
 
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::{AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts};
+
 use crate::cli::output::{facts, table};
 use crate::cli::{Failure, Printer};
-use crate::domain::ids::Timestamp;
-use crate::proto::{AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts};
 
 /// Prints a machine as a change has left it, or would.
 pub(in crate::cli) fn print(machine: &MachineFacts, dry_run: bool, printer: Printer) -> Result<(), Failure> {

@@ -1,10 +1,10 @@
 //! `strongroom member list`: the members with their roles and addresses.
 
 use serde_json::{Value, json};
+use strongroom_protocol::proto::StatusResponse;
 
 use crate::cli::output::table;
 use crate::cli::{Failure, Printer};
-use crate::proto::StatusResponse;
 
 pub(super) fn print(status: &StatusResponse, printer: Printer) -> Result<(), Failure> {
     let members: Vec<Value> = status
@@ -37,8 +37,9 @@ fn text(status: &StatusResponse) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_protocol::proto::NodeStatus;
+
     use super::*;
-    use crate::proto::NodeStatus;
 
     #[test]
     fn the_table_of_members_fits_in_80_columns_and_shows_the_addresses_of_both_ports() {

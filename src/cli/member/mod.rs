@@ -6,17 +6,17 @@ mod progress;
 mod result;
 
 use clap::{Args, Subcommand};
-
-use self::result::ChangeResult;
-use super::{Exit, Failure, Global, Printer};
-use crate::client::{Client, ClientError, EndpointAddress};
-use crate::domain::ids::NodeId;
-use crate::proto::membership_change::Change;
-use crate::proto::replace_member::Replacement;
-use crate::proto::{
+use strongroom_client::{Client, ClientError, EndpointAddress};
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::membership_change::Change;
+use strongroom_protocol::proto::replace_member::Replacement;
+use strongroom_protocol::proto::{
     AddMember, DemoteMember, MemberProgress, MembershipChange, PromoteMember, RemoveMember, ReplaceMember,
     TransferLeader,
 };
+
+use self::result::ChangeResult;
+use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {

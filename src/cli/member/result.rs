@@ -1,9 +1,9 @@
 //! The result of a membership change, or of its dry run.
 
 use serde::Serialize;
+use strongroom_protocol::proto::{MemberProgress, Members};
 
 use crate::cli::output::table;
-use crate::proto::{MemberProgress, Members};
 
 /// The end of a change. Scripts rely on the names.
 #[derive(Serialize)]

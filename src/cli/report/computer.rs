@@ -1,9 +1,10 @@
 //! The report of one machine, as a page for people.
 
+use strongroom_domain::reports::LIST_SEPARATOR;
+use strongroom_protocol::proto::{ReportColumn, ReportRow};
+
 use super::terminal::{TABLE_WIDTH, fit, wrapped};
 use crate::cli::output::facts;
-use crate::domain::reports::LIST_SEPARATOR;
-use crate::proto::{ReportColumn, ReportRow};
 
 /// The columns of the drives: name, title and width.
 const DRIVES: [(&str, &str, usize); 5] = [
@@ -67,11 +68,11 @@ fn drive_text(columns: &[ReportColumn], row: &ReportRow) -> String {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::reports::ReportKind;
     use unicode_width::UnicodeWidthStr as _;
 
     use super::super::render::tests::{columns, long_row};
     use super::*;
-    use crate::domain::reports::ReportKind;
 
     #[test]
     fn the_report_of_one_machine_fits_in_80_columns_and_cuts_nothing_off_but_names_in_its_table() {

@@ -9,14 +9,14 @@ pub(super) mod render;
 mod terminal;
 
 use clap::{Args, Subcommand, ValueEnum};
+use strongroom_domain::compliance::words::{FindingKind, Status};
+use strongroom_domain::ids::{MachineId, Timestamp, UserName};
+use strongroom_domain::reports::{MachinePattern, ReportKind};
+use strongroom_protocol::proto;
 
 use self::render::Render;
 use super::args::{ReadArgs, time};
 use super::{Failure, Global, OutputFormat, Printer};
-use crate::domain::compliance::words::{FindingKind, Status};
-use crate::domain::ids::{MachineId, Timestamp, UserName};
-use crate::domain::reports::{MachinePattern, ReportKind};
-use crate::proto;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {
@@ -154,7 +154,7 @@ pub(super) enum ReportFormat {
     Json,
 }
 
-fn pattern(text: &str) -> Result<String, crate::domain::ids::Invalid> {
+fn pattern(text: &str) -> Result<String, strongroom_domain::ids::Invalid> {
     text.parse::<MachinePattern>().map(|_| text.to_owned())
 }
 

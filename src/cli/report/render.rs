@@ -3,16 +3,16 @@
 use std::io::{self, BufWriter, Stdout, Write};
 
 use serde_json::{Map, Value, json};
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
+use strongroom_protocol::proto::csv::{LIST_JOIN, csv_cell, csv_writer};
+use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportTotals};
 
 use super::ReportFormat;
 use super::computer::computer_text;
 use super::terminal::fit;
 use crate::cli::output::{freshness, has_reader};
 use crate::cli::{Failure, Printer};
-use crate::domain::ids::Timestamp;
-use crate::domain::reports::{LIST_SEPARATOR, ReportKind};
-use crate::proto::csv::{LIST_JOIN, csv_cell, csv_writer};
-use crate::proto::{ReportColumn, ReportHeader, ReportRow, ReportTotals};
 
 /// Characters of a date, and of a date with hours and minutes.
 const DATE: usize = 10;
@@ -258,7 +258,7 @@ pub(super) mod tests {
     use super::*;
 
     pub fn columns(kind: ReportKind) -> Vec<ReportColumn> {
-        let column = |column: &crate::domain::reports::Column| ReportColumn {
+        let column = |column: &strongroom_domain::reports::Column| ReportColumn {
             name: column.name.to_owned(),
             kind: column.kind.as_str().to_owned(),
             of_machine: column.of_machine,
@@ -268,7 +268,7 @@ pub(super) mod tests {
 
     /// A row with the longest possible cells.
     pub fn long_row(kind: ReportKind) -> ReportRow {
-        let cell = |column: &crate::domain::reports::Column| match column.kind.as_str() {
+        let cell = |column: &strongroom_domain::reports::Column| match column.kind.as_str() {
             "time" => "2026-01-31T12:34:56.789Z".to_owned(),
             "number" => "1000000".to_owned(),
             "list" => ["x".repeat(60), "y".repeat(60)].join("\n"),

@@ -4,15 +4,15 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt as _};
+use strongroom_domain::ids::Role;
+use strongroom_protocol::proto::AuditLine;
+use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use super::super::CALL_TIMEOUT;
 use super::super::tests::{client_of, unused_methods};
 use super::*;
-use crate::domain::ids::Role;
-use crate::proto::AuditLine;
-use crate::proto::audit_service_server::{AuditService, AuditServiceServer};
 
 /// The last record of the trail. A page has two records.
 const HEAD: u64 = 9;
@@ -36,7 +36,7 @@ struct Trail {
 /// The complete stream for `request`.
 fn parts(request: &ReadAuditRequest) -> Vec<Result<AuditPart, Status>> {
     let to = if request.to == 0 { HEAD } else { request.to };
-    let freshness = Some(crate::proto::Freshness { applied: 77, ..Default::default() });
+    let freshness = Some(strongroom_protocol::proto::Freshness { applied: 77, ..Default::default() });
     let mut parts = vec![Part::Begin(AuditBegin { freshness, head: HEAD, ..Default::default() })];
     let mut numbers: Vec<u64> = (request.after + 1..=to).collect();
     if request.newest_first {

@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures_util::stream;
+use strongroom_domain::ids::Role;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
+use strongroom_protocol::proto::{KeptRecord, RefusedRecord};
 use tonic::Request;
 use tonic::service::Routes;
 
 use super::super::Deposit;
 use super::super::tests::{client_of, unused_methods};
 use super::*;
-use crate::domain::ids::Role;
-use crate::domain::secrets::SecretKind;
-use crate::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
-use crate::proto::{KeptRecord, RefusedRecord};
-use crate::secret::Secret;
 
 /// How a stream ends.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ struct Scripted {
     seen: Arc<Mutex<Vec<Vec<String>>>>,
 }
 
-fn answer_to(record: &crate::proto::EscrowRequest) -> EscrowManyAnswer {
+fn answer_to(record: &strongroom_protocol::proto::EscrowRequest) -> EscrowManyAnswer {
     let answer = if record.machine == "PC-13" {
         let field = "machine".to_owned();
         Answer::Refused(RefusedRecord { code: Code::InvalidArgument.into(), field, message: "no".to_owned() })

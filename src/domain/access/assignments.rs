@@ -6,14 +6,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use crate::domain::compliance::facts::USERS_MAX;
-use crate::domain::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
-use crate::domain::lookup;
-use crate::domain::named::named;
-use crate::domain::records::USERS_PER_MACHINE_MAX;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::compliance::facts::USERS_MAX;
+use crate::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::named::named;
+use crate::records::USERS_PER_MACHINE_MAX;
+use crate::state::{Rows, StateError};
+use crate::tally::DAY_MS;
 
 /// Most assignments of a machine, the ended ones included.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;

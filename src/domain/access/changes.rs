@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::labels::MachineLabel;
-use crate::domain::ids::{DeviceId, MachineId, UserName};
+use crate::ids::{DeviceId, MachineId, UserName};
 
 /// A command about people, devices or names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,13 +11,13 @@ pub enum AccessAction {
     /// An officer changes a machine.
     Change(MachineId, MachineChange),
     /// Store names and serial numbers of machines. At most
-    /// [`MACHINES_PER_ENTRY_MAX`](crate::domain::apply::MACHINES_PER_ENTRY_MAX).
+    /// [`MACHINES_PER_ENTRY_MAX`](crate::apply::MACHINES_PER_ENTRY_MAX).
     Label(Vec<MachineLabel>),
     /// Bind the caller's account at the identity provider to these names: the one that it signed in with, then those in
     /// further claims.
     SignIn(UserName, Vec<UserName>),
     /// Store people, each as a list of names. At most
-    /// [`PEOPLE_PER_ENTRY_MAX`](crate::domain::apply::PEOPLE_PER_ENTRY_MAX).
+    /// [`PEOPLE_PER_ENTRY_MAX`](crate::apply::PEOPLE_PER_ENTRY_MAX).
     ImportPeople(Vec<Vec<UserName>>),
     /// An officer frees a name for another account.
     ReleasePerson {

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::disks::{is_in_use, made_at};
-use crate::domain::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
-use crate::domain::named::named;
-use crate::domain::records::{FeatureLevelRecord, KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::{Rows, StateError};
+use crate::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use crate::features::FeatureLevel;
+use crate::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
 use crate::mutation::Mutation;
+use crate::named::named;
+use crate::records::{FeatureLevelRecord, KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::rotation::MachineKeyState;
+use crate::rows::ONLY_ROW;
+use crate::state::{Rows, StateError};
 
 /// Most devices of a machine. The one that has not called for longest loses its slot, and can prove its keys again.
 pub const DEVICES_MAX: usize = 16;

@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
-use crate::domain::compliance::words::VolumeKind;
-use crate::domain::compliance::{MachineReport, VolumeReport};
-use crate::domain::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
-use crate::domain::lookup;
-use crate::domain::policy::Domains;
-use crate::domain::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::{MachineKeyState, keys_of};
-use crate::domain::state::{Rows, StateError};
+use crate::compliance::words::VolumeKind;
+use crate::compliance::{MachineReport, VolumeReport};
+use crate::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::policy::Domains;
+use crate::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
+use crate::rotation::{MachineKeyState, keys_of};
+use crate::state::{Rows, StateError};
 
 /// The system volume in a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

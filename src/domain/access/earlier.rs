@@ -7,12 +7,12 @@ use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment};
 use super::disks::{SystemVolume, system_volume_of};
 use super::imports::UNRECORDED;
-use crate::domain::enrolment::devices_of;
-use crate::domain::ids::{Identity, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::records::MachineRecord;
-use crate::domain::rotation::keys_of;
-use crate::domain::state::{Rows, StateError};
+use crate::enrolment::devices_of;
+use crate::ids::{Identity, Role, Timestamp};
+use crate::lookup;
+use crate::records::MachineRecord;
+use crate::rotation::keys_of;
+use crate::state::{Rows, StateError};
 
 /// The time that older releases gave to the users in a table of machines.
 const NEVER_SEEN: Timestamp = Timestamp(0);

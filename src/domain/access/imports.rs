@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
-use crate::domain::ids::{RequestId, Timestamp, UserName};
+use crate::ids::{RequestId, Timestamp, UserName};
 
 /// Most statements about a machine; the oldest is forgotten first.
 const STATEMENTS_MAX: usize = 32;

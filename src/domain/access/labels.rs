@@ -6,15 +6,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use crate::domain::compliance::facts::{TEXT_MAX_BYTES, check_text};
-use crate::domain::ids::{DeviceId, Invalid, MachineId};
-use crate::domain::lookup;
-use crate::domain::names::{NamedMachine, names_of, resolve};
-use crate::domain::policy::document::Policy;
-use crate::domain::secrets::check_is_none;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::typed::lower;
+use crate::compliance::facts::{TEXT_MAX_BYTES, check_text};
+use crate::ids::{DeviceId, Invalid, MachineId};
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::names::{NamedMachine, names_of, resolve};
+use crate::policy::document::Policy;
+use crate::secrets::check_is_none;
+use crate::state::{Rows, StateError};
+use crate::typed::lower;
 
 /// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;

@@ -1,22 +1,22 @@
-//! Keeps the [access](crate::domain::access) of a machine up to date as its keys and reports arrive.
+//! Keeps the [access](crate::access) of a machine up to date as its keys and reports arrive.
 //!
 //! The users in the machine's own record are a copy of the current assignments, for lists and for the search by user.
 
 use super::{ApplyContext, copies};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::assignments::EndCause;
-use crate::domain::access::labels::NAMES_MAX;
-use crate::domain::compliance::MachineReport;
-use crate::domain::compliance::record::in_order;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{DeviceId, MachineId, Timestamp};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::{MachineName, reported_names};
-use crate::domain::records::{Fingerprint, KeyRecord, MachineRecord};
-use crate::domain::rotation::keys_of;
-use crate::domain::rows::UserMachine;
-use crate::domain::state::{Row, State, StateError};
+use crate::access::MachineAccess;
+use crate::access::assignments::EndCause;
+use crate::access::labels::NAMES_MAX;
+use crate::compliance::MachineReport;
+use crate::compliance::record::in_order;
+use crate::features::FeatureLevel;
+use crate::ids::{DeviceId, MachineId, Timestamp};
+use crate::legacy;
+use crate::lookup;
+use crate::names::{MachineName, reported_names};
+use crate::records::{Fingerprint, KeyRecord, MachineRecord};
+use crate::rotation::keys_of;
+use crate::rows::UserMachine;
+use crate::state::{Row, State, StateError};
 
 /// The access of a machine while a command changes it. Begin it before the command writes other rows of the machine:
 /// one that an older release stored is converted from those.

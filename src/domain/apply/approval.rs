@@ -1,14 +1,14 @@
 //! Reveals that a second person must approve: asked for, decided, used once or expired.
 
 use super::{ApplyContext, ApplyError, denials, requests};
-use crate::domain::command::{ApprovalAsked, DecideApproval, Refusal, Reply, Reveal};
-use crate::domain::ids::{RequestId, Timestamp};
-use crate::domain::journal::DegradedReveal;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::policy::document::Policy;
-use crate::domain::records::{Approval, AuditEvent, KeyRecord, UsedApproval};
-use crate::domain::state::{State, StateError};
+use crate::command::{ApprovalAsked, DecideApproval, Refusal, Reply, Reveal};
+use crate::ids::{RequestId, Timestamp};
+use crate::journal::DegradedReveal;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::policy::document::Policy;
+use crate::records::{Approval, AuditEvent, KeyRecord, UsedApproval};
+use crate::state::{State, StateError};
 
 /// Most reveals that can wait for a second person at a time.
 pub const APPROVALS_MAX: usize = 1_000;

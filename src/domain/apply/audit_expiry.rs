@@ -6,15 +6,15 @@
 use data_encoding::HEXLOWER;
 
 use super::{ApplyContext, ApplyError};
-use crate::domain::audit::ChainHead;
-use crate::domain::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::ids::{Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::records::{AuditEvent, AuditRecord};
-use crate::domain::rows::number_key;
-use crate::domain::state::{State, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::audit::ChainHead;
+use crate::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
+use crate::command::{Refusal, Reply};
+use crate::ids::{Role, Timestamp};
+use crate::lookup;
+use crate::records::{AuditEvent, AuditRecord};
+use crate::rows::number_key;
+use crate::state::{State, StateError};
+use crate::tally::DAY_MS;
 
 pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     let role = context.by().role;

@@ -1,15 +1,15 @@
 //! Records backups and drills, and turns the state of a backup into that of a new cluster.
 
 use super::{APPROVALS_MAX, ApplyContext, ApplyError, audit_expiry, nodes, recipients, reconcile, requests};
-use crate::domain::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
-use crate::domain::command::Reply;
-use crate::domain::legacy;
-use crate::domain::lineage::{Fork, Lineage};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
-use crate::domain::rows::{ONLY_ROW, number_key};
-use crate::domain::state::{Row as _, State};
+use crate::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
+use crate::command::Reply;
+use crate::legacy;
+use crate::lineage::{Fork, Lineage};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
+use crate::rows::{ONLY_ROW, number_key};
+use crate::state::{Row as _, State};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

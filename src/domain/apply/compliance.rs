@@ -6,26 +6,26 @@
 //!
 //! Reports leave no audit record: there are thousands an hour, and they contain no secret.
 //!
-//! [`record`]: crate::domain::compliance::record
+//! [`record`]: crate::compliance::record
 
 use std::collections::BTreeMap;
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, life, machine, rotation};
-use crate::domain::command::{Contact, Refusal, Reply, UploadOutcome};
-use crate::domain::compliance::contact::{CONFIRMATIONS_MAX, is_contact_due};
-use crate::domain::compliance::history::HistoryWrites;
-use crate::domain::compliance::record::{credible_time, in_order};
-use crate::domain::compliance::{
+use crate::command::{Contact, Refusal, Reply, UploadOutcome};
+use crate::compliance::contact::{CONFIRMATIONS_MAX, is_contact_due};
+use crate::compliance::history::HistoryWrites;
+use crate::compliance::record::{credible_time, in_order};
+use crate::compliance::{
     ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
     MachineReport, Merged, ReportMerger,
 };
-use crate::domain::ids::{Invalid, MachineId, Role};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::{domain_by, domain_of, speaks_for};
-use crate::domain::policy::Operation;
-use crate::domain::state::{State, StateError};
+use crate::ids::{Invalid, MachineId, Role};
+use crate::legacy;
+use crate::lookup;
+use crate::names::{domain_by, domain_of, speaks_for};
+use crate::policy::Operation;
+use crate::state::{State, StateError};
 
 /// Most uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;

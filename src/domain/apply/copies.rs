@@ -5,16 +5,16 @@
 
 use super::access::edit_id;
 use super::{ApplyContext, ApplyError, reveal};
-use crate::domain::command::Reply;
-use crate::domain::ids::{KeyId, Timestamp};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{Fingerprint, KeyRecord, KeyState};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::sources::{COPIES_MAX, IndexProgress, SecretRecord};
-use crate::domain::state::{State, StateError};
+use crate::command::Reply;
+use crate::ids::{KeyId, Timestamp};
+use crate::legacy;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{Fingerprint, KeyRecord, KeyState};
+use crate::rotation::MachineKeyState;
+use crate::rows::ONLY_ROW;
+use crate::sources::{COPIES_MAX, IndexProgress, SecretRecord};
+use crate::state::{State, StateError};
 
 /// Most copies that an escrow looks at: the newest. A thousand clones of one image must not cost a million reads.
 const COMPARED_MAX: usize = 16;

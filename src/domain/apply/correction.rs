@@ -6,17 +6,17 @@ use super::{
     ApplyContext, ApplyError, check_reason, disputes, erase, imports, life, machine, merge, requests, reveal,
     undo,
 };
-use crate::domain::access::life::RetiredBy;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::filing::{Correction, KeyPlace, REFILED_PER_ENTRY_MAX};
-use crate::domain::ids::{Invalid, KeyId, MachineId};
-use crate::domain::lookup;
-use crate::domain::names::{NamedMachine, resolve};
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::{keys_of, recent_keys_of};
-use crate::domain::sources::{KeySources, Withdrawal};
-use crate::domain::state::State;
+use crate::access::life::RetiredBy;
+use crate::command::{Refusal, Reply};
+use crate::filing::{Correction, KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::ids::{Invalid, KeyId, MachineId};
+use crate::lookup;
+use crate::names::{NamedMachine, resolve};
+use crate::policy::Operation;
+use crate::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
+use crate::rotation::{keys_of, recent_keys_of};
+use crate::sources::{KeySources, Withdrawal};
+use crate::state::State;
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -6,12 +6,12 @@
 //! then stops.
 
 use super::{ApplyContext, ApplyError};
-use crate::domain::disclosure::{DENIALS_PER_HOUR_MAX, check_denials};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::records::{AuditEvent, DenialTally};
-use crate::domain::state::{State, StateError};
-use crate::domain::tally::HOUR_MS;
+use crate::disclosure::{DENIALS_PER_HOUR_MAX, check_denials};
+use crate::legacy;
+use crate::lookup;
+use crate::records::{AuditEvent, DenialTally};
+use crate::state::{State, StateError};
+use crate::tally::HOUR_MS;
 
 /// Refuses a request of a caller who was denied too often of late.
 pub(super) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {

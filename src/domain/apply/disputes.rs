@@ -14,15 +14,15 @@
 use super::escrow::{self, Offer};
 use super::refile::{self, Verdict};
 use super::{ApplyContext, ApplyError, copies, imports, merge};
-use crate::domain::access::MachineAccess;
-use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
-use crate::domain::filing::{KeyPlace, Renaming, RowNotes};
-use crate::domain::ids::{KeyId, MachineId, RequestId, Role, VolumeId};
-use crate::domain::lookup;
-use crate::domain::records::{AuditEvent, KeyRecord, KeyState};
-use crate::domain::rotation::recent_keys_of;
-use crate::domain::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::domain::state::{State, StateError};
+use crate::access::MachineAccess;
+use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::filing::{KeyPlace, Renaming, RowNotes};
+use crate::ids::{KeyId, MachineId, RequestId, Role, VolumeId};
+use crate::lookup;
+use crate::records::{AuditEvent, KeyRecord, KeyState};
+use crate::rotation::recent_keys_of;
+use crate::sources::{KeySources, SecretRecord, Withdrawal};
+use crate::state::{State, StateError};
 
 /// Most disputed keys of a machine that conflicts may add.
 pub const DISPUTED_MAX: usize = 8;

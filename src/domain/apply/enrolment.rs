@@ -1,25 +1,25 @@
-//! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::domain::enrolment) has the reasons for
+//! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::enrolment) has the reasons for
 //! the rules.
 
 use data_encoding::HEXLOWER;
 
 use super::access::edit;
 use super::{ApplyContext, ApplyError, denials, machine};
-use crate::domain::access::assignments::EndCause;
-use crate::domain::access::devices::Standing;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::enrolment::{
+use crate::access::assignments::EndCause;
+use crate::access::devices::Standing;
+use crate::command::{Refusal, Reply};
+use crate::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, devices_of, is_enrolled,
 };
-use crate::domain::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, MachineRecord};
-use crate::domain::state::{State, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
+use crate::legacy;
+use crate::lookup;
+use crate::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
+use crate::policy::Operation;
+use crate::records::{AuditEvent, MachineRecord};
+use crate::state::{State, StateError};
+use crate::tally::DAY_MS;
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -5,20 +5,20 @@ use super::{
     APPROVALS_MAX, ApplyContext, ApplyError, compliance, copies, enrolment, labels, machine, people, refile,
     review,
 };
-use crate::domain::access::MachineAccess;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::compliance::{ComplianceRecord, Exemption};
-use crate::domain::enrolment::{DeviceRecord, devices_of};
-use crate::domain::ids::{Identity, MachineId, UserName};
-use crate::domain::inventory::InventoryRecord;
-use crate::domain::lookup;
-use crate::domain::names::{MachineName, reported_names};
-use crate::domain::people::{Person, UserNames};
-use crate::domain::records::{Approval, AuditEvent, KeyState, MachineRecord};
-use crate::domain::rotation::first_keys_of;
-use crate::domain::rows::UserMachine;
-use crate::domain::sources::KeySources;
-use crate::domain::state::{Row, State, StateError};
+use crate::access::MachineAccess;
+use crate::command::{Refusal, Reply};
+use crate::compliance::{ComplianceRecord, Exemption};
+use crate::enrolment::{DeviceRecord, devices_of};
+use crate::ids::{Identity, MachineId, UserName};
+use crate::inventory::InventoryRecord;
+use crate::lookup;
+use crate::names::{MachineName, reported_names};
+use crate::people::{Person, UserNames};
+use crate::records::{Approval, AuditEvent, KeyState, MachineRecord};
+use crate::rotation::first_keys_of;
+use crate::rows::UserMachine;
+use crate::sources::KeySources;
+use crate::state::{Row, State, StateError};
 
 /// Most keys that one entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;

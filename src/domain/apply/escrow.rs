@@ -15,23 +15,23 @@ mod earlier;
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, denials, disputes, imports, life, machine, requests, room, rotation};
-use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
-use crate::domain::digest::Canonical;
-use crate::domain::filing::RowNotes;
-use crate::domain::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::{self, domain_by, speaks_for};
-use crate::domain::policy::Operation;
-use crate::domain::records::{
+use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::digest::Canonical;
+use crate::filing::RowNotes;
+use crate::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
+use crate::legacy;
+use crate::lookup;
+use crate::mutation::Mutation;
+use crate::names::{self, domain_by, speaks_for};
+use crate::policy::Operation;
+use crate::records::{
     AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
     MachineRecord, Sealed,
 };
-use crate::domain::rotation::{MachineKeyState, key_of};
-use crate::domain::rows::{MachineKey, ONLY_ROW};
-use crate::domain::secrets::{SECRET_MAX_BYTES, SecretKind};
-use crate::domain::state::{State, StateError};
-use crate::mutation::Mutation;
+use crate::rotation::{MachineKeyState, key_of};
+use crate::rows::{MachineKey, ONLY_ROW};
+use crate::secrets::{SECRET_MAX_BYTES, SecretKind};
+use crate::state::{State, StateError};
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;

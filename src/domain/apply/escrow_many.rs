@@ -6,15 +6,13 @@
 
 use super::escrow::{self, Offer};
 use super::{ApplyContext, ApplyError, check_count, imports};
-use crate::domain::command::{
-    Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply,
-};
-use crate::domain::filing::{RowNotes, SealingRequest};
-use crate::domain::ids::{Invalid, RequestId};
-use crate::domain::legacy;
-use crate::domain::policy::Operation;
-use crate::domain::records::KeyState;
-use crate::domain::state::{State, StateError};
+use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
+use crate::filing::{RowNotes, SealingRequest};
+use crate::ids::{Invalid, RequestId};
+use crate::legacy;
+use crate::policy::Operation;
+use crate::records::KeyState;
+use crate::state::{State, StateError};
 
 /// Most escrows of one command. More would gain little, and commands behind it have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;

@@ -2,16 +2,14 @@
 //! record. A limit on requests per hour bounds how many records one person can cause.
 
 use super::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests, reveal};
-use crate::domain::command::{DecideExemption, Refusal, Reply, RequestExemption};
-use crate::domain::compliance::{
-    Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
-};
-use crate::domain::ids::{Invalid, Timestamp, is_plain};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::AuditEvent;
-use crate::domain::state::{Row, State};
-use crate::domain::tally::HOUR_MS;
+use crate::command::{DecideExemption, Refusal, Reply, RequestExemption};
+use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
+use crate::ids::{Invalid, Timestamp, is_plain};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::AuditEvent;
+use crate::state::{Row, State};
+use crate::tally::HOUR_MS;
 
 /// Most exemptions that one person may ask for within an hour: each leaves an audit record.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;

@@ -1,13 +1,13 @@
 //! Refusing the commands of a newer release until every member can apply them, and allowing them then.
 
 use super::{ApplyContext, ApplyError, copies};
-use crate::domain::command::{Command, Refusal, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::State;
+use crate::command::{Command, Refusal, Reply};
+use crate::features::FeatureLevel;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
+use crate::rows::ONLY_ROW;
+use crate::state::State;
 
 /// Refuses a command that not every member may be able to apply.
 pub(super) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {

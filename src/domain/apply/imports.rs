@@ -4,14 +4,14 @@ use super::access::AccessEdit;
 use super::escrow::Offer;
 use super::refile::{self, Verdict};
 use super::{ApplyContext, ApplyError, copies, disputes, life};
-use crate::domain::access::imports::ImportStatement;
-use crate::domain::filing::{KeyPlace, RowNotes};
-use crate::domain::ids::{KeyId, MachineId, Timestamp, UserName};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::records::{AuditEvent, KeyOrigin, KeyRecord};
-use crate::domain::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
-use crate::domain::state::{State, StateError};
+use crate::access::imports::ImportStatement;
+use crate::filing::{KeyPlace, RowNotes};
+use crate::ids::{KeyId, MachineId, Timestamp, UserName};
+use crate::legacy;
+use crate::lookup;
+use crate::records::{AuditEvent, KeyOrigin, KeyRecord};
+use crate::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
+use crate::state::{State, StateError};
 
 /// Notes that the command is part of an import, and records that import if it is new. An undone one that is run again
 /// counts as new.

@@ -6,15 +6,15 @@
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, check_count, imports, machine};
-use crate::domain::command::{ImportOutcome, Reply};
-use crate::domain::filing::RowNotes;
-use crate::domain::ids::Timestamp;
-use crate::domain::inventory::{ImportedMachine, InventoryRecord};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::USERS_PER_MACHINE_MAX;
-use crate::domain::rows::UserMachine;
-use crate::domain::state::{State, StateError};
+use crate::command::{ImportOutcome, Reply};
+use crate::filing::RowNotes;
+use crate::ids::Timestamp;
+use crate::inventory::{ImportedMachine, InventoryRecord};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::USERS_PER_MACHINE_MAX;
+use crate::rows::UserMachine;
+use crate::state::{State, StateError};
 
 /// Without assignments, the time at which imported users count as seen: before all users that a device or an escrow named.
 const NEVER_SEEN: Timestamp = Timestamp(0);

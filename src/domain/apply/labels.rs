@@ -3,17 +3,17 @@
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count, imports, machine};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{MachineId, Role};
-use crate::domain::inventory::InventoryRecord;
-use crate::domain::lookup;
-use crate::domain::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
-use crate::domain::policy::Operation;
-use crate::domain::rotation::keys_of;
-use crate::domain::state::{Row, State, StateError};
+use crate::access::MachineAccess;
+use crate::access::labels::MachineLabel;
+use crate::command::{Refusal, Reply};
+use crate::features::FeatureLevel;
+use crate::ids::{MachineId, Role};
+use crate::inventory::InventoryRecord;
+use crate::lookup;
+use crate::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
+use crate::policy::Operation;
+use crate::rotation::keys_of;
+use crate::state::{Row, State, StateError};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

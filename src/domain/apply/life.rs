@@ -2,15 +2,15 @@
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, machine};
-use crate::domain::access::life::{Loss, RetiredBy};
-use crate::domain::compliance::StateAt;
-use crate::domain::compliance::words::{Conversion, Protection, VolumeKind};
-use crate::domain::ids::{Invalid, RequestId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::records::AuditEvent;
-use crate::domain::sources::ImportLog;
-use crate::domain::state::{State, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::access::life::{Loss, RetiredBy};
+use crate::compliance::StateAt;
+use crate::compliance::words::{Conversion, Protection, VolumeKind};
+use crate::ids::{Invalid, RequestId, Timestamp};
+use crate::lookup;
+use crate::records::AuditEvent;
+use crate::sources::ImportLog;
+use crate::state::{State, StateError};
+use crate::tally::DAY_MS;
 
 /// A directory does not retire a machine whose device has called within this time. It may have moved to another one.
 const IN_USE_DAYS: u64 = 30;

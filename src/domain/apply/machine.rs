@@ -1,18 +1,16 @@
 //! Storing what is heard of machines: contacts, names and users.
 
 use super::ApplyContext;
-use crate::domain::access::MachineAccess;
-use crate::domain::compliance::{ComplianceRecord, LastContact, LastReport};
-use crate::domain::ids::{MachineId, Timestamp, UserName};
-use crate::domain::inventory::InventoryRecord;
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::{
-    MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
-};
-use crate::domain::records::MachineRecord;
-use crate::domain::rows::UserMachine;
-use crate::domain::state::{Row, State, StateError};
+use crate::access::MachineAccess;
+use crate::compliance::{ComplianceRecord, LastContact, LastReport};
+use crate::ids::{MachineId, Timestamp, UserName};
+use crate::inventory::InventoryRecord;
+use crate::legacy;
+use crate::lookup;
+use crate::names::{MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve};
+use crate::records::MachineRecord;
+use crate::rows::UserMachine;
+use crate::state::{Row, State, StateError};
 
 /// The `known` record of a machine, or a new one, first seen at `at`. The caller writes it.
 pub(super) fn known_or_new<S: State>(

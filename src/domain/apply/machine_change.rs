@@ -3,21 +3,21 @@
 
 use super::access::edit;
 use super::{ApplyContext, ApplyError, copies, enrolment, labels, requests};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
-use crate::domain::access::changes::MachineChange;
-use crate::domain::access::devices::Standing;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::enrolment::{DeviceRecord, devices_of};
-use crate::domain::ids::{DeviceId, MachineId, UserName};
-use crate::domain::lookup;
-use crate::domain::names::MachineName;
-use crate::domain::people::UserNames;
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, KeyRecord, MachineRecord};
-use crate::domain::rotation::keys_of;
-use crate::domain::state::{Row, State};
+use crate::access::MachineAccess;
+use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
+use crate::access::changes::MachineChange;
+use crate::access::devices::Standing;
+use crate::command::{Refusal, Reply};
+use crate::enrolment::{DeviceRecord, devices_of};
+use crate::ids::{DeviceId, MachineId, UserName};
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::names::MachineName;
+use crate::people::UserNames;
+use crate::policy::Operation;
+use crate::records::{AuditEvent, KeyRecord, MachineRecord};
+use crate::rotation::keys_of;
+use crate::state::{Row, State};
 
 /// Most users that officers assign to one machine, which leaves space for those of devices and imports.
 const ADDED_MAX: usize = ASSIGNMENTS_MAX / 2;

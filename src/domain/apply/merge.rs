@@ -6,15 +6,15 @@ use super::{
     ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, copies, disputes, labels, machine, refile,
     review, sealed_bytes,
 };
-use crate::domain::enrolment::devices_of;
-use crate::domain::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
-use crate::domain::ids::MachineId;
-use crate::domain::lookup;
-use crate::domain::names::MachineName;
-use crate::domain::records::{AuditEvent, KeyRecord};
-use crate::domain::rotation::first_keys_of;
-use crate::domain::sources::KeySources;
-use crate::domain::state::{Row, State, StateError};
+use crate::enrolment::devices_of;
+use crate::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::ids::MachineId;
+use crate::lookup;
+use crate::names::MachineName;
+use crate::records::{AuditEvent, KeyRecord};
+use crate::rotation::first_keys_of;
+use crate::sources::KeySources;
+use crate::state::{Row, State, StateError};
 
 /// Renames `from`. Its old name is free for another computer, unless a device has called under it.
 pub(super) fn rename<S: State>(

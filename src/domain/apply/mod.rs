@@ -50,18 +50,6 @@ mod salvage;
 mod sign_out;
 mod undo;
 
-use self::escrow::Offer;
-use super::access::changes::AccessAction;
-use super::audit::ChainHead;
-use super::command::{Action, Command, Refusal, Reply};
-use super::credential::SUBJECT_MAX_BYTES;
-use super::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use super::ids::{Identity, Invalid, RequestId, Timestamp};
-use super::policy::{Operation, allows};
-use super::records::{AuditEvent, AuditRecord, ClusterRecord, KeyState, LogPosition, Source};
-use super::rows::{Heads, ONLY_ROW};
-use super::state::{State, StateError};
-
 pub use approval::{APPROVALS_MAX, gone};
 pub use compliance::COMPLIANCE_BATCH_MAX;
 pub use disputes::DISPUTED_MAX;
@@ -77,6 +65,18 @@ pub use reseal::{RESEAL_ROWS_MAX, sealed_digest};
 pub use reveal::{REASON_MAX_BYTES, check_reason};
 pub use review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 pub use salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
+
+use self::escrow::Offer;
+use super::access::changes::AccessAction;
+use super::audit::ChainHead;
+use super::command::{Action, Command, Refusal, Reply};
+use super::credential::SUBJECT_MAX_BYTES;
+use super::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use super::ids::{Identity, Invalid, RequestId, Timestamp};
+use super::policy::{Operation, allows};
+use super::records::{AuditEvent, AuditRecord, ClusterRecord, KeyState, LogPosition, Source};
+use super::rows::{Heads, ONLY_ROW};
+use super::state::{State, StateError};
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;

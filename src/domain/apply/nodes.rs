@@ -8,15 +8,15 @@
 //! data key.
 
 use super::{ApplyContext, ApplyError, requests};
-use crate::domain::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
-use crate::domain::ids::{Invalid, NodeId};
-use crate::domain::legacy;
-use crate::domain::lineage::{Fork, Lineage};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, ClusterRecord, DepartedNode, KeyringRecord, NodeRecord};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::State;
+use crate::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
+use crate::ids::{Invalid, NodeId};
+use crate::legacy;
+use crate::lineage::{Fork, Lineage};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{AuditEvent, ClusterRecord, DepartedNode, KeyringRecord, NodeRecord};
+use crate::rows::ONLY_ROW;
+use crate::state::State;
 
 /// Most nodes registered in the life of a cluster, including those that left.
 pub const NODES_MAX: usize = 1_024;

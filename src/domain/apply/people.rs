@@ -1,18 +1,18 @@
-//! Binding accounts to names, importing the names of people, and releasing a name. [`people`](crate::domain::people)
+//! Binding accounts to names, importing the names of people, and releasing a name. [`people`](crate::people)
 //! has the rules.
 
 use super::access::edit;
 use super::{APPROVALS_MAX, ApplyContext, ApplyError, check_count, denials, requests};
-use crate::domain::access::assignments::EndCause;
-use crate::domain::command::{ImportOutcome, Refusal, Reply};
-use crate::domain::ids::{Invalid, UserName};
-use crate::domain::lookup;
-use crate::domain::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
-use crate::domain::policy::Operation;
-use crate::domain::records::{Approval, AuditEvent, MachineRecord, SessionGeneration};
-use crate::domain::rows::UserMachine;
-use crate::domain::state::{Row, State, StateError};
+use crate::access::assignments::EndCause;
+use crate::command::{ImportOutcome, Refusal, Reply};
+use crate::ids::{Invalid, UserName};
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
+use crate::policy::Operation;
+use crate::records::{Approval, AuditEvent, MachineRecord, SessionGeneration};
+use crate::rows::UserMachine;
+use crate::state::{Row, State, StateError};
 
 /// Most people of one command.
 pub const PEOPLE_PER_ENTRY_MAX: usize = 128;

@@ -3,14 +3,14 @@
 //! Setting the policy that is in force changes nothing and leaves no record.
 
 use super::{ApplyContext, ApplyError, audit_expiry, requests};
-use crate::domain::command::{Refusal, Reply, SetPolicy};
-use crate::domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::policy::document::Policy;
-use crate::domain::records::{AuditEvent, PolicyRecord, ReviewRecord};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::State;
+use crate::command::{Refusal, Reply, SetPolicy};
+use crate::compliance::{CompliancePolicy, CompliancePolicyRecord};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::policy::document::Policy;
+use crate::records::{AuditEvent, PolicyRecord, ReviewRecord};
+use crate::rows::ONLY_ROW;
+use crate::state::State;
 
 /// Replaces the policy of reveals.
 pub(super) fn apply<S: State>(

@@ -7,16 +7,16 @@
 //! follows the stored one was sealed to the current recipients.
 
 use super::{ApplyContext, ApplyError, check_count, nodes, requests};
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::ids::Invalid;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::recipients::{
+use crate::command::{Refusal, Reply};
+use crate::ids::Invalid;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::recipients::{
     OFFLINE_RECIPIENT_MAX_BYTES, OFFLINE_RECIPIENTS_MAX, OfflineRecipient, OfflineRecipients, RecipientChange,
 };
-use crate::domain::records::{AuditEvent, KeyringRecord};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::{State, StateError};
+use crate::records::{AuditEvent, KeyringRecord};
+use crate::rows::ONLY_ROW;
+use crate::state::{State, StateError};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -13,19 +13,19 @@
 //!   all.
 //!
 //! Approvals that were given without a quorum are recorded and have no other effect: see
-//! [`approvals`](crate::domain::journal::approvals).
+//! [`approvals`](crate::journal::approvals).
 
 use super::{ApplyContext, ApplyError, approval, check_source, copies, requests, reveal};
-use crate::domain::command::{Action, Command, Reply, Reveal, Revealed};
-use crate::domain::disclosure::{REPEAT_MAX_MS, RepeatLimit};
-use crate::domain::ids::{ClusterName, Invalid};
-use crate::domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{Approval, AuditEvent, AuditRecord, ReconciledEntry};
-use crate::domain::rows::number_key;
-use crate::domain::sources::KeySources;
-use crate::domain::state::{State, StateError};
+use crate::command::{Action, Command, Reply, Reveal, Revealed};
+use crate::disclosure::{REPEAT_MAX_MS, RepeatLimit};
+use crate::ids::{ClusterName, Invalid};
+use crate::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{Approval, AuditEvent, AuditRecord, ReconciledEntry};
+use crate::rows::number_key;
+use crate::sources::KeySources;
+use crate::state::{State, StateError};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

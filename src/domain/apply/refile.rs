@@ -3,16 +3,16 @@
 
 use super::access::{AccessEdit, edit_id};
 use super::{APPROVALS_MAX, ApplyContext, ApplyError, copies, machine, reseal, room, rotation};
-use crate::domain::filing::{KeyPlace, SealingRequest};
-use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::lookup::{self, FIND_ROWS_MAX};
-use crate::domain::records::{
+use crate::filing::{KeyPlace, SealingRequest};
+use crate::ids::{KeyId, MachineId};
+use crate::lookup::{self, FIND_ROWS_MAX};
+use crate::records::{
     Approval, AuditEvent, KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
     MachineRecord,
 };
-use crate::domain::rows::{MachineKey, ONLY_ROW, OlderKey};
-use crate::domain::sources::{KeySources, Withdrawal};
-use crate::domain::state::{Row, State, StateError};
+use crate::rows::{MachineKey, ONLY_ROW, OlderKey};
+use crate::sources::{KeySources, Withdrawal};
+use crate::state::{Row, State, StateError};
 
 /// Most rivals that are linked to one id. Further ones are found by their machines.
 const RIVALS_MAX: usize = 32;

@@ -5,13 +5,13 @@
 //! forget when the slot is used again.
 
 use super::{ApplyContext, ApplyError};
-use crate::domain::command::{Action, Command, Refusal, Reply};
-use crate::domain::digest::Canonical;
-use crate::domain::filing::Filing;
-use crate::domain::records::KeyState;
-use crate::domain::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
-use crate::domain::state::{State, StateError};
+use crate::command::{Action, Command, Refusal, Reply};
+use crate::digest::Canonical;
+use crate::filing::Filing;
 use crate::mutation::Mutation;
+use crate::records::KeyState;
+use crate::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
+use crate::state::{State, StateError};
 
 /// Names what is hashed and the version of its layout. If it changes, a retry across the upgrade is refused;
 /// nothing else depends on it.

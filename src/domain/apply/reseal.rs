@@ -9,14 +9,14 @@
 //! older data key (`escrow.rs`), and the pass has looked at all others.
 
 use super::{ApplyContext, ApplyError, nodes};
-use crate::domain::command::{Refusal, Reply, Reseal, ResealedKey};
-use crate::domain::digest::Canonical;
-use crate::domain::ids::Invalid;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, KeyRecord, KeyringRecord, ResealRecord, Sealed};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::State;
+use crate::command::{Refusal, Reply, Reseal, ResealedKey};
+use crate::digest::Canonical;
+use crate::ids::Invalid;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::records::{AuditEvent, KeyRecord, KeyringRecord, ResealRecord, Sealed};
+use crate::rows::ONLY_ROW;
+use crate::state::State;
 
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;

@@ -6,14 +6,14 @@
 //! not accept, leaves no record.
 
 use super::{ApplyContext, ApplyError, approval, copies, denials, requests, rotation};
-use crate::domain::command::{Refusal, Reply, Reveal, Revealed};
-use crate::domain::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
-use crate::domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::policy::{Operation, allows};
-use crate::domain::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
-use crate::domain::state::{State, StateError};
+use crate::command::{Refusal, Reply, Reveal, Revealed};
+use crate::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
+use crate::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
+use crate::legacy;
+use crate::lookup;
+use crate::policy::{Operation, allows};
+use crate::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
+use crate::state::{State, StateError};
 
 /// Longest reason, in bytes.
 pub const REASON_MAX_BYTES: usize = 1_000;

@@ -10,21 +10,21 @@
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, compliance, labels, machine, reseal, room};
-use crate::domain::access::MachineAccess;
-use crate::domain::command::{Reply, ResealedKey, ReviewedMachine};
-use crate::domain::compliance::Exemption;
-use crate::domain::ids::{Invalid, MachineId};
-use crate::domain::inventory::InventoryRecord;
-use crate::domain::legacy;
-use crate::domain::lookup::{self, FIND_ROWS_MAX};
-use crate::domain::names::{self, MachineName};
-use crate::domain::policy::Operation;
-use crate::domain::records::{
+use crate::access::MachineAccess;
+use crate::command::{Reply, ResealedKey, ReviewedMachine};
+use crate::compliance::Exemption;
+use crate::ids::{Invalid, MachineId};
+use crate::inventory::InventoryRecord;
+use crate::legacy;
+use crate::lookup::{self, FIND_ROWS_MAX};
+use crate::names::{self, MachineName};
+use crate::policy::Operation;
+use crate::records::{
     AuditEvent, KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord, MachineRecord, ReviewRecord,
 };
-use crate::domain::rows::{MachineKey, ONLY_ROW, OlderKey, UserMachine};
-use crate::domain::state::{Row, Rows, State, StateError};
-use crate::domain::typed::lower;
+use crate::rows::{MachineKey, ONLY_ROW, OlderKey, UserMachine};
+use crate::state::{Row, Rows, State, StateError};
+use crate::typed::lower;
 
 /// Most machines of one command.
 pub const REVIEWED_PER_ENTRY_MAX: usize = 256;

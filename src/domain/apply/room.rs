@@ -10,13 +10,13 @@
 //! A device that stores new keys without end is stopped all the same, by a limit per day.
 
 use super::ApplyContext;
-use crate::domain::ids::{KeyId, MachineId, Timestamp};
-use crate::domain::legacy;
-use crate::domain::records::KEYS_PER_MACHINE_MAX;
-use crate::domain::rotation::{MachineKeyState, key_of};
-use crate::domain::rows::{MachineKey, OlderKey};
-use crate::domain::state::{Row, State, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::ids::{KeyId, MachineId, Timestamp};
+use crate::legacy;
+use crate::records::KEYS_PER_MACHINE_MAX;
+use crate::rotation::{MachineKeyState, key_of};
+use crate::rows::{MachineKey, OlderKey};
+use crate::state::{Row, State, StateError};
+use crate::tally::DAY_MS;
 
 /// How many keys are added between two looks for replaced ones.
 const KEYS_PER_LOOK: usize = 32;

@@ -1,20 +1,20 @@
-//! Confirmation that a device uses a key, which retires older ones. [`rotation`](crate::domain::rotation)
+//! Confirmation that a device uses a key, which retires older ones. [`rotation`](crate::rotation)
 //! describes the whole procedure.
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, machine, requests};
-use crate::domain::command::{ConfirmKey, Escrow, KeyConfirmed, Refusal, Reply};
-use crate::domain::compliance::VolumeReport;
-use crate::domain::ids::{KeyId, Timestamp, VolumeId};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::speaks_for;
-use crate::domain::policy::Operation;
-use crate::domain::records::{AuditEvent, KeyHistory, KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
-use crate::domain::rows::MachineKey;
-use crate::domain::state::{Row, State, StateError};
+use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Refusal, Reply};
+use crate::compliance::VolumeReport;
+use crate::ids::{KeyId, Timestamp, VolumeId};
+use crate::legacy;
+use crate::lookup;
 use crate::mutation::Mutation;
+use crate::names::speaks_for;
+use crate::policy::Operation;
+use crate::records::{AuditEvent, KeyHistory, KeyRecord, KeyState, MachineRecord};
+use crate::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
+use crate::rows::MachineKey;
+use crate::state::{Row, State, StateError};
 
 /// Confirms a key. Doing it again changes nothing and leaves no record, since no older key is left to retire.
 pub(super) fn apply<S: State>(

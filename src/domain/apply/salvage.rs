@@ -13,22 +13,22 @@
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, check_count, copies, escrow, machine, room, rotation};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::assignments::Assignment;
-use crate::domain::command::{Reply, SalvageOutcome, SalvagedKey};
-use crate::domain::digest::Canonical;
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use crate::domain::legacy;
-use crate::domain::lookup;
-use crate::domain::names::domain_by;
-use crate::domain::policy::Operation;
-use crate::domain::records::{
+use crate::access::MachineAccess;
+use crate::access::assignments::Assignment;
+use crate::command::{Reply, SalvageOutcome, SalvagedKey};
+use crate::digest::Canonical;
+use crate::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use crate::legacy;
+use crate::lookup;
+use crate::names::domain_by;
+use crate::policy::Operation;
+use crate::records::{
     AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, KeyringRecord,
     USERS_PER_MACHINE_MAX,
 };
-use crate::domain::rows::{MachineKey, ONLY_ROW};
-use crate::domain::sources::SecretRecord;
-use crate::domain::state::{Rows, State, StateError};
+use crate::rows::{MachineKey, ONLY_ROW};
+use crate::sources::SecretRecord;
+use crate::state::{Rows, State, StateError};
 
 /// Most keys of one command.
 pub const SALVAGED_PER_ENTRY_MAX: usize = 64;

@@ -1,10 +1,10 @@
 //! Ends a person's sessions of the portal at every node.
 
 use super::{ApplyContext, ApplyError};
-use crate::domain::command::Reply;
-use crate::domain::lookup;
-use crate::domain::records::SessionGeneration;
-use crate::domain::state::State;
+use crate::command::Reply;
+use crate::lookup;
+use crate::records::SessionGeneration;
+use crate::state::State;
 
 /// The command names the generation, so a retry that arrives late leaves newer sessions alone.
 pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>, ended: u64) -> Result<Reply, ApplyError> {

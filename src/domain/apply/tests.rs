@@ -4,23 +4,23 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
-use crate::domain::compliance::MachineReport;
-use crate::domain::compliance::facts::TEXT_MAX_BYTES;
-use crate::domain::compliance::history::CHANGES_MAX;
-use crate::domain::disclosure::DENIALS_PER_HOUR_MAX;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, Role};
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
-use crate::domain::records::{
+use crate::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
+use crate::compliance::MachineReport;
+use crate::compliance::facts::TEXT_MAX_BYTES;
+use crate::compliance::history::CHANGES_MAX;
+use crate::disclosure::DENIALS_PER_HOUR_MAX;
+use crate::features::FeatureLevel;
+use crate::ids::{KeyId, Role};
+use crate::inventory::{Description, ImportedMachine};
+use crate::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
+use crate::records::{
     Approval, KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord, USERS_PER_MACHINE_MAX,
 };
-use crate::domain::rotation::all_keys_of;
-use crate::domain::rows::{MachineKey, OlderKey, REQUESTS_MAX};
-use crate::domain::state::{Row as _, Table};
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::{TestReplica, command, escrow, machine, report, reveal};
+use crate::rotation::all_keys_of;
+use crate::rows::{MachineKey, OlderKey, REQUESTS_MAX};
+use crate::state::{Row as _, Table};
+use crate::tally::DAY_MS;
+use crate::testing::{TestReplica, command, escrow, machine, report, reveal};
 
 /// An escrow that names a user of the machine.
 fn seen(user: String) -> Action {

@@ -4,17 +4,17 @@
 use super::access::AccessEdit;
 use super::refile::{self, Verdict};
 use super::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES, copies, disputes, erase, life, machine};
-use crate::domain::access::life::RetiredBy;
-use crate::domain::command::{Refusal, Reply};
-use crate::domain::disclosure;
-use crate::domain::filing::{KeyPlace, SealingRequest};
-use crate::domain::ids::{KeyId, MachineId, RequestId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::{Operation, allows};
-use crate::domain::records::{AuditEvent, KeyOrigin, KeyState};
-use crate::domain::rotation::recent_keys_of;
-use crate::domain::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
-use crate::domain::state::{State, StateError};
+use crate::access::life::RetiredBy;
+use crate::command::{Refusal, Reply};
+use crate::disclosure;
+use crate::filing::{KeyPlace, SealingRequest};
+use crate::ids::{KeyId, MachineId, RequestId, Timestamp};
+use crate::lookup;
+use crate::policy::{Operation, allows};
+use crate::records::{AuditEvent, KeyOrigin, KeyState};
+use crate::rotation::recent_keys_of;
+use crate::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
+use crate::state::{State, StateError};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

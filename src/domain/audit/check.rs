@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use super::ChainHead;
 use super::expiry::last_expired_in;
 use super::line::{Link, link};
-use crate::domain::ids::{Invalid, NodeId};
-use crate::domain::named::named;
+use crate::ids::{Invalid, NodeId};
+use crate::named::named;
 
 /// How an export was tampered with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

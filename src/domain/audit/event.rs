@@ -2,15 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::access::life::RetiredBy;
-use crate::domain::compliance::ExemptionRuling;
-use crate::domain::enrolment::EnrolmentScope;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{
+use crate::access::life::RetiredBy;
+use crate::compliance::ExemptionRuling;
+use crate::enrolment::EnrolmentScope;
+use crate::features::FeatureLevel;
+use crate::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName,
 };
-use crate::domain::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
-use crate::domain::records::{KeyState, LogPosition, Source};
+use crate::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
+use crate::records::{KeyState, LogPosition, Source};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 use super::query::{Window, last_before};
 use super::{AuditEvent, AuditRecord, ChainHead, line};
-use crate::domain::ids::Timestamp;
-use crate::domain::lookup;
-use crate::domain::rows::number_key;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::ids::Timestamp;
+use crate::lookup;
+use crate::rows::number_key;
+use crate::state::{Rows, StateError};
+use crate::tally::DAY_MS;
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;

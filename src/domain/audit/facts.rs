@@ -1,10 +1,10 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
-use crate::domain::compliance::ExemptionRuling;
-use crate::domain::enrolment::EnrolmentScope;
-use crate::domain::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
-use crate::domain::named::named;
-use crate::domain::records::{AuditEvent, Source};
+use crate::compliance::ExemptionRuling;
+use crate::enrolment::EnrolmentScope;
+use crate::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
+use crate::named::named;
+use crate::records::{AuditEvent, Source};
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

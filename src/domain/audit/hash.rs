@@ -6,10 +6,10 @@
 use super::event::{AuditEvent, AuditRecord};
 use super::facts::Facts;
 use super::line;
-use crate::domain::digest::Canonical;
-use crate::domain::enrolment::EnrolmentScope;
-use crate::domain::ids::Identity;
-use crate::domain::journal::JournalPlace;
+use crate::digest::Canonical;
+use crate::enrolment::EnrolmentScope;
+use crate::ids::Identity;
+use crate::journal::JournalPlace;
 
 /// Names what is hashed and the version of its layout. A changed layout gets a new version; records hashed
 /// with the old one must still verify.

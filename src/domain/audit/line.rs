@@ -16,10 +16,10 @@ use serde_json::Value;
 
 use super::facts::Facts;
 use super::record_hash;
-use crate::domain::credential::Subject;
-use crate::domain::ids::{Identity, Invalid};
-use crate::domain::json;
-use crate::domain::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use crate::credential::Subject;
+use crate::ids::{Identity, Invalid};
+use crate::json;
+use crate::records::{AuditEvent, AuditRecord, LogPosition, Source};
 
 /// Longest line, in bytes: tens of times the length of a reveal with the longest reason.
 pub const LINE_MAX_BYTES: usize = 256 * 1024;
@@ -261,8 +261,8 @@ fn camel(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::audit::tests::{chain, every_event, reveal};
-    use crate::domain::ids::Timestamp;
+    use crate::audit::tests::{chain, every_event, reveal};
+    use crate::ids::Timestamp;
 
     #[test]
     fn a_stamp_beyond_the_calendar_comes_back() {

@@ -3,14 +3,13 @@
 //! Records never change, so pages that are read at different times fit together. No view of the store is held
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
-use crate::domain::ids::{Identity, Timestamp, UserName};
-use crate::domain::lookup::{self, KeyIdPrefix};
-use crate::domain::records::AuditRecord;
-use crate::domain::rows::number_key;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::typed::lower;
-
 use super::facts::{AnsweredBy, AuditOutcome, Facts};
+use crate::ids::{Identity, Timestamp, UserName};
+use crate::lookup::{self, KeyIdPrefix};
+use crate::records::AuditRecord;
+use crate::rows::number_key;
+use crate::state::{Rows, StateError};
+use crate::typed::lower;
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
@@ -145,13 +144,14 @@ pub(super) fn last_before<S: Rows>(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::domain::audit::ChainHead;
-    use crate::domain::audit::tests::{chain, events, every_event, record_of, reveal};
-    use crate::domain::memory::Memory;
-    use crate::domain::records::AuditEvent;
-    use crate::domain::state::State as _;
     use proptest::prelude::*;
+
+    use super::*;
+    use crate::audit::ChainHead;
+    use crate::audit::tests::{chain, events, every_event, record_of, reveal};
+    use crate::memory::Memory;
+    use crate::records::AuditEvent;
+    use crate::state::State as _;
 
     /// A trail whose stamps never go back, as apply makes them.
     fn trail(events: &[AuditEvent]) -> (Memory, Vec<AuditRecord>) {

@@ -50,8 +50,8 @@ fn needs_second_release(event: &AuditEvent) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::audit::tests::{chain, every_event, reveal};
-    use crate::domain::ids::{Identity, MachineId, Role, UserName};
+    use crate::audit::tests::{chain, every_event, reveal};
+    use crate::ids::{Identity, MachineId, Role, UserName};
 
     /// The golden export only grows, so its first lines are those of the releases. This test fails if a new
     /// event is hashed field by field.

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::compliance::Merged;
-use crate::domain::disclosure::RepeatLimit;
-use crate::domain::features::FeatureLevel;
-use crate::domain::filing::SealingRequest;
-use crate::domain::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, VolumeId};
-use crate::domain::records::{Fingerprint, KeyState, LogPosition, ResealRecord};
+use crate::compliance::Merged;
+use crate::disclosure::RepeatLimit;
+use crate::features::FeatureLevel;
+use crate::filing::SealingRequest;
+use crate::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use crate::records::{Fingerprint, KeyState, LogPosition, ResealRecord};
 
 /// The answer of apply to a command. It is the same on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::ids::Invalid;
+use crate::ids::Invalid;
 
 /// Declares the codes with their texts.
 macro_rules! codes {

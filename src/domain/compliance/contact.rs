@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::facts::MachineReport;
 use super::history::{ComplianceChange, Moment, ReportTime};
 use super::record::{Merged, credible_time};
-use crate::domain::ids::{MachineId, Timestamp};
+use crate::ids::{MachineId, Timestamp};
 
 /// Most confirmations that wait.
 pub const CONFIRMATIONS_MAX: usize = 8;

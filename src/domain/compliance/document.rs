@@ -1,16 +1,16 @@
 //! A report as its device sends it: with the serial number, which is stored with the machine's
-//! [names](crate::domain::access::labels) and not with the report. Names and times that scripts print in
+//! [names](crate::access::labels) and not with the report. Names and times that scripts print in
 //! their own way are rewritten here, before the report is read.
 
 use serde_json::{Map, Value};
 
 use super::MachineReport;
 use super::facts::{TEXT_MAX_BYTES, check_text};
-use crate::domain::ids::{Invalid, MachineId};
-use crate::domain::json;
-use crate::domain::secrets::check_is_none;
-use crate::domain::times::DateOrder;
-use crate::domain::typed::letters;
+use crate::ids::{Invalid, MachineId};
+use crate::json;
+use crate::secrets::check_is_none;
+use crate::times::DateOrder;
+use crate::typed::letters;
 
 const MACHINE: &str = "machine";
 const SERIAL: &str = "serial";
@@ -124,7 +124,7 @@ fn rewrite_time(fields: &mut Map<String, Value>, name: &str) -> Result<(), Inval
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::testing::report;
+    use crate::testing::report;
 
     #[test]
     fn times_and_words_are_read_as_scripts_print_them() {

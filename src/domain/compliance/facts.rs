@@ -16,11 +16,11 @@ use super::state::{MachineState, VolumeState};
 use super::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
-use crate::domain::digest::Canonical;
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId, is_plain};
-use crate::domain::json;
-use crate::domain::records::USERS_PER_MACHINE_MAX;
-use crate::domain::secrets::check_is_none;
+use crate::digest::Canonical;
+use crate::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId, is_plain};
+use crate::json;
+use crate::records::USERS_PER_MACHINE_MAX;
+use crate::secrets::check_is_none;
 
 /// Longest document, in bytes. A machine with the most volumes fits.
 pub const DOCUMENT_MAX_BYTES: usize = 128 * 1_024;
@@ -372,7 +372,7 @@ pub(crate) fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(),
 mod time_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::domain::ids::Timestamp;
+    use crate::ids::Timestamp;
 
     pub(super) fn serialize<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() { serializer.collect_str(at) } else { at.serialize(serializer) }
@@ -392,7 +392,7 @@ mod time_text {
 mod optional_time_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::domain::ids::Timestamp;
+    use crate::ids::Timestamp;
 
     #[derive(Serialize, Deserialize)]
     struct TimeText(#[serde(with = "super::time_text")] Timestamp);

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::facts::DeviceError;
 use super::verdict::{Evidence, is_longer_than};
 use super::words::FindingKind;
-use crate::domain::access::MachineAccess;
-use crate::domain::ids::{KeyId, Timestamp, VolumeId};
-use crate::domain::records::{KeyRecord, KeyState};
-use crate::domain::rotation::MachineKeyState;
+use crate::access::MachineAccess;
+use crate::ids::{KeyId, Timestamp, VolumeId};
+use crate::records::{KeyRecord, KeyState};
+use crate::rotation::MachineKeyState;
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

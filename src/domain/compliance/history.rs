@@ -27,9 +27,9 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::VOLUMES_MAX;
 use super::state::{MachineState, VOLUME_STATE_MAX_BYTES};
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::DAY_MS;
+use crate::ids::{MachineId, Timestamp};
+use crate::state::{Rows, StateError};
+use crate::tally::DAY_MS;
 
 /// Most runs of a machine. A laptop changes its state some ten times a year.
 pub const CHANGES_MAX: usize = 128;
@@ -405,8 +405,8 @@ pub fn as_of(runs: &[ComplianceChange], at: Timestamp) -> Option<&ComplianceChan
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::compliance::words::Enforcement;
-    use crate::domain::memory::Memory;
+    use crate::compliance::words::Enforcement;
+    use crate::memory::Memory;
 
     fn state(error: u32) -> MachineState {
         MachineState { enforcement: Enforcement::Enforced, error: Some(error), volumes: Vec::new() }

@@ -9,8 +9,8 @@ use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::domain::ids::{LOCAL_DOMAIN, UserName};
-use crate::domain::json::fault;
+use crate::ids::{LOCAL_DOMAIN, UserName};
+use crate::json::fault;
 
 /// Reads `null` as the default.
 pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::codes::Code;
 use super::words::{Cipher, Protector, VolumeKind};
-use crate::domain::ids::{Identity, Invalid, Timestamp};
-use crate::domain::json;
-use crate::domain::state::StateError;
+use crate::ids::{Identity, Invalid, Timestamp};
+use crate::json;
+use crate::state::StateError;
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
 pub const POLICY_MAX_BYTES: usize = 16 * 1_024;

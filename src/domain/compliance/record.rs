@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 use super::contact::LastReport;
 use super::facts::MachineReport;
 use super::history::{ComplianceHistory, Moment, ReportTime};
-use crate::domain::ids::{MachineId, Timestamp, UserName};
-use crate::domain::state::{Rows, StateError};
+use crate::ids::{MachineId, Timestamp, UserName};
+use crate::state::{Rows, StateError};
 
 /// How far a device's clock may be ahead of the cluster's, in milliseconds, before its time is not believed.
 pub const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;
 
 /// The newest report of a machine. Its row has the times of when it was written. Later times are in
-/// [`LastReport`], and [`lookup::compliance`](crate::domain::lookup::compliance) combines the two.
+/// [`LastReport`], and [`lookup::compliance`](crate::lookup::compliance) combines the two.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComplianceRecord {
     /// The report, with the time of the device's own clock.

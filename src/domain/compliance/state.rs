@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::codes::Code;
 use super::facts::{PROTECTORS_MAX, REASONS_MAX, RECOVERY_KEYS_MAX};
 use super::words::{Cipher, Conversion, Enforcement, Protection, Protector, VolumeKind};
-use crate::domain::digest::Canonical;
-use crate::domain::ids::{KeyId, VOLUME_ID_MAX_BYTES, VolumeId};
+use crate::digest::Canonical;
+use crate::ids::{KeyId, VOLUME_ID_MAX_BYTES, VolumeId};
 
 /// Separates this hash from others. It has the version of the layout.
 const STATE_LABEL: &str = "strongroom compliance state v1";

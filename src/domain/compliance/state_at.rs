@@ -8,7 +8,7 @@ use super::contact::LastContact;
 use super::history::{ComplianceChange, around, as_of, is_too_old};
 use super::record::ComplianceRecord;
 use super::state::MachineState;
-use crate::domain::ids::Timestamp;
+use crate::ids::Timestamp;
 
 /// The state of a machine at a time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -22,9 +22,9 @@ use super::policy::CompliancePolicy;
 use super::state::{MachineState, VolumeState};
 use super::state_at::StateAt;
 use super::words::{Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind};
-use crate::domain::ids::{KeyId, Timestamp, VolumeId};
-use crate::domain::records::{KeyRecord, KeyState};
-use crate::domain::tally::DAY_MS;
+use crate::ids::{KeyId, Timestamp, VolumeId};
+use crate::records::{KeyRecord, KeyState};
+use crate::tally::DAY_MS;
 
 /// Everything that a verdict or a finding depends on.
 #[derive(Debug, Clone, Copy)]

@@ -8,9 +8,9 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::domain::ids::Invalid;
-use crate::domain::named::named;
-use crate::domain::typed::letters;
+use crate::ids::Invalid;
+use crate::named::named;
+use crate::typed::letters;
 
 /// Other names, from `Get-BitLockerVolume`, `manage-bde` and people, without case and punctuation.
 const ALIASES: [(&str, &str); 44] = [

@@ -8,7 +8,7 @@ use unicode_normalization::char::is_combining_mark;
 use unicode_normalization::is_nfc;
 
 use super::{ClusterName, Invalid, NAME_MAX_BYTES, NodeId, UserName, check_name};
-use crate::domain::named::named;
+use crate::named::named;
 
 /// What an identity may do. In its certificate the role is the first path segment of the SPIFFE URI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Invalid, check_name};
-use crate::domain::secrets::check_is_none;
-use crate::domain::typed::{composed, letters};
+use crate::secrets::check_is_none;
+use crate::typed::{composed, letters};
 
 /// Longest machine id, in bytes. A NetBIOS name has 15, a DNS label 63.
 pub const MACHINE_ID_MAX_BYTES: usize = 63;
@@ -115,7 +115,7 @@ impl MachineId {
     }
 
     /// Whether the id has only characters that a certificate can hold. Releases below
-    /// [`FeatureLevel::MACHINES`](crate::domain::features::FeatureLevel::MACHINES) cannot read any others.
+    /// [`FeatureLevel::MACHINES`](crate::features::FeatureLevel::MACHINES) cannot read any others.
     pub fn is_plain(&self) -> bool {
         check_name(&self.0, MACHINE_ID_MAX_BYTES).is_ok()
     }

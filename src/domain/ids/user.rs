@@ -6,8 +6,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Invalid, is_plain};
-use crate::domain::secrets::check_is_none;
-use crate::domain::typed::{composed, letters, lower};
+use crate::secrets::check_is_none;
+use crate::typed::{composed, letters, lower};
 
 /// Longest domain or account name of a user, in bytes (an Active Directory account name has at most 20, the
 /// local part of a user principal name 64).
@@ -66,7 +66,7 @@ impl UserName {
     }
 
     /// Whether the name has a space. Releases below
-    /// [`FeatureLevel::NAMES`](crate::domain::features::FeatureLevel::NAMES) cannot read such a name.
+    /// [`FeatureLevel::NAMES`](crate::features::FeatureLevel::NAMES) cannot read such a name.
     pub fn has_space(&self) -> bool {
         self.domain.contains(' ') || self.name.contains(' ')
     }

@@ -9,10 +9,10 @@
 //! anew. So no approval can be used on both sides of a partition.
 
 use super::{DegradedAsk, DegradedDecision, JournalEntry, JournalEvent};
-use crate::domain::ids::{RequestId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::records::Approval;
-use crate::domain::state::{Rows, StateError};
+use crate::ids::{RequestId, Timestamp};
+use crate::lookup;
+use crate::records::Approval;
+use crate::state::{Rows, StateError};
 
 impl DegradedAsk {
     /// The form that the request has under a quorum.

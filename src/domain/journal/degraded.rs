@@ -5,16 +5,16 @@
 
 use super::approvals::{asked_for, open_approvals};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::domain::apply::gone;
-use crate::domain::command::{DecideApproval, Refusal};
-use crate::domain::disclosure::{
+use crate::apply::gone;
+use crate::command::{DecideApproval, Refusal};
+use crate::disclosure::{
     self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, check_denials, is_for,
 };
-use crate::domain::ids::{Identity, MachineId, RequestId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::document::{Policy, WithoutQuorum};
-use crate::domain::records::{Approval, LogPosition, RevealTally, Source};
-use crate::domain::state::{Rows, StateError};
+use crate::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::lookup;
+use crate::policy::document::{Policy, WithoutQuorum};
+use crate::records::{Approval, LogPosition, RevealTally, Source};
+use crate::state::{Rows, StateError};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.
 pub const ASKED_BY_ONE_MAX: usize = 32;

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use super::user_filter::UserFilter;
-use crate::domain::compliance::record::CLOCK_AHEAD_MAX_MS;
-use crate::domain::compliance::{ComplianceRecord, VolumeReport};
-use crate::domain::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName, VolumeId};
-use crate::domain::names;
-use crate::domain::policy::Domains;
-use crate::domain::records::{KeyHistory, KeyRecord, KeyState, LogPosition, MachineRecord};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::rows::{MachineKey, OlderKey, UserMachine};
-use crate::domain::sources::KeySources;
-use crate::domain::state::{Row, Rows, StateError};
-use crate::domain::typed::{hex_digit, is_separator};
+use crate::compliance::record::CLOCK_AHEAD_MAX_MS;
+use crate::compliance::{ComplianceRecord, VolumeReport};
+use crate::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName, VolumeId};
+use crate::names;
+use crate::policy::Domains;
+use crate::records::{KeyHistory, KeyRecord, KeyState, LogPosition, MachineRecord};
+use crate::rotation::MachineKeyState;
+use crate::rows::{MachineKey, OlderKey, UserMachine};
+use crate::sources::KeySources;
+use crate::state::{Row, Rows, StateError};
+use crate::typed::{hex_digit, is_separator};
 
 /// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
 pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;

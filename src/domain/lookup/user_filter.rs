@@ -2,13 +2,13 @@
 //! asks.
 
 use super::Query;
-use crate::domain::access::MachineAccess;
-use crate::domain::ids::{Timestamp, UserName};
-use crate::domain::legacy;
-use crate::domain::people::UserNames;
-use crate::domain::records::MachineRecord;
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::state::{Rows, StateError};
+use crate::access::MachineAccess;
+use crate::ids::{Timestamp, UserName};
+use crate::legacy;
+use crate::people::UserNames;
+use crate::records::MachineRecord;
+use crate::rotation::MachineKeyState;
+use crate::state::{Rows, StateError};
 
 pub(super) struct UserFilter {
     /// The names of the user in the query.

@@ -1,10 +1,10 @@
 use super::*;
-use crate::domain::ids::Timestamp;
-use crate::domain::inventory::{Description, InventoryRecord};
-use crate::domain::memory::Memory;
-use crate::domain::records::{FeatureLevelRecord, PolicyRecord};
-use crate::domain::state::State as _;
-use crate::domain::testing::identity;
+use crate::ids::Timestamp;
+use crate::inventory::{Description, InventoryRecord};
+use crate::memory::Memory;
+use crate::records::{FeatureLevelRecord, PolicyRecord};
+use crate::state::State as _;
+use crate::testing::identity;
 
 fn id(text: &str) -> MachineId {
     text.parse().unwrap()

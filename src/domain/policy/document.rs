@@ -12,12 +12,12 @@ use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
 use super::{Domains, patterns};
-use crate::domain::command::Refusal;
-use crate::domain::ids::{Identity, Invalid, MachineId, Role};
-use crate::domain::json;
-use crate::domain::records::Approval;
-use crate::domain::secrets::SecretKind;
-use crate::domain::state::StateError;
+use crate::command::Refusal;
+use crate::ids::{Identity, Invalid, MachineId, Role};
+use crate::json;
+use crate::records::Approval;
+use crate::secrets::SecretKind;
+use crate::state::StateError;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
 pub const POLICY_MAX_BYTES: usize = 64 * 1_024;
@@ -392,7 +392,7 @@ fn matches(pattern: &str, machine: &MachineId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::testing::identity as by;
+    use crate::testing::identity as by;
 
     #[track_caller]
     fn wrong(json: &str, field: &str) -> Invalid {

@@ -3,11 +3,11 @@
 use wildmatch::WildMatchPattern;
 
 use super::document::{PATTERN_MAX_BYTES, Policy};
-use crate::domain::access::MachineAccess;
-use crate::domain::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
-use crate::domain::people::UserNames;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::typed::{composed, lower};
+use crate::access::MachineAccess;
+use crate::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
+use crate::people::UserNames;
+use crate::state::{Rows, StateError};
+use crate::typed::{composed, lower};
 
 /// Longest pattern for people, in bytes.
 const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;

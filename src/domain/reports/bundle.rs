@@ -1,13 +1,13 @@
 //! The rows of one machine. Reports take one machine at a time, so that memory does not limit the number of
 //! machines.
 
-use crate::domain::access::MachineAccess;
-use crate::domain::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
-use crate::domain::inventory::InventoryRecord;
-use crate::domain::lookup;
-use crate::domain::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
-use crate::domain::rotation::{MachineKeyState, all_keys_of};
-use crate::domain::state::{Rows, StateError};
+use crate::access::MachineAccess;
+use crate::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
+use crate::inventory::InventoryRecord;
+use crate::lookup;
+use crate::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
+use crate::rotation::{MachineKeyState, all_keys_of};
+use crate::state::{Rows, StateError};
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Bundle {
     /// The keys in the order of their ids, [without their secrets](without_secrets).
     pub keys: Vec<MachineKeyState>,
     /// The changes of state, oldest first. For a report on the past, those
-    /// [around](crate::domain::compliance::history::around) that time are enough.
+    /// [around](crate::compliance::history::around) that time are enough.
     pub changes: Vec<ComplianceChange>,
 }
 

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::judged::JudgedMachine;
 use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
-use crate::domain::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, Status, Verdict};
-use crate::domain::ids::{MachineId, Timestamp, UserName};
-use crate::domain::inventory::Description;
-use crate::domain::named::named;
-use crate::domain::records::{KeyRecord, KeyState};
-use crate::domain::tally::DAY_MS;
+use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, Status, Verdict};
+use crate::ids::{MachineId, Timestamp, UserName};
+use crate::inventory::Description;
+use crate::named::named;
+use crate::records::{KeyRecord, KeyState};
+use crate::tally::DAY_MS;
 
 /// Weeks that the course of the fleet goes back.
 pub const COURSE_WEEKS: u64 = 12;

@@ -3,10 +3,10 @@
 
 use super::judged::{JudgedMachine, short_reason};
 use super::row::{Cell, Column, columns};
-use crate::domain::compliance::words::VolumeKind;
-use crate::domain::compliance::{Reason, VolumeState};
-use crate::domain::ids::VolumeId;
-use crate::domain::records::KeyState;
+use crate::compliance::words::VolumeKind;
+use crate::compliance::{Reason, VolumeState};
+use crate::ids::VolumeId;
+use crate::records::KeyState;
 
 columns! {
     /// The columns that describe the machine.

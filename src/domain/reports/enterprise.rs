@@ -3,8 +3,8 @@
 
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
-use crate::domain::compliance::Status;
-use crate::domain::compliance::words::VolumeKind;
+use crate::compliance::Status;
+use crate::compliance::words::VolumeKind;
 
 columns! {
     /// The columns of the overview.

@@ -3,8 +3,8 @@
 use super::judged::JudgedMachine;
 use super::query::MachineFilter;
 use super::row::{Cell, columns};
-use crate::domain::compliance::Finding;
-use crate::domain::tally::DAY_MS;
+use crate::compliance::Finding;
+use crate::tally::DAY_MS;
 
 columns! {
     /// The columns of the report of findings.

@@ -3,17 +3,17 @@
 use super::bundle::Bundle;
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
-use crate::domain::compliance::findings::findings_of_keys;
-use crate::domain::compliance::words::{ReasonKind, VolumeKind};
-use crate::domain::compliance::{
+use crate::compliance::findings::findings_of_keys;
+use crate::compliance::words::{ReasonKind, VolumeKind};
+use crate::compliance::{
     CompliancePolicy, ComplianceRecord, DevicePolicy, Evidence, Exemption, ExemptionGrant, Finding, KeyFacts,
     MachineState, Reason, StateAt, Verdict, VolumeReport, findings, verdict,
 };
-use crate::domain::ids::{Timestamp, UserName, VolumeId};
-use crate::domain::inventory::Description;
-use crate::domain::names::is_same_domain;
-use crate::domain::records::KeyState;
-use crate::domain::rotation::MachineKeyState;
+use crate::ids::{Timestamp, UserName, VolumeId};
+use crate::inventory::Description;
+use crate::names::is_same_domain;
+use crate::records::KeyState;
+use crate::rotation::MachineKeyState;
 
 /// A machine with its verdict.
 pub(crate) struct JudgedMachine<'a> {

@@ -2,9 +2,9 @@
 
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
-use crate::domain::compliance::FindingKind;
-use crate::domain::ids::Role;
-use crate::domain::records::{KeyRecord, KeyState};
+use crate::compliance::FindingKind;
+use crate::ids::Role;
+use crate::records::{KeyRecord, KeyState};
 
 columns! {
     /// The columns of the report on a migration.

@@ -34,12 +34,11 @@ pub mod recovery;
 pub mod row;
 
 pub use self::bundle::{Bundle, without_secrets};
+use self::enterprise::Overview;
+use self::judged::JudgedMachine;
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
 pub use self::recovery::AuditedRequest;
 pub use self::row::{Cell, Column, ColumnKind, LIST_SEPARATOR};
-
-use self::enterprise::Overview;
-use self::judged::JudgedMachine;
 use super::compliance::CompliancePolicy;
 
 /// Builds a report on machines.

@@ -6,11 +6,11 @@ use wildmatch::WildMatchPattern;
 
 use super::row::Column;
 use super::{computer, enterprise, findings, migration, recovery};
-use crate::domain::compliance::policy::DAYS_MAX;
-use crate::domain::compliance::{FindingKind, Status};
-use crate::domain::ids::{Invalid, MachineId, Timestamp, UserName};
-use crate::domain::named::named;
-use crate::domain::policy::Domains;
+use crate::compliance::policy::DAYS_MAX;
+use crate::compliance::{FindingKind, Status};
+use crate::ids::{Invalid, MachineId, Timestamp, UserName};
+use crate::named::named;
+use crate::policy::Domains;
 
 /// Longest pattern of machines and longest domain in a filter, in bytes.
 pub const PATTERN_MAX_BYTES: usize = 128;

@@ -3,11 +3,11 @@
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
-use crate::domain::audit::facts::{AnsweredBy, Facts};
-use crate::domain::audit::query::is_named;
-use crate::domain::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
-use crate::domain::records::{AuditEvent, AuditRecord};
-use crate::domain::secrets::SecretKind;
+use crate::audit::facts::{AnsweredBy, Facts};
+use crate::audit::query::is_named;
+use crate::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
+use crate::records::{AuditEvent, AuditRecord};
+use crate::secrets::SecretKind;
 
 columns! {
     /// The columns of the report.

@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use crate::domain::ids::Timestamp;
-use crate::domain::named::named;
+use crate::ids::Timestamp;
+use crate::named::named;
 
 /// Separates the items of a list in the text of a cell. No item contains it, as none has control characters.
 pub const LIST_SEPARATOR: char = '\n';
@@ -51,13 +51,13 @@ macro_rules! columns {
         $($name:literal $kind:ident = $cell:expr,)+
     ) => {
         $(#[$doc])*
-        pub const $columns: &[$crate::domain::reports::Column] = &[$($crate::domain::reports::Column {
+        pub const $columns: &[$crate::reports::Column] = &[$($crate::reports::Column {
             name: $name,
-            kind: $crate::domain::reports::ColumnKind::$kind,
+            kind: $crate::reports::ColumnKind::$kind,
             of_machine: false,
         }),+];
 
-        pub(super) fn $row($($argument: $type),+) -> Vec<$crate::domain::reports::Cell> {
+        pub(super) fn $row($($argument: $type),+) -> Vec<$crate::reports::Cell> {
             vec![$($cell),+]
         }
     };

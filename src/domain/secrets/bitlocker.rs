@@ -8,7 +8,7 @@
 use zeroize::Zeroizing;
 
 use super::groups::Shape;
-use crate::domain::ids::Invalid;
+use crate::ids::Invalid;
 use crate::secret::Secret;
 
 /// Longest binary key package, in bytes. Those of real volumes have some hundreds.

@@ -3,7 +3,7 @@
 use zeroize::Zeroizing;
 
 use super::groups::Shape;
-use crate::domain::ids::Invalid;
+use crate::ids::Invalid;
 use crate::secret::Secret;
 
 const ALPHABET: &[u8; 36] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";

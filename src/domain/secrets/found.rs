@@ -3,9 +3,9 @@
 //! groups, not by the words around it.
 
 use super::{FIELD, SecretKind, canonical};
-use crate::domain::ids::{Invalid, KeyId};
-use crate::domain::typed::{is_dash, is_separator};
+use crate::ids::{Invalid, KeyId};
 use crate::secret::Secret;
+use crate::typed::{is_dash, is_separator};
 
 /// Shortest recovery key, in bytes: that of FileVault, with its dashes.
 const SHORTEST_BYTES: usize = 29;

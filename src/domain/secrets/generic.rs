@@ -4,7 +4,7 @@ use data_encoding::BASE64;
 use zeroize::Zeroizing;
 
 use super::FIELD;
-use crate::domain::ids::Invalid;
+use crate::ids::Invalid;
 use crate::secret::Secret;
 
 /// Longest generic secret, in bytes.

@@ -4,9 +4,9 @@
 use zeroize::Zeroizing;
 
 use super::FIELD;
-use crate::domain::ids::Invalid;
-use crate::domain::typed::is_separator;
+use crate::ids::Invalid;
 use crate::secret::Secret;
+use crate::typed::is_separator;
 
 /// The grouping of a kind of secret.
 pub(super) struct Shape {

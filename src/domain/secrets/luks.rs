@@ -4,7 +4,7 @@
 use zeroize::Zeroizing;
 
 use super::groups::Shape;
-use crate::domain::ids::Invalid;
+use crate::ids::Invalid;
 use crate::secret::Secret;
 
 /// Yubico's modhex alphabet: sixteen letters with the same place on most keyboard layouts.

@@ -64,23 +64,21 @@ use goldenscript::ArgumentConsumer;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::domain::apply::{apply, sealed_digest};
-use crate::domain::audit::line::render;
-use crate::domain::audit::{ChainHead, follow};
-use crate::domain::command::{
+use crate::apply::{apply, sealed_digest};
+use crate::audit::line::render;
+use crate::audit::{ChainHead, follow};
+use crate::command::{
     Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow, EscrowAnswer, Escrowed,
     ImportedKey, Initialize, RecoverCluster, Refusal, RemoveNode, Reply, Reseal, ResealedKey, Reveal,
     ReviewedMachine, SetPolicy,
 };
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Identity, KeyId, RequestId, Timestamp};
-use crate::domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::records::{
-    AuditRecord, Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
-};
-use crate::domain::rotation;
+use crate::features::FeatureLevel;
+use crate::ids::{ClusterId, Identity, KeyId, RequestId, Timestamp};
+use crate::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::{AuditRecord, Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
+use crate::rotation;
 
 mod alone;
 

@@ -7,20 +7,20 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::domain::command::{
+use crate::command::{
     Action, BatchedEscrow, Command, ConfirmKey, Escrow, ImportedKey, Reveal, ReviewedMachine, SalvagedKey,
     SetPolicy,
 };
-use crate::domain::compliance::MachineReport;
-use crate::domain::digest::Canonical;
-use crate::domain::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::names::{duplicate_of, sealed_for};
-use crate::domain::records::{Fingerprint, KeyState, KeyringRecord, LogPosition, Sealed};
-use crate::domain::testing::{self, TestReplica, identity};
+use crate::compliance::MachineReport;
+use crate::digest::Canonical;
+use crate::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::features::FeatureLevel;
+use crate::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::names::{duplicate_of, sealed_for};
+use crate::records::{Fingerprint, KeyState, KeyringRecord, LogPosition, Sealed};
+use crate::testing::{self, TestReplica, identity};
 
 /// The digest of each level from 1 on.
 const DIGESTS: [&str; 11] = [

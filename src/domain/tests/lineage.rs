@@ -2,14 +2,14 @@
 
 use uuid::Uuid;
 
-use crate::domain::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::domain::command::{Action, AdmitNode, RecoverCluster, RemoveNode, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, NodeId, Role, Timestamp};
-use crate::domain::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
-use crate::domain::lookup;
-use crate::domain::records::KeyringRecord;
-use crate::domain::testing::{TestReplica, keyring, node};
+use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::command::{Action, AdmitNode, RecoverCluster, RemoveNode, Reply};
+use crate::features::FeatureLevel;
+use crate::ids::{ClusterId, NodeId, Role, Timestamp};
+use crate::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
+use crate::lookup;
+use crate::records::KeyringRecord;
+use crate::testing::{TestReplica, keyring, node};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
 fn change(replica: &mut TestReplica, role: Role, make: impl FnOnce(KeyringRecord) -> Action) {

@@ -7,29 +7,27 @@ mod compliance;
 mod names;
 mod rotation;
 
+use commands::commands;
 use proptest::prelude::*;
 
-use crate::domain::apply::apply;
-use crate::domain::audit::{ChainHead, follow};
-use crate::domain::command::{
+use crate::apply::apply;
+use crate::audit::{ChainHead, follow};
+use crate::command::{
     Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
 };
-use crate::domain::compliance::{
-    ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, Merged,
-};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, Role};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::policy::{self, Operation};
-use crate::domain::records::{
+use crate::compliance::{ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, Merged};
+use crate::features::FeatureLevel;
+use crate::ids::{KeyId, Role};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::policy::{self, Operation};
+use crate::records::{
     Approval, AuditEvent, AuditRecord, ClusterRecord, DenialTally, DepartedNode, FeatureLevelRecord,
     KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, MachineRecord, NodeRecord, PolicyRecord,
     ReconciledEntry, ResealRecord, RevealTally, UsedApproval,
 };
-use crate::domain::rows::{Heads, MachineKey, RequestRow, RequestSlot, UserMachine};
-use crate::domain::state::Table;
-use commands::commands;
+use crate::rows::{Heads, MachineKey, RequestRow, RequestSlot, UserMachine};
+use crate::state::Table;
 
 /// Applies `commands` as the entries from `index` on.
 fn play(state: &mut Memory, index: u64, commands: &[Command]) -> Vec<Reply> {

@@ -2,15 +2,15 @@
 
 use uuid::Uuid;
 
-use crate::domain::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::domain::command::{Action, Command, Refusal, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
-use crate::domain::records::KeyringRecord;
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::{TestReplica, command, identity, keyring, node};
+use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::command::{Action, Command, Refusal, Reply};
+use crate::features::FeatureLevel;
+use crate::ids::{ClusterId, Role, Timestamp};
+use crate::lookup;
+use crate::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
+use crate::records::KeyringRecord;
+use crate::tally::DAY_MS;
+use crate::testing::{TestReplica, command, identity, keyring, node};
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
     Action::ChangeRecipients(RecipientChange::Add(recipient.to_owned()), keyring)

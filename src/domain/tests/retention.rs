@@ -1,19 +1,19 @@
 //! The expiry of audit records.
 
-use crate::domain::audit::check::{Checker, Expectation, Fault, Tampering};
-use crate::domain::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
-use crate::domain::audit::query::{Filter, Window};
-use crate::domain::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
-use crate::domain::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::domain::command::{Action, Command, Refusal, Reply, SetPolicy};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::records::KeyringRecord;
-use crate::domain::rows::number_key;
-use crate::domain::state::State as _;
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::{TestReplica, command, keyring, node, reveal};
+use crate::audit::check::{Checker, Expectation, Fault, Tampering};
+use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
+use crate::audit::query::{Filter, Window};
+use crate::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
+use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::command::{Action, Command, Refusal, Reply, SetPolicy};
+use crate::features::FeatureLevel;
+use crate::ids::{ClusterId, Role, Timestamp};
+use crate::lookup;
+use crate::records::KeyringRecord;
+use crate::rows::number_key;
+use crate::state::State as _;
+use crate::tally::DAY_MS;
+use crate::testing::{TestReplica, command, keyring, node, reveal};
 
 fn day(number: u64) -> Timestamp {
     Timestamp(number * DAY_MS + 1)

@@ -1,6 +1,7 @@
 //! Lines that tools print around the rows of a table: rulers and row counts of `sqlcmd`, `psql` and the like.
 
-use crate::domain::secrets::check_is_none;
+use strongroom_domain::secrets::check_is_none;
+
 use crate::import::table::RowValues;
 
 /// Longest line that is taken for a message of a tool, in bytes.

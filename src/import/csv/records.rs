@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 use std::io::Read;
 
+use strongroom_domain::ids::Invalid;
 use zeroize::Zeroizing;
 
-use crate::domain::ids::Invalid;
 use crate::import::ImportError;
 use crate::import::lines::{LINE_MAX_BYTES, LineReader, TextLine};
 use crate::import::table::{FIELD, RowValues};

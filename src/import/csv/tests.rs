@@ -3,8 +3,8 @@
 use std::io;
 
 use proptest::prelude::*;
+use strongroom_domain::secrets::SecretKind;
 
-use crate::domain::secrets::SecretKind;
 use crate::import::tests::{described, noted, password, read_file, secrets};
 use crate::import::{
     ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows, tests,

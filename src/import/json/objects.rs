@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use strongroom_domain::ids::Invalid;
 use zeroize::Zeroizing;
 
-use crate::domain::ids::Invalid;
 use crate::import::ImportError;
 use crate::import::lines::{Chunks, LINE_MAX_BYTES};
 

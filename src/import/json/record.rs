@@ -1,18 +1,18 @@
 //! One record of a JSON file, with its fields under the names that tables have.
 
+use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{check_is_none, kind_of};
+use strongroom_domain::typed::letters;
 use zeroize::Zeroizing;
 
 use super::machines::ReferredMachine;
-use crate::domain::ids::{Invalid, MachineId};
-use crate::domain::secrets::{check_is_none, kind_of};
-use crate::domain::typed::letters;
 use crate::import::cells::is_null;
 use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;
 use crate::import::table::{FIELD, RowValues, is_other_protector, missing_secret};
 use crate::import::volumes::DRIVE_TYPES;
-use crate::secret::Secret;
 
 /// Put before the name of a field that must not be read as a column.
 const UNREAD: &str = "other ";

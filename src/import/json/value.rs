@@ -4,12 +4,12 @@
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::json::fault;
+use strongroom_domain::typed::letters;
 use zeroize::Zeroizing;
 
 use super::record::JsonRecord;
-use crate::domain::ids::Invalid;
-use crate::domain::json::fault;
-use crate::domain::typed::letters;
 use crate::import::columns::{ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;

@@ -1,17 +1,18 @@
 //! Reads a row of a table of keys. It may hold several: the keys in its cell, and the hash of a TPM.
 
+use strongroom_domain::compliance::words::Protector;
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{self, SecretKind, check_is_no_type_name, check_is_none};
+use strongroom_domain::typed::letters;
+
 use super::{FileHabits, RowReader, binary};
-use crate::domain::compliance::words::Protector;
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp};
-use crate::domain::secrets::{self, SecretKind, check_is_no_type_name, check_is_none};
-use crate::domain::typed::letters;
 use crate::import::cells::{self, CellKey};
 use crate::import::columns::ImportColumn;
 use crate::import::dn::DirectoryName;
 use crate::import::fields::{KeyFields, Remarks, shown_text};
 use crate::import::guid::key_id;
 use crate::import::{ImportDefaults, ImportRecord, ImportRow, SourceNotes, volumes};
-use crate::secret::Secret;
 
 /// The error for a record that has the id of a key but not the key. Nobody would miss it until it is needed.
 pub(in crate::import) fn missing_secret() -> Invalid {

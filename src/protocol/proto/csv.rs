@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
+use strongroom_domain::reports::LIST_SEPARATOR;
+
 use super::ReportColumn;
-use crate::domain::reports::LIST_SEPARATOR;
 
 /// Separates the items of a list on one line.
 pub const LIST_JOIN: &str = "; ";

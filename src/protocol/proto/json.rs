@@ -3,10 +3,10 @@
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
+use strongroom_domain::ids::Timestamp;
 use utoipa::ToSchema;
 
 use super::{Freshness, RecoverResponse, ReportColumn};
-use crate::domain::ids::Timestamp;
 
 /// A reveal without its secret. Scripts rely on the names.
 #[derive(Serialize, ToSchema)]

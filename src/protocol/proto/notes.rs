@@ -1,7 +1,8 @@
 //! The notes of an imported row, as a message.
 
+use strongroom_domain::filing::{Renaming, RowNotes};
+
 use super::ImportNotes;
-use crate::domain::filing::{Renaming, RowNotes};
 
 impl From<RowNotes> for ImportNotes {
     fn from(notes: RowNotes) -> Self {

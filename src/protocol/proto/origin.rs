@@ -1,8 +1,9 @@
 //! The origin of a cluster on the wire.
 
+use strongroom_domain::ids::{ClusterId, Invalid, Timestamp};
+use strongroom_domain::lineage::{Fork, Origin, PREDECESSORS_MAX};
+
 use super::{ClusterFork, ClusterOrigin};
-use crate::domain::ids::{ClusterId, Invalid, Timestamp};
-use crate::domain::lineage::{Fork, Origin, PREDECESSORS_MAX};
 
 impl From<Origin> for ClusterOrigin {
     fn from(Origin { cluster, forks, has_several_voters, has_ended }: Origin) -> Self {

@@ -2,7 +2,7 @@
 
 use std::error::Error as _;
 
-use crate::error::add_causes;
+use strongroom_util::error::add_causes;
 
 /// The text of tonic's connection errors, which says nothing without its cause.
 const TRANSPORT_ERROR: &str = "transport error";

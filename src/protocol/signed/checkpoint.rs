@@ -4,16 +4,15 @@
 //! that hash.
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::audit::{ChainHead, check};
+use strongroom_domain::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
+use strongroom_domain::records::LogPosition;
 
 use super::json::{hash, text};
-use super::statement::{Signed, SignedBytes, Statement, StatementError};
-use crate::domain::audit::{ChainHead, check};
-use crate::domain::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
-use crate::domain::records::LogPosition;
-use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
-
 #[doc(hidden)]
 pub use super::statement::StatementError as CheckpointError;
+use super::statement::{Signed, SignedBytes, Statement, StatementError};
+use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
 /// The `type` of a checkpoint among the lines of an export.
 pub const CHECKPOINT_TYPE: &str = "checkpoint";

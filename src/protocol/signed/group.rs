@@ -15,9 +15,9 @@
 use std::sync::{Arc, Mutex, OnceLock};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use strongroom_util::mutex::lock;
 
 use super::statement::{Signed, SignedBytes, Statement};
-use crate::mutex::lock;
 use crate::tls::{Tls, TlsError};
 
 /// Most hashes in a proof.
@@ -143,9 +143,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use futures_util::FutureExt as _;
+    use strongroom_domain::ids::Role;
 
     use super::*;
-    use crate::domain::ids::Role;
     use crate::proto;
     use crate::signed::receipt::tests::statement;
     use crate::signed::receipt::{EscrowStatement, Receipt};

@@ -1,11 +1,11 @@
 //! The manifest of a backup: a node signs which state the file holds.
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::backup::BackupPoint;
+use strongroom_domain::ids::{ClusterId, ClusterName, Identity, Timestamp};
 
 use super::json::{hash, text};
 use super::statement::{SignedBytes, Statement};
-use crate::domain::backup::BackupPoint;
-use crate::domain::ids::{ClusterId, ClusterName, Identity, Timestamp};
 use crate::tls::SigningTime;
 
 /// A node's statement about the snapshot in a backup.

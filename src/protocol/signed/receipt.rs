@@ -5,13 +5,13 @@ mod flat;
 mod wire;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::command::Escrowed;
+use strongroom_domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId};
+use strongroom_domain::records::{Fingerprint, LogPosition};
 
 use self::flat::flat_receipt;
 use super::json::{fingerprint, text};
 use super::statement::{Signed, SignedBytes, Statement, StatementError};
-use crate::domain::command::Escrowed;
-use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId};
-use crate::domain::records::{Fingerprint, LogPosition};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};
 
 flat_receipt!(

@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{ClusterName, Identity, Role};
 
 use super::group::{self, PROOF_MAX_HASHES};
 use super::json::{base64, base64_list};
-use crate::domain::ids::{ClusterName, Identity, Role};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors, verify_with_carried};
 
 /// Most certificates in one statement.

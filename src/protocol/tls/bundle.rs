@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::CertificateDer;
+use strongroom_domain::ids::Invalid;
+use strongroom_util::private_file::directory_of;
 
 use super::ca::{FileNames, cluster_of};
 use super::certificate::CertificateFacts;
@@ -11,8 +13,6 @@ use super::credentials::certificates;
 use super::error::TlsError;
 use super::trust::{Purpose, TrustAnchors};
 use super::{files, unix_now};
-use crate::domain::ids::Invalid;
-use crate::private_file::directory_of;
 
 /// Base64 digits in a line of PEM (RFC 7468 §2).
 const PEM_LINE: usize = 64;

@@ -18,7 +18,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use devices::{DeviceAuthority, RequestedKey};
+use index::{IndexRecord, LockedIndex};
+use params::{authority_params, date, leaf_params, random_serial};
+pub(super) use params::{cluster_of, generate_key};
 use rcgen::{CertificateRevocationListParams, Issuer, KeyPair, RevokedCertParams, SerialNumber};
+use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role};
+use strongroom_domain::secret::Secret;
 
 use super::certificate::CertificateFacts;
 use super::credentials::certificates;
@@ -26,12 +32,6 @@ use super::error::TlsError;
 use super::expiry::days;
 use super::trust::TrustAnchors;
 use super::{files, unix_now};
-use crate::domain::ids::{ClusterName, Identity, Invalid, Role};
-use crate::secret::Secret;
-pub use devices::{DeviceAuthority, RequestedKey};
-use index::{IndexRecord, LockedIndex};
-use params::{authority_params, date, leaf_params, random_serial};
-pub(super) use params::{cluster_of, generate_key};
 
 /// The CA's certificate, in its directory and in every profile.
 pub const CA_CERTIFICATE_FILE: &str = "ca.crt";

@@ -7,12 +7,12 @@ use std::path::Path;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
+use strongroom_domain::ids::Identity;
 use webpki::EndEntityCert;
 
 use super::certificate::leaf_facts;
 use super::error::{CertificateFault, TlsError};
 use super::trust::{Purpose, SigningTime, TrustAnchors};
-use crate::domain::ids::Identity;
 
 /// The SHA-256 of a certificate (DER), hexadecimal, as `openssl x509 -fingerprint -sha256` computes it.
 pub fn fingerprint(certificate: &[u8]) -> String {

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
+use strongroom_domain::ids::{Identity, Invalid};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::error::CertificateFault;
-use crate::domain::ids::{Identity, Invalid};
 
 /// The facts in a certificate. Nothing is verified.
 #[derive(Debug, Clone, PartialEq, Eq)]

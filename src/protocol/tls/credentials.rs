@@ -10,6 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ServerConfig;
 use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, SignatureScheme};
+use strongroom_domain::ids::Role;
 use zeroize::Zeroizing;
 
 use super::certificate::leaf_facts;
@@ -18,7 +19,6 @@ use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified};
 use super::verifier::{Expected, PeerVerifier, provider, server_config};
 use super::{RevocationFile, TlsPaths, files, unix_now};
-use crate::domain::ids::Role;
 
 /// Most certificates in our own chain.
 const CHAIN_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! The device's side of [enrolment](crate::domain::enrolment): its key pair, its profile, and the enrolment key.
+//! The device's side of [enrolment](strongroom_domain::enrolment): its key pair, its profile, and the enrolment key.
 //!
 //! An enrolment key is one line, so that it fits any tool that distributes settings. Each part is DER in base64:
 //!
@@ -13,15 +13,15 @@ use std::path::Path;
 
 use data_encoding::BASE64;
 use rcgen::{CertificateParams, KeyPair};
+use strongroom_domain::ids::{EnrolmentKeyId, Invalid};
+use strongroom_domain::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::bundle::pem_of;
 use super::ca::generate_key;
 use super::credentials::Files;
 use super::{RevocationFile, Tls, TlsError, TlsPaths, files};
-use crate::domain::ids::{EnrolmentKeyId, Invalid};
 use crate::proto::DeviceCertificate;
-use crate::secret::Secret;
 
 const PREFIX: &str = "sre1";
 

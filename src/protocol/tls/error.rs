@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustls::{AlertDescription, CertificateError};
+use strongroom_domain::ids::{ClusterName, Identity, Invalid, NodeId};
+use strongroom_util::error::causes;
 
 use super::calendar;
-use crate::domain::ids::{ClusterName, Identity, Invalid, NodeId};
-use crate::error::causes;
 
 /// A failure of this module. The other side is at fault in [`TlsError::Peer`],
 /// [`TlsError::NoPeerCertificate`] and [`TlsError::HandshakeTimeout`]. In [`TlsError::RefusedByPeer`] it

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use strongroom_util::private_file::{self, PermissionRule};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
-use crate::private_file::{self, PermissionRule};
 
 /// Most bytes read from one file. Enough for a revocation list of some hundred thousand entries.
 pub(super) const FILE_MAX_BYTES: u64 = 16 * 1024 * 1024;
@@ -42,7 +42,7 @@ pub(super) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, TlsError> 
 }
 
 /// The content of a private key file. Others must not be able to read it, see
-/// [`private_file`](crate::private_file). Checks the open file, not the path, so the checked file is the one
+/// [`private_file`](strongroom_util::private_file). Checks the open file, not the path, so the checked file is the one
 /// that is read.
 pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     let mut file = File::open(path).map_err(at(path))?;

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
+use strongroom_domain::ids::DeviceId;
+use strongroom_util::task::spawn_blocking;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ca::devices::public_key_hash;
@@ -16,8 +18,6 @@ use super::certificate::leaf_facts;
 use super::trust::{Purpose, TrustAnchors, fault};
 use super::watch::WarningLog;
 use super::{CertificateFault, CredentialsProblem, TlsError, files};
-use crate::domain::ids::DeviceId;
-use crate::task::spawn_blocking;
 
 /// The CAs and their revocation lists.
 pub struct ForeignAuthority {

@@ -39,23 +39,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rustls::client::{ClientConfig, Resumption};
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
-use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
-
-use crate::clock::{calendar, unix_now};
-use crate::domain::ids::{Identity, NodeId};
-use crate::mutex::lock;
-use credentials::{Acceptor, Credentials, Files};
-use hello::HelloObserver;
-use verifier::{Expected, PeerVerifier, client_config};
-
 pub use bundle::{BundleChange, change_bundle};
 pub use carried::{fingerprint, verify_with_carried};
 pub use certificate::CertificateFacts;
+use credentials::{Acceptor, Credentials, Files};
 pub use enrolment::{DeviceKey, EnrolmentKey};
 pub use error::{CertificateFault, TlsError};
 pub use expiry::{
@@ -64,12 +51,24 @@ pub use expiry::{
 };
 pub use files::read_private;
 pub use foreign::{ForeignAuthority, ForeignDevice};
+use hello::HelloObserver;
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
 pub use released::Signer;
+use rustls::client::{ClientConfig, Resumption};
+use rustls::pki_types::ServerName;
+use strongroom_domain::ids::{Identity, NodeId};
+use strongroom_util::mutex::lock;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
+use verifier::{Expected, PeerVerifier, client_config};
 pub use watch::{CredentialsProblem, ReloadFailure};
 pub use web::{WebCertificate, WebTls, https_connector};
+
+use crate::clock::{calendar, unix_now};
 
 /// How long a whole handshake may take.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,7 +88,7 @@ pub struct TlsPaths {
     /// The own certificate, followed by intermediate ones if there are any.
     pub cert: PathBuf,
     /// Its private key (ECDSA P-256). Others must not be able to read it, see
-    /// [`private_file`](crate::private_file).
+    /// [`private_file`](strongroom_util::private_file).
     pub key: PathBuf,
     /// Revocation lists, any number in one file.
     pub crl: RevocationFile,

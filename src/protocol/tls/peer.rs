@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustls::CommonState;
 use rustls::pki_types::CertificateDer;
+use strongroom_domain::enrolment::PublicKeyHash;
+use strongroom_domain::ids::{ClusterName, DeviceId, Identity};
 
 use super::error::{CertificateFault, TlsError};
 use super::trust::TrustAnchors;
 use super::unix_now;
 use super::verifier::PeerVerifier;
-use crate::domain::enrolment::PublicKeyHash;
-use crate::domain::ids::{ClusterName, DeviceId, Identity};
 
 /// The certificate of the other end. Clones share what was last judged of it.
 #[derive(Clone)]

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use strongroom_domain::ids::Identity;
+
 use super::credentials::Credentials;
 use super::{SigningTime, Tls, TlsError, TrustAnchors, unix_now};
-use crate::domain::ids::Identity;
 
 /// A private key and its certificates, which a reload does not separate.
 pub struct Signer(Arc<Credentials>);
@@ -57,7 +58,8 @@ impl From<Option<u64>> for SigningTime {
 #[cfg(test)]
 #[allow(deprecated)]
 mod tests {
-    use crate::domain::ids::Role;
+    use strongroom_domain::ids::Role;
+
     use crate::tls::testing::TestCa;
 
     #[test]

@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 
+use strongroom_domain::ids::Role;
 use tempfile::TempDir;
 
 use super::ca::{Authority, CA_CERTIFICATE_FILE, IssueRequest, Issued};
 use super::{Tls, TlsPaths};
-use crate::domain::ids::Role;
 
 /// A CA in a temporary directory, which also takes the files that it issues.
 pub struct TestCa {

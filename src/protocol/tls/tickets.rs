@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::ProducesTickets;
-
-use crate::mutex::lock;
+use strongroom_util::mutex::lock;
 
 /// A resumed session earns a new ticket. Without this bound, a stolen ticket could stand in for a private key for as
 /// long as the certificate is valid.

@@ -20,6 +20,8 @@ use std::time::Duration;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
+use strongroom_domain::enrolment::PublicKeyHash;
+use strongroom_domain::ids::{DeviceId, Identity, Role};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::ca::devices::{is_device_authority, public_key_hash};
@@ -27,8 +29,6 @@ use super::certificate::{CertificateFacts, leaf_facts};
 use super::error::{CertificateFault, TlsError};
 use super::files;
 use super::revocation::{Parsed, Retained, RevocationList, intermediates};
-use crate::domain::enrolment::PublicKeyHash;
-use crate::domain::ids::{DeviceId, Identity, Role};
 
 /// Most CAs in a bundle.
 pub const AUTHORITIES_MAX: usize = 64;

@@ -20,13 +20,13 @@ use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
+use strongroom_domain::ids::{ClusterName, Role};
+use strongroom_util::mutex::lock;
 
 use super::error::{CertificateFault, TlsError};
 use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified, supported_algorithms};
 use super::{ExpectedPeer, ForeignDevice};
-use crate::domain::ids::{ClusterName, Role};
-use crate::mutex::lock;
 
 /// The protocols of a server, the preferred one first.
 const SERVER_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use strongroom_util::mutex::lock;
+use strongroom_util::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -11,8 +13,6 @@ use super::credentials::Files;
 use super::expiry::{CertificateExpiry, CertificateKind, Urgency};
 use super::revocation::Retained;
 use super::{Tls, TlsError, calendar, unix_now};
-use crate::mutex::lock;
-use crate::task::spawn_blocking;
 
 /// The time after which a warning is repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);

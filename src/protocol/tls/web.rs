@@ -9,6 +9,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
+use strongroom_util::task::spawn_blocking;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, server};
 
@@ -20,7 +21,6 @@ use super::{
     CertificateExpiry, CertificateKind, CredentialsProblem, ForeignAuthority, ForeignDevice, PeerCertificate,
     Tls, TlsError, Urgency, calendar, files, unix_now,
 };
-use crate::task::spawn_blocking;
 
 /// The server's side of the web port.
 #[derive(Clone)]

@@ -17,12 +17,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::peer::{CallBackRequest, CallBackResponse};
+use strongroom_protocol::proto::stray::Kind;
+use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::domain::ids::NodeId;
-use crate::mutex::lock;
-use crate::proto::peer::{CallBackRequest, CallBackResponse};
-use crate::proto::stray::Kind;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;

@@ -14,8 +14,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::domain::command::Action;
-use crate::domain::ids::NodeId;
+use strongroom_domain::command::Action;
+use strongroom_domain::ids::NodeId;
 
 use crate::raft::error::NodeError;
 

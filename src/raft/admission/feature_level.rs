@@ -12,12 +12,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver;
+use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::NodeStatus;
 use tokio::time::{Instant, timeout_at};
-
-use crate::domain::command::{Action, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::NodeId;
-use crate::proto::NodeStatus;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;

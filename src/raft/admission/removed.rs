@@ -15,14 +15,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
+use strongroom_protocol::metadata::REMOVED_KEY;
+use strongroom_store::directory::RemovalMark;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::Status;
-
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
-use crate::metadata::REMOVED_KEY;
-use crate::store::directory::RemovalMark;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::Stray;
+use strongroom_protocol::proto::stray::Kind;
+use strongroom_util::mutex::lock;
 use tokio::time::Instant;
-
-use crate::domain::ids::NodeId;
-use crate::mutex::lock;
-use crate::proto::Stray;
-use crate::proto::stray::Kind;
 
 /// How long a stray is reported after it was last met. One that runs is met several times in that period.
 const REPORTED_FOR: Duration = Duration::from_secs(8);

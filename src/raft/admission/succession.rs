@@ -1,7 +1,7 @@
 //! Finds the nodes of related clusters, and ends this node's service if its cluster was replaced.
 //!
 //! A node calls the addresses of its predecessors, and those of members that it does not hear from. If a node of another
-//! cluster answers, the two [meet](Consensus::meet), and each applies the rules of [`lineage`](crate::domain::lineage). So
+//! cluster answers, the two [meet](Consensus::meet), and each applies the rules of [`lineage`](strongroom_domain::lineage). So
 //! it is enough that one of them can call the other.
 //!
 //! A node that yields writes a note, and from then on serves no client and takes no part in Raft. What it has goes to the
@@ -18,22 +18,22 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::apply::NODE_ADDRESS_MAX_BYTES;
+use strongroom_domain::ids::{ClusterId, Invalid, NodeId};
+use strongroom_domain::lineage::{Lineage, Origin, may_speak_for_kin};
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::peer::Introduction;
+use strongroom_protocol::proto::stray::Kind;
+use strongroom_store::directory::DataDir;
+use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-use crate::domain::apply::NODE_ADDRESS_MAX_BYTES;
-use crate::domain::ids::{ClusterId, Invalid, NodeId};
-use crate::domain::lineage::{Lineage, Origin, may_speak_for_kin};
-use crate::domain::tally::DAY_MS;
-use crate::mutex::lock;
-use crate::proto::peer::Introduction;
-use crate::proto::stray::Kind;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::{PeerClient, describe};
 use crate::raft::now;
 use crate::seal::is_recipient;
-use crate::store::directory::DataDir;
 
 /// Longest that one call takes. Two of them may delay the start of a node.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);

@@ -13,14 +13,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use openraft::raft::{VoteRequest, VoteResponse};
+use strongroom_domain::ids::NodeId;
+use strongroom_store::format;
 use tokio::time::timeout;
 
 use super::Consensus;
-use crate::domain::ids::NodeId;
 use crate::raft::membership::plan::is_quorum;
 use crate::raft::network::envelope;
 use crate::raft::types::{TypeConfig, Vote};
-use crate::store::format;
 
 impl Consensus {
     /// Whether a majority of the voters (of each half, if the configuration is joint) knew of no

@@ -8,26 +8,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
+use strongroom_domain::command::{Command, Refusal};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_protocol::metadata::NOT_BEGUN_KEY;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::peer::{
+    Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
+};
+use strongroom_store::format;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::Consensus;
 use super::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
-use crate::domain::command::{Command, Refusal};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{NodeId, Timestamp};
-use crate::metadata::NOT_BEGUN_KEY;
-use crate::metadata::TraceId;
-use crate::proto::peer::{
-    Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
-};
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
 use crate::raft::network::peers::{PeerClient, Peers};
 use crate::raft::types::Raft;
-use crate::store::format;
 
 /// A command that another node forwarded, checked to be one that every replica can apply.
 pub struct Forwarded {

@@ -16,10 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use strongroom_util::task::spawn;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
-
-use crate::task::spawn;
 
 /// Most commands in a batch.
 pub const COMMANDS_PER_GROUP_MAX: usize = 256;

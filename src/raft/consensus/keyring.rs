@@ -2,16 +2,16 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
-use crate::domain::recipients::{OfflineRecipients, RecipientChange};
-use crate::domain::records::{KeyringRecord, NodeRecord};
-use crate::seal::{Keyring, NodeKey, SealError};
-use crate::store::view::View;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
+use strongroom_domain::recipients::{OfflineRecipients, RecipientChange};
+use strongroom_domain::records::{KeyringRecord, NodeRecord};
+use strongroom_store::view::View;
 
 use super::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
+use crate::seal::{Keyring, NodeKey, SealError};
 
 /// The reason to seal the keyring again. If it loses a recipient, it gets a new data key.
 #[derive(Debug, Clone)]

@@ -13,28 +13,26 @@ use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
+use strongroom_domain::apply::too_new;
+use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::LogPosition;
+use strongroom_store::format;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status};
 
-use crate::domain::apply::too_new;
-use crate::domain::command::{Command, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::NodeId;
-use crate::domain::records::LogPosition;
-use crate::metrics::ProposalOutcome;
-use crate::store::format;
-
 use super::Consensus;
+pub use super::forwarding::Forwarded;
 use super::group_commit::{Batching, GroupCommit, MemoryPermit};
+use crate::metrics::ProposalOutcome;
 use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
 use crate::raft::storage::log_store::position;
 use crate::raft::types::{EncodedCommands, Raft};
 
-pub use super::forwarding::Forwarded;
-
 /// Longest a proposal waits for a quorum. It is longer than an election with the default timing
-/// ([`RaftSettings::leaderless_ms`](crate::config::RaftSettings::leaderless_ms)), and shorter than a client's
+/// ([`RaftSettings::leaderless_ms`](strongroom_config::RaftSettings::leaderless_ms)), and shorter than a client's
 /// attempt, so that the client gets an error instead of a timeout.
 pub const PROPOSE_TIMEOUT: Duration = Duration::from_millis(2_800);
 /// Longest a quorum read waits for its confirmation. Shorter than [`PROPOSE_TIMEOUT`],

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
+use strongroom_domain::records::NodeRecord;
+use strongroom_util::task::spawn;
 use tokio::time::sleep;
-
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
-use crate::domain::records::NodeRecord;
-use crate::task::spawn;
 
 use super::Consensus;
 use super::forwarding::member_client;

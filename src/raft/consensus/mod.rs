@@ -32,26 +32,29 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
+use strongroom_domain::command::{Action, Command};
+use strongroom_domain::ids::{ClusterId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::records::Source;
+use strongroom_protocol::tls::Tls;
+use strongroom_store::directory::DataDir;
+use strongroom_store::quarantine::Quarantine;
+use strongroom_util::task::spawn;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::domain::command::{Action, Command};
-use crate::domain::ids::{ClusterId, RequestId};
-use crate::domain::lookup;
-use crate::domain::records::Source;
-use crate::seal::NodeKey;
-use crate::store::directory::DataDir;
-use crate::store::quarantine::Quarantine;
-use crate::task::spawn;
-use crate::tls::Tls;
-
 use self::forwarding::Forwarding;
 use self::keyring::KeyringCache;
+pub(super) use self::keyring::KeyringChange;
+pub use self::leader::Committed;
 use self::leader::{LogWriter, PROPOSALS_MAX_KIB, log_writer};
+pub use self::members::LEADER_LOST_ELECTIONS;
+pub use self::options::NodeOptions;
 use self::quorum::QuorumClock;
 use self::read_index::ReadIndex;
+pub use self::replica::APPLY_TIMEOUT;
 use super::admission::call_back::CallBacks;
 use super::admission::clock_skew::{Clock, Skew};
 use super::admission::disk_space::DiskSpace;
@@ -69,12 +72,7 @@ use super::now;
 use super::stop_reason::StopReason;
 use super::storage::{HeldLog, Storage};
 use super::types::{Raft, TypeConfig};
-
-pub(super) use self::keyring::KeyringChange;
-pub use self::leader::Committed;
-pub use self::members::LEADER_LOST_ELECTIONS;
-pub use self::options::NodeOptions;
-pub use self::replica::APPLY_TIMEOUT;
+use crate::seal::NodeKey;
 
 /// Interval between two checks whether a stopped node is released.
 const RELEASE_POLL: Duration = Duration::from_millis(5);

@@ -1,9 +1,9 @@
 //! The identity and timing of a node, and openraft's configuration derived from them.
 
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterName, NodeId};
-use crate::metrics::Metrics;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterName, NodeId};
 
+use crate::metrics::Metrics;
 use crate::raft::error::NodeError;
 use crate::raft::types::Member;
 

@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
-
-use crate::domain::ids::NodeId;
-use crate::mutation::Mutation;
-use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
-use crate::store::format;
-use crate::store::watermark::LogWatermark;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::mutation::Mutation;
+use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
+use strongroom_store::format;
+use strongroom_store::watermark::LogWatermark;
 
 use super::{Consensus, fatal};
 use crate::raft::admission::succession;

@@ -11,17 +11,17 @@ use std::sync::Arc;
 use openraft::ReadPolicy;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::mutation::Mutation;
+use strongroom_protocol::proto::peer::ReadIndexRequest;
+use strongroom_util::task::spawn;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::forwarding::refused_or;
 use super::leader::{Attempt, READ_TIMEOUT};
 use super::{Consensus, fatal};
-use crate::domain::ids::NodeId;
-use crate::mutation::Mutation;
-use crate::proto::peer::ReadIndexRequest;
 use crate::raft::error::NodeError;
-use crate::task::spawn;
 
 /// Most readers that wait for one confirmation. Beyond it, readers are told to try again.
 pub const READERS_MAX: usize = 4_096;

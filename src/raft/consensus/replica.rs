@@ -3,11 +3,11 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, NodeId};
-use crate::domain::lookup;
-use crate::domain::records::{ClusterRecord, LogPosition};
-use crate::store::view::View;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::lookup;
+use strongroom_domain::records::{ClusterRecord, LogPosition};
+use strongroom_store::view::View;
 
 use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;

@@ -19,14 +19,13 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{Instant as _, RaftMetrics, RaftTypeConfig};
-
-use crate::domain::records::LogPosition;
-use crate::mutation::Mutation;
-use crate::store::StoreError;
-use crate::store::directory::DataDir;
-use crate::store::log::LogState;
-use crate::store::replaced;
-use crate::store::watermark::{LogWatermark, RecoveringNote, Shortfall};
+use strongroom_domain::mutation::Mutation;
+use strongroom_domain::records::LogPosition;
+use strongroom_store::StoreError;
+use strongroom_store::directory::DataDir;
+use strongroom_store::log::LogState;
+use strongroom_store::replaced;
+use strongroom_store::watermark::{LogWatermark, RecoveringNote, Shortfall};
 
 use crate::raft::StopReason;
 use crate::raft::consensus::Consensus;

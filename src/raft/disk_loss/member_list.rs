@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_store::directory::DataDir;
 
-use crate::domain::ids::{ClusterId, NodeId};
 use crate::raft::consensus::Consensus;
 use crate::raft::types::Member;
-use crate::store::directory::DataDir;
 
 /// The members of the cluster, as this node last knew them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,11 +15,11 @@ pub mod recovering;
 pub mod salvage;
 pub mod terms;
 
+use strongroom_store::watermark::Shortfall;
 use tokio::sync::watch;
 
 use self::recovering::VotingState;
 use self::terms::NewTerm;
-use crate::store::watermark::Shortfall;
 
 /// Restricts what this node may do after its disk may have lost data.
 pub(super) struct DiskLoss {

@@ -2,7 +2,7 @@
 //!
 //! Raft relies on voters that forget nothing. A voter that forgets can elect a leader that lacks an
 //! acknowledged key, or give its vote to two candidates in the same term. So a node is *recovering* if its
-//! log falls short of its watermark ([`store::watermark`](crate::store::watermark)):
+//! log falls short of its watermark ([`store::watermark`](strongroom_store::watermark)):
 //!
 //! 1. It refuses votes, appends and snapshots, does not stand for election, and asks the leader
 //!    to readmit it.
@@ -54,17 +54,16 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use strongroom_domain::command::Action;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::mutation::Mutation;
+use strongroom_domain::records::LogPosition;
+use strongroom_protocol::proto::peer::ReadmitRequest;
+use strongroom_store::StoreError;
+use strongroom_store::format;
+use strongroom_store::watermark::Shortfall;
 use tokio::time::{sleep, timeout};
-
-use crate::domain::command::Action;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::NodeId;
-use crate::domain::records::LogPosition;
-use crate::mutation::Mutation;
-use crate::proto::peer::ReadmitRequest;
-use crate::store::StoreError;
-use crate::store::format;
-use crate::store::watermark::Shortfall;
 
 use super::member_list::listed_members;
 use crate::raft::consensus::leader::{Forwarded, PROPOSE_TIMEOUT};

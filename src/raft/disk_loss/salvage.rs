@@ -1,7 +1,7 @@
 //! Returns keys to the cluster that the cluster has lost and this node still has.
 //!
 //! When a state is replaced, the old one stays on the disk if it has keys that the new one lacks
-//! ([`store::replaced`](crate::store::replaced)). A healthy node goes through these keys after a quorum read,
+//! ([`store::replaced`](strongroom_store::replaced)). A healthy node goes through these keys after a quorum read,
 //! and looks for each in its own replica. It seals the missing ones again and proposes them. After a crash
 //! this starts from the beginning, and finds the keys that were returned before.
 //!
@@ -22,20 +22,19 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use strongroom_domain::apply::{self, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
+use strongroom_domain::command::{SalvageOutcome, SalvagedKey};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::lookup;
+use strongroom_domain::state::Rows;
+use strongroom_store::replaced::Replaced;
 use tokio::time::{Instant, sleep};
-
-use crate::domain::apply::{self, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
-use crate::domain::command::{SalvageOutcome, SalvagedKey};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::KeyId;
-use crate::domain::lookup;
-use crate::domain::state::Rows;
-use crate::seal::Keyring;
-use crate::store::replaced::Replaced;
 
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
+use crate::seal::Keyring;
 
 /// Between two checks for replaced states.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

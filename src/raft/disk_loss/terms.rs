@@ -15,9 +15,9 @@ use std::sync::{Arc, OnceLock};
 use openraft::RaftTypeConfig;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteRequest;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::LogPosition;
 
-use crate::domain::ids::NodeId;
-use crate::domain::records::LogPosition;
 use crate::raft::now;
 use crate::raft::storage::log_store::log_id;
 use crate::raft::types::{Raft, Vote};

@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
+use strongroom_domain::audit::expiry;
+use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::lookup;
 use tokio::time::{Instant, sleep};
 
-use crate::domain::audit::expiry;
-use crate::domain::command::{Action, Reply};
-use crate::domain::lookup;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{every, now, on_own_thread, unexpected};

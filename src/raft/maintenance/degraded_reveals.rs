@@ -31,28 +31,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::apply::check_entry;
+use strongroom_domain::command::{Action, Command, Reply, Reveal};
+use strongroom_domain::disclosure::RevealRequest;
+use strongroom_domain::ids::{Invalid, NodeId, RequestId};
+pub use strongroom_domain::journal::degraded::DegradedOutcome;
+use strongroom_domain::journal::degraded::{self, Circumstances};
+use strongroom_domain::journal::{JournalEntry, JournalEvent, approvals};
+use strongroom_domain::lookup;
+use strongroom_domain::records::Approval;
+use strongroom_protocol::proto::peer::KeepJournalRequest;
+use strongroom_store::format;
+use strongroom_store::journal::{Journal, JournalStats};
+use strongroom_util::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
-
-use crate::domain::apply::check_entry;
-use crate::domain::command::{Action, Command, Reply, Reveal};
-use crate::domain::disclosure::RevealRequest;
-use crate::domain::ids::{Invalid, NodeId, RequestId};
-use crate::domain::journal::degraded::{self, Circumstances};
-use crate::domain::journal::{JournalEntry, JournalEvent, approvals};
-use crate::domain::lookup;
-use crate::domain::records::Approval;
-use crate::proto::peer::KeepJournalRequest;
-use crate::store::format;
-use crate::store::journal::{Journal, JournalStats};
-use crate::task::spawn_blocking;
 
 use self::handover_quota::HandoverQuota;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{every, now, unexpected};
-
-pub use crate::domain::journal::degraded::DegradedOutcome;
 
 /// Longest that a reveal waits for peers to store its entry. A client waits about three seconds for a node,
 /// and most of that was spent on waiting for a quorum.
@@ -383,7 +381,7 @@ impl JournalReconciler {
     }
 
     fn log_once(&mut self, error: &NodeError) {
-        let error = crate::error::chain(error);
+        let error = strongroom_util::error::chain(error);
         if error != self.last_logged_error {
             tracing::warn!(error, "reveals in the journal cannot be put on record yet");
             self.last_logged_error = error;

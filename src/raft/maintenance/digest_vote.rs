@@ -12,8 +12,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::domain::ids::NodeId;
-use crate::store::digest::{Digest, DigestValue};
+use strongroom_domain::ids::NodeId;
+use strongroom_store::digest::{Digest, DigestValue};
 
 /// The result of the last comparison of this node's state with those of the voters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

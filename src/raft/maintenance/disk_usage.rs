@@ -6,16 +6,16 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use strongroom_store::StoreError;
+use strongroom_store::directory::Space;
+use strongroom_store::state_store::StateStoreStats;
+use strongroom_util::task::spawn_blocking;
 use tokio::time::Instant;
 
 use crate::raft::admission::disk_space::RESERVE_BYTES;
 use crate::raft::consensus::Consensus;
 use crate::raft::every;
 use crate::raft::storage::Storage;
-use crate::store::StoreError;
-use crate::store::directory::Space;
-use crate::store::state_store::StateStoreStats;
-use crate::task::spawn_blocking;
 
 /// Between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);

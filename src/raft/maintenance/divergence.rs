@@ -14,7 +14,7 @@
 //!   either. A snapshot that a repair fetched is different: it comes from another node and was checked, so
 //!   the log before it may be purged.
 //! - If no repair succeeds, its log would grow without end. Past a bound
-//!   ([`QUARANTINE_LOG_FACTOR`](crate::store::policy::QUARANTINE_LOG_FACTOR)) the node stops with an error
+//!   ([`QUARANTINE_LOG_FACTOR`](strongroom_store::policy::QUARANTINE_LOG_FACTOR)) the node stops with an error
 //!   that asks for a replacement, and does not start again until it may use more disk. A snapshot of the
 //!   wrong state would be worse: if the other nodes are lost, only this log can restore the right state.
 //!
@@ -47,13 +47,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
+use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
+use strongroom_store::quarantine::{Cause, Quarantine, Stage};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::domain::ids::{NodeId, Timestamp};
-use crate::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
-use crate::store::digest::{Digest, DigestValue, MILESTONES_MAX};
-use crate::store::quarantine::{Cause, Quarantine, Stage};
 
 use super::digest_vote::{
     Agreement, DigestVerdict, DigestsByIndex, compare_digests, digests_by_index, voters_in_majority,
@@ -457,7 +456,7 @@ impl DivergenceMonitor {
             // Unreachable: only `end_quarantine` lifts a quarantine, and not while a repair runs.
             (Ok(_), None) => {}
             (Err(error), _) => {
-                let error = crate::error::chain(&error);
+                let error = strongroom_util::error::chain(&error);
                 let retry_seconds = self.repair.time_until_due().as_secs();
                 tracing::error!(error, retry_seconds, "the repair failed");
             }

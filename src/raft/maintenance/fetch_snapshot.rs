@@ -14,15 +14,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
+use strongroom_store::policy::space_for_snapshot;
+use strongroom_store::snapshot::{SnapshotFile, Snapshots};
+use strongroom_store::{StoreError, format};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
-
-use crate::domain::ids::NodeId;
-use crate::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
-use crate::store::policy::space_for_snapshot;
-use crate::store::snapshot::{SnapshotFile, Snapshots};
-use crate::store::{StoreError, format};
 
 use super::digest_vote::Agreement;
 use super::divergence::Divergence;
@@ -187,9 +186,10 @@ pub(in crate::raft) async fn fetch(
     let stalled = |limit: Duration| failed(format!("the peer sent nothing for {} s", limit.as_secs()));
     let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(FetchSnapshotRequest { min_index })).await;
     let asked = asked.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let mut chunks = asked.map_err(|status| failed(crate::proto::status_text(&status)))?.into_inner();
+    let mut chunks =
+        asked.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))?.into_inner();
     let first = timeout(HEADER_TIMEOUT, chunks.message()).await.map_err(|_| stalled(HEADER_TIMEOUT))?;
-    let first = first.map_err(|status| failed(crate::proto::status_text(&status)))?;
+    let first = first.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))?;
     let Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) }) = first else {
         return Err(failed("the transfer does not begin with a header".to_owned()));
     };
@@ -199,7 +199,7 @@ pub(in crate::raft) async fn fetch(
         let mut receiver = snapshots.receive(header.bytes, header.sha256).await?;
         loop {
             let chunk = timeout(CHUNK_TIMEOUT, chunks.message()).await.map_err(|_| stalled(CHUNK_TIMEOUT))?;
-            match chunk.map_err(|status| failed(crate::proto::status_text(&status)))? {
+            match chunk.map_err(|status| failed(strongroom_protocol::proto::status_text(&status)))? {
                 Some(SnapshotChunk { part: Some(snapshot_chunk::Part::Data(data)) }) => {
                     receiver.write(&data).await?;
                 }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::filing::Filing;
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::sources::IndexProgress;
+use strongroom_domain::state::Rows as _;
 use tokio::time::sleep;
 
-use crate::domain::command::{Action, Reply};
-use crate::domain::filing::Filing;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::sources::IndexProgress;
-use crate::domain::state::Rows as _;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;

@@ -7,25 +7,24 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
-
-use crate::domain::apply::{
+use strongroom_domain::apply::{
     self, MachineMigration, REVIEWED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES,
     sealed_bytes, sealed_digest,
 };
-use crate::domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::MachineId;
-use crate::domain::lookup;
-use crate::domain::records::{MachineRecord, ReviewRecord};
-use crate::domain::rotation::{MachineKeyState, all_keys_of};
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::state::Rows as _;
-use crate::seal::Resealed;
+use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::records::{MachineRecord, ReviewRecord};
+use strongroom_domain::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::state::Rows as _;
+use tokio::time::sleep;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{on_own_thread, unexpected};
+use crate::seal::Resealed;
 
 /// Machines that are read in one step.
 const STEP_ROWS: usize = 1_024;

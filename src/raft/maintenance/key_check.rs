@@ -14,10 +14,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use strongroom_domain::ids::{KeyId, Timestamp};
+use strongroom_domain::lookup;
 use tokio::time::{Instant, sleep};
-
-use crate::domain::ids::{KeyId, Timestamp};
-use crate::domain::lookup;
 
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
@@ -160,7 +159,7 @@ impl KeyCheck {
                 PASS_EVERY
             }
             Err(error) => {
-                let fault = crate::error::chain(&error);
+                let fault = strongroom_util::error::chain(&error);
                 if self.report().fault != fault {
                     tracing::error!(%error, "this node cannot open any stored key");
                 }

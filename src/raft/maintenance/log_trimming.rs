@@ -3,7 +3,7 @@
 //!
 //! openraft's own policy counts entries. This one counts bytes, so that all snapshots together cost a
 //! constant factor of what is written, however large the entries are. The rule is in
-//! [`store::policy`](crate::store::policy).
+//! [`store::policy`](strongroom_store::policy).
 //!
 //! openraft would purge everything before a snapshot at once. That is hundreds of megabytes, and
 //! every fsync on the file system waits for it. So openraft is configured to keep everything, and is

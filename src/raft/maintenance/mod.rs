@@ -33,6 +33,9 @@ pub mod reports;
 pub(super) mod rescue;
 pub mod reseal;
 
+use strongroom_store::directory::DataDir;
+use strongroom_store::journal::Journal;
+use strongroom_store::spool::{SpoolLimits, Spools};
 use tokio_util::sync::DropGuard;
 
 use self::degraded_reveals::DegradedReveals;
@@ -47,9 +50,6 @@ use super::consensus::Consensus;
 use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
 use super::membership::Membership;
-use crate::store::directory::DataDir;
-use crate::store::journal::Journal;
-use crate::store::spool::{SpoolLimits, Spools};
 
 /// The duties of one node. They end when the node stops or this is dropped.
 pub struct Maintenance {

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use strongroom_domain::ids::NodeId;
 use tokio::time::Instant;
-
-use crate::domain::ids::NodeId;
 
 /// How long a voter that lags may apply nothing before it counts as stalled. This spans many comparisons, and
 /// for most states it is longer than a snapshot takes to install.

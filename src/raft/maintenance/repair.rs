@@ -6,14 +6,13 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
+use strongroom_domain::ids::NodeId;
+use strongroom_store::StoreError;
+use strongroom_store::digest::Digest;
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_util::task::{spawn, spawn_blocking};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::domain::ids::NodeId;
-use crate::store::StoreError;
-use crate::store::digest::Digest;
-use crate::store::snapshot::SnapshotFile;
-use crate::task::{spawn, spawn_blocking};
 
 use super::divergence::Divergence;
 use super::fetch_snapshot::fetch;
@@ -142,10 +141,10 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use strongroom_store::digest::DigestValue;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::store::digest::DigestValue;
 
     const DIGEST: Digest = Digest { index: 7, value: DigestValue([0; 4]) };
     /// A generous deadline for what should happen at once.

@@ -1,13 +1,14 @@
 //! Reads this node's replica for reports: all rows as of the same index, with or without a quorum.
 
-use crate::domain::ids::Timestamp;
-use crate::domain::records::LogPosition;
-use crate::domain::state::Table;
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::Table;
+use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
+use strongroom_store::spool::{Spool, Spools};
+
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use crate::store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
-use crate::store::spool::{Spool, Spools};
 
 /// Reads this replica for reports.
 pub struct Reports {
@@ -31,7 +32,7 @@ impl Reports {
     /// time. Writes continue meanwhile.
     ///
     /// # Errors
-    /// [`NodeError::Store`]: see [`StateStore::export`](crate::store::state_store::StateStore::export).
+    /// [`NodeError::Store`]: see [`StateStore::export`](strongroom_store::state_store::StateStore::export).
     pub async fn take_machines(
         &self,
         spool: Spool,

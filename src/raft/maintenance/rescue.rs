@@ -12,19 +12,18 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::state::StateError;
+use strongroom_protocol::tls::Tls;
+use strongroom_store::StoreError;
+use strongroom_store::directory::DataDir;
+use strongroom_store::quarantine::{Cause, Quarantine, Stage};
+use strongroom_store::snapshot::Snapshots;
+use strongroom_util::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use crate::domain::ids::NodeId;
-use crate::domain::state::StateError;
-use crate::metrics::RaftMetrics;
-use crate::store::StoreError;
-use crate::store::directory::DataDir;
-use crate::store::quarantine::{Cause, Quarantine, Stage};
-use crate::store::snapshot::Snapshots;
-use crate::task::spawn_blocking;
-use crate::tls::Tls;
-
 use super::fetch_snapshot::fetch;
+use crate::metrics::RaftMetrics;
 use crate::raft::StopReason;
 use crate::raft::disk_loss::fork;
 use crate::raft::disk_loss::member_list::MemberList;
@@ -117,7 +116,7 @@ async fn replay_or_fetch(
     // A snapshot that covers the entry is newer than everything this node has, so the database is
     // rebuilt from it.
     let fetched = fetch_state(id, directory, list, tls, index).await;
-    fetched.map_err(|error| inapplicable(crate::error::chain(&error)))?;
+    fetched.map_err(|error| inapplicable(strongroom_util::error::chain(&error)))?;
     let storage = Storage::open(directory, options).await?;
     storage.quarantine.set(quarantine(storage.state_store.applied_index(), Stage::Replaced))?;
     Ok(storage)
@@ -156,7 +155,7 @@ async fn fetch_state(
                 Err(error) => {
                     tracing::warn!(
                         node = other.id,
-                        error = crate::error::chain(&error),
+                        error = strongroom_util::error::chain(&error),
                         "cannot fetch the state of this member"
                     );
                     last = error;

@@ -24,22 +24,21 @@
 
 use std::time::Duration;
 
+use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
+use strongroom_domain::command::{Action, Command, Refusal, Reply, Reseal, ResealedKey};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Identity, KeyId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::recipients::RecipientChange;
+use strongroom_domain::records::{KeyRecord, KeyringRecord, ResealRecord, Source};
 use tokio::time::{Instant, sleep};
-
-use crate::domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
-use crate::domain::command::{Action, Command, Refusal, Reply, Reseal, ResealedKey};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Identity, KeyId, RequestId};
-use crate::domain::lookup;
-use crate::domain::recipients::RecipientChange;
-use crate::domain::records::{KeyRecord, KeyringRecord, ResealRecord, Source};
-use crate::seal::{Keyring, Resealed, SealError};
 
 use super::index_secrets::index_secrets;
 use super::join_machines::join_machines;
 use crate::raft::consensus::{Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{every, now, on_own_thread, unexpected};
+use crate::seal::{Keyring, Resealed, SealError};
 
 /// Between two checks whether there is anything to seal again.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -336,14 +335,14 @@ fn log_pass(pass: &ResealRecord) {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::ids::Timestamp;
+    use strongroom_domain::records::{KeyState, LogPosition, Sealed};
+    use strongroom_domain::secret::Secret;
+    use strongroom_domain::secrets::SecretKind;
     use uuid::Uuid;
 
     use super::*;
-    use crate::domain::ids::Timestamp;
-    use crate::domain::records::{KeyState, LogPosition, Sealed};
-    use crate::domain::secrets::SecretKind;
     use crate::seal::{Part, SealContext};
-    use crate::secret::Secret;
 
     fn stored_key(keyring: &Keyring, number: u128, secret: &str) -> KeyRecord {
         let (machine, volume) = ("PC-0001".parse().unwrap(), "C:".parse().unwrap());

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::records::{DepartedNode, NodeRecord};
+use strongroom_protocol::proto::peer::DescribeResponse;
+use strongroom_protocol::tls::ExpectedPeer;
 use tonic::{Code, Status};
 use uuid::Uuid;
-
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, NodeId};
-use crate::domain::records::{DepartedNode, NodeRecord};
-use crate::proto::peer::DescribeResponse;
-use crate::seal::is_recipient;
-use crate::tls::ExpectedPeer;
 
 use super::super::error::NodeError;
 use super::super::types::Member;
@@ -18,6 +16,7 @@ use super::Membership;
 use super::refused::Refused;
 use crate::raft::admission::feature_level::supported_by;
 use crate::raft::network::peers::describe;
+use crate::seal::is_recipient;
 
 /// Longest a node may take to describe itself.
 pub(super) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -176,7 +175,10 @@ fn describe_error(address: &str, status: &Status) -> Refused {
         );
     }
     Refused::unavailable(
-        format!("the node at {address} cannot be reached: {}", crate::proto::status_text(status)),
+        format!(
+            "the node at {address} cannot be reached: {}",
+            strongroom_protocol::proto::status_text(status)
+        ),
         "start it, and check the address and port it advertises to its peers",
     )
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::MemberProgress;
 use tokio::time::Instant;
-
-use crate::domain::ids::NodeId;
-use crate::proto::MemberProgress;
 
 use super::super::error::NodeError;
 use super::ChangeContext;

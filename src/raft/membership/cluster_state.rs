@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
 
 use super::super::error::NodeError;
 use super::Membership;

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{NodeId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::records::NodeRecord;
 use tokio::time::timeout;
 use uuid::Uuid;
-
-use crate::domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{NodeId, RequestId};
-use crate::domain::lookup;
-use crate::domain::records::NodeRecord;
 
 use super::super::error::NodeError;
 use super::ChangeContext;

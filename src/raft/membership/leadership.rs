@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Instant as _;
+use strongroom_domain::ids::NodeId;
 use tokio::time::timeout;
-
-use crate::domain::ids::NodeId;
 
 use super::Membership;
 use super::refused::Refused;

@@ -8,10 +8,9 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use strongroom_protocol::proto::MemberProgress;
 use tokio::sync::{Mutex, MutexGuard, mpsc};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::proto::MemberProgress;
 
 use super::SETTLE_TIMEOUT;
 use super::refused::Refused;

@@ -33,21 +33,19 @@ mod steps;
 use std::fmt;
 use std::time::Duration;
 
+use strongroom_domain::ids::{Identity, NodeId, Timestamp};
+use strongroom_domain::records::Source;
+use strongroom_protocol::proto::{self, MemberProgress};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::domain::ids::{Identity, NodeId, Timestamp};
-use crate::domain::records::Source;
-use crate::proto::{self, MemberProgress};
-
 use self::candidate::Candidate;
-use self::plan::{ChangePlan, MemberIds, ResolvedChange};
-use super::consensus::Consensus;
-use super::error::NodeError;
-
 pub(super) use self::lock::{BackgroundGuard, MembershipLock};
 pub use self::plan::failure_tolerance;
+use self::plan::{ChangePlan, MemberIds, ResolvedChange};
 pub use self::refused::{Obstacle, Refused};
+use super::consensus::Consensus;
+use super::error::NodeError;
 
 /// Most progress messages that a slow caller may leave unread. Beyond it, messages
 /// about intermediate steps are dropped.

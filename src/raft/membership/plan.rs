@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::NodeId;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
 
 use super::refused::Refused;
 

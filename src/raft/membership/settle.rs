@@ -8,10 +8,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ServerState;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
 use tokio::time::{Instant, sleep};
-
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
 
 use super::plan::{ResolvedChange, plan};
 use super::refused::Refused;

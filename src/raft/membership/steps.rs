@@ -6,9 +6,8 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use openraft::EntryPayload;
 use openraft::errors::{ClientWriteError, RaftError};
+use strongroom_domain::ids::NodeId;
 use tokio::time::timeout;
-
-use crate::domain::ids::NodeId;
 
 use super::super::error::NodeError;
 use super::super::types::{Member, Raft, TypeConfig};

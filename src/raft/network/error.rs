@@ -1,8 +1,9 @@
 //! Errors caused by messages from peers.
 
-use crate::domain::ids::NodeId;
+use strongroom_domain::ids::NodeId;
+use strongroom_store::format::FormatError;
+
 use crate::raft::leader::COMMAND_MAX_BYTES;
-use crate::store::format::FormatError;
 
 /// An invalid or incomplete message from a peer.
 #[derive(Debug, thiserror::Error)]

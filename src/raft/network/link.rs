@@ -16,17 +16,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
+use strongroom_util::error::root;
+use strongroom_util::mutex::lock;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
-
-use crate::domain::ids::NodeId;
-use crate::error::root;
-use crate::mutex::lock;
-use crate::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A peer that does not answer a ping within this time is disconnected. This detects a stopped process or a
@@ -208,14 +207,14 @@ impl FailureLog {
 mod tests {
     use hyper_util::rt::TokioExecutor;
     use hyper_util::server::conn::auto;
+    use strongroom_domain::ids::Role;
+    use strongroom_protocol::tls::ca::{FileNames, IssueRequest, Selector, Validity};
+    use strongroom_protocol::tls::testing::TestCa;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tower::ServiceExt as _;
 
     use super::*;
-    use crate::domain::ids::Role;
-    use crate::tls::ca::{FileNames, IssueRequest, Selector, Validity};
-    use crate::tls::testing::TestCa;
 
     const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -274,7 +273,7 @@ mod tests {
     #[tokio::test]
     async fn a_stream_moves_on_when_the_certificate_of_its_peer_expires() {
         let ca = TestCa::new("acme");
-        let now = crate::clock::unix_now();
+        let now = strongroom_protocol::clock::unix_now();
         let validity = Some(Validity::Between { not_before: now - 60, not_after: now + 3 });
         let (paths, _) = ca.profile(IssueRequest { validity, ..IssueRequest::new(Role::Node, "1") });
         let (address, mut serials) = serve(Tls::load(paths).unwrap()).await;
@@ -283,7 +282,7 @@ mod tests {
         call(&link).await;
         serials.recv().await.unwrap();
         tokio::time::timeout(PATIENCE, link.outdated()).await.expect("the expiry is noticed");
-        assert!(crate::clock::unix_now() > now + 3, "not before it expires");
+        assert!(strongroom_protocol::clock::unix_now() > now + 3, "not before it expires");
         assert_eq!(caller.generation(), 0, "nothing was reloaded");
     }
 }

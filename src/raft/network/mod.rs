@@ -7,8 +7,6 @@ mod error;
 pub mod link;
 pub mod peers;
 
-pub use self::error::PeerError;
-
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,16 +22,16 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::NodeId;
+use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
+use strongroom_store::format;
+use strongroom_store::quarantine::QuarantineNote;
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_store::watermark::LogWatermark;
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
-use crate::domain::ids::NodeId;
-use crate::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
-use crate::store::format;
-use crate::store::quarantine::QuarantineNote;
-use crate::store::snapshot::SnapshotFile;
-use crate::store::watermark::LogWatermark;
-
+pub use self::error::PeerError;
 use self::link::Link;
 use self::peers::{PeerClient, PeerProgress, Peers};
 use super::consensus::quorum::QuorumClock;
@@ -340,19 +338,18 @@ fn rpc_error(link: &Link, status: &tonic::Status) -> RPCError<TypeConfig> {
 mod tests {
     use std::sync::OnceLock;
 
+    use openraft::Entry;
+    use openraft::entry::EntryPayload;
+    use strongroom_domain::ids::Role;
+    use strongroom_domain::records::LogPosition;
+    use strongroom_protocol::tls::testing::TestCa;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
     use tokio_stream::wrappers::UnboundedReceiverStream;
     use uuid::Uuid;
 
-    use openraft::Entry;
-    use openraft::entry::EntryPayload;
-
     use super::*;
-    use crate::domain::ids::Role;
-    use crate::domain::records::LogPosition;
     use crate::raft::storage::log_store::log_id;
-    use crate::tls::testing::TestCa;
 
     fn request(committed: u64, entries: &[u64]) -> AppendEntriesRequest<TypeConfig> {
         let log_id = |index| log_id(LogPosition { term: 1, index });

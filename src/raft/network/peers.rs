@@ -9,21 +9,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 
+use strongroom_domain::ids::{ClusterId, Identity, NodeId};
+use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
+use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
+use strongroom_protocol::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
+use strongroom_protocol::tls::{ExpectedPeer, Tls};
+use strongroom_store::format::VALUE_MAX_BYTES;
+use strongroom_store::watermark::LogWatermark;
+use strongroom_util::mutex::lock;
 use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
-
-use crate::domain::ids::{ClusterId, Identity, NodeId};
-use crate::metadata::{REQUEST_ID_KEY, TraceId};
-use crate::mutex::lock;
-use crate::proto::peer::peer_service_client::PeerServiceClient;
-use crate::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
-use crate::store::format::VALUE_MAX_BYTES;
-use crate::store::watermark::LogWatermark;
-use crate::tls::{ExpectedPeer, Tls};
 
 use super::link::{FailureLog, Link};
 use crate::raft::types::Member;

@@ -1,13 +1,14 @@
 //! Describes a node whose storage cannot be opened.
 
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lookup;
+use strongroom_store::StoreError;
+use strongroom_store::quarantine::QuarantineNote;
+use strongroom_store::remains::Remains;
+
 use super::{KnownMembership, Survivor, known_membership};
-use crate::domain::ids::NodeId;
-use crate::domain::lookup;
 use crate::raft::error::NodeError;
 use crate::raft::storage::log_store::decode_membership;
-use crate::store::StoreError;
-use crate::store::quarantine::QuarantineNote;
-use crate::store::remains::Remains;
 
 impl Survivor {
     /// Describes what is readable of the node `id`. It counts as recovering: it cannot start, so it is part

@@ -17,24 +17,21 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Membership;
+use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::lookup;
+use strongroom_domain::recipients::OfflineRecipients;
+use strongroom_domain::records::{KeyringRecord, LogPosition};
+use strongroom_protocol::proto::peer::{self, DescribeResponse};
+use strongroom_protocol::tls::ExpectedPeer;
+use strongroom_store::StoreError;
+use strongroom_store::format::{self, Payload};
+use strongroom_store::log::StoredVote;
+use strongroom_util::task::spawn_blocking;
 use uuid::Uuid;
 
 pub use self::survey::{Allowed, KnownMembership, Loss, Objection, Survey, SurveyedMember, Survivor};
-
-use crate::domain::command::{Action, Command, RecoverCluster, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, NodeId};
-use crate::domain::lookup;
-use crate::domain::recipients::OfflineRecipients;
-use crate::domain::records::{KeyringRecord, LogPosition};
-use crate::proto::peer::{self, DescribeResponse};
-use crate::seal::NodeKey;
-use crate::store::StoreError;
-use crate::store::format::{self, Payload};
-use crate::store::log::StoredVote;
-use crate::task::spawn_blocking;
-use crate::tls::ExpectedPeer;
-
 use super::admission::feature_level;
 use super::consensus::Consensus;
 use super::disk_loss::terms::term_of_the_clock;
@@ -44,6 +41,7 @@ use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
 use super::{on_own_thread, unexpected};
+use crate::seal::NodeKey;
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,7 +82,7 @@ pub async fn survey(node: NodeId, local: Survivor, running: bool, peers: &Peers)
 pub async fn ask(peers: &Peers, id: NodeId, address: &str) -> Result<Survivor, String> {
     let mut client = peers.stranger(address, ExpectedPeer::Node(id));
     let described = describe(&mut client, ASK_TIMEOUT).await;
-    let described = described.map_err(|status| crate::proto::status_text(&status))?;
+    let described = described.map_err(|status| strongroom_protocol::proto::status_text(&status))?;
     decode_survivor(described).ok_or_else(|| "its answer is invalid".to_owned())
 }
 
@@ -142,7 +140,7 @@ impl Storage {
     /// read without starting the node.
     ///
     /// # Errors
-    /// As [`StateStore::apply`](crate::store::state_store::StateStore::apply), or if the log cannot be read.
+    /// As [`StateStore::apply`](strongroom_store::state_store::StateStore::apply), or if the log cannot be read.
     pub async fn replay_committed(&self) -> Result<(), StoreError> {
         self.replay(self.log.committed().map_err(StoreError::Log)?).await
     }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::records::LogPosition;
 use uuid::Uuid;
 
-use crate::domain::ids::{ClusterId, NodeId};
-use crate::domain::records::LogPosition;
 use crate::raft::membership::plan::{is_quorum, quorum};
 use crate::raft::types::Member;
 

@@ -15,9 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use strongroom_util::task::spawn_blocking;
 use tokio::runtime::Handle;
-
-use crate::task::spawn_blocking;
 
 /// An operation that takes longer than this has waited for the disk, not only for a busy processor.
 const SLOW_AFTER: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Implements openraft's log storage on [`store::log`](crate::store::log).
+//! Implements openraft's log storage on [`store::log`](strongroom_store::log).
 
 use std::fmt::Debug;
 use std::io;
@@ -12,13 +12,13 @@ use openraft::entry::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{Entry, Membership, OptionalSend, Vote};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::LogPosition;
+use strongroom_store::format::{self, Payload};
+use strongroom_store::log::{self, Log};
 
 use super::Storage;
-use crate::domain::ids::NodeId;
-use crate::domain::records::LogPosition;
 use crate::raft::types::{EncodedCommands, LogId, Member, TypeConfig};
-use crate::store::format::{self, Payload};
-use crate::store::log::{self, Log};
 
 /// Most bytes of entries read at once for a follower. The next read continues from there.
 pub const READ_MAX_BYTES: usize = 1024 * 1024;
@@ -239,9 +239,9 @@ fn invalid(what: &str, error: format::FormatError) -> io::Error {
 #[cfg(test)]
 mod tests {
     use futures_util::{StreamExt, TryStreamExt};
+    use strongroom_store::log::LogOptions;
 
     use super::*;
-    use crate::store::log::LogOptions;
 
     /// A batch holds at most three of these entries.
     const ENTRY_BYTES: usize = READ_MAX_BYTES / 5 * 2;

@@ -10,21 +10,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use strongroom_domain::records::LogPosition;
+use strongroom_store::StoreError;
+use strongroom_store::cut_off::CutOff;
+use strongroom_store::directory::DataDir;
+use strongroom_store::format::{FormatError, Payload, VERSION};
+use strongroom_store::log::{Log, LogOptions};
+use strongroom_store::policy::SnapshotPolicy;
+use strongroom_store::quarantine::{Quarantine, QuarantineNote};
+use strongroom_store::snapshot::Snapshots;
+use strongroom_store::state_store::{StateStore, StateStoreOptions};
+use strongroom_store::watermark::{RecoveringNote, Shortfall, WatermarkFile};
+use strongroom_util::task::spawn_blocking;
+
 use self::blocking::BlockingPolicy;
 use self::log_store::LogStore;
 use self::state_machine::StateMachine;
-use crate::domain::records::LogPosition;
-use crate::store::StoreError;
-use crate::store::cut_off::CutOff;
-use crate::store::directory::DataDir;
-use crate::store::format::{FormatError, Payload, VERSION};
-use crate::store::log::{Log, LogOptions};
-use crate::store::policy::SnapshotPolicy;
-use crate::store::quarantine::{Quarantine, QuarantineNote};
-use crate::store::snapshot::Snapshots;
-use crate::store::state_store::{StateStore, StateStoreOptions};
-use crate::store::watermark::{RecoveringNote, Shortfall, WatermarkFile};
-use crate::task::spawn_blocking;
 
 /// Sizes and time limits of the storage. Tests use smaller ones.
 #[derive(Debug, Clone, Default)]

@@ -1,4 +1,4 @@
-//! Implements openraft's state machine on [`store::state_store`](crate::store::state_store).
+//! Implements openraft's state machine on [`store::state_store`](strongroom_store::state_store).
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -9,18 +9,18 @@ use openraft::alias::{EntryOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::entry::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{OptionalSend, Snapshot, SnapshotMeta, StoredMembership};
+use strongroom_store::StoreError;
+use strongroom_store::applied;
+use strongroom_store::format::Payload;
+use strongroom_store::quarantine::QuarantineNote;
+use strongroom_store::snapshot::SnapshotFile;
+use strongroom_store::state_store::StateStore;
 use tokio::time::{Instant, sleep};
 
 use super::Storage;
 use super::blocking::run_blocking;
 use super::log_store::{decode_membership, encode_membership, log_id, position};
 use crate::raft::types::{LogId, Replies, TypeConfig};
-use crate::store::StoreError;
-use crate::store::applied;
-use crate::store::format::Payload;
-use crate::store::quarantine::QuarantineNote;
-use crate::store::snapshot::SnapshotFile;
-use crate::store::state_store::StateStore;
 
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;

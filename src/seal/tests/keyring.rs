@@ -1,9 +1,9 @@
 //! The keyring: who opens it, rotation, fingerprints, custody.
 
+use strongroom_domain::ids::KeyId;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret, shows};
-use crate::domain::ids::KeyId;
 use crate::seal::{DATA_KEYS_MAX, Keyring, NodeKey, SealError, offline_identity};
 
 /// A keyring sealed to two members and the offline identity, and the three private identities.

@@ -6,12 +6,12 @@ mod resealed;
 mod sealed;
 mod vectors;
 
+use strongroom_domain::ids::{KeyId, MachineId, VolumeId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{Part, SealContext};
-use crate::domain::ids::{KeyId, MachineId, VolumeId};
-use crate::domain::secrets::SecretKind;
-use crate::secret::Secret;
 
 /// The owned fields of a [`SealContext`].
 #[derive(Debug, Clone)]

@@ -5,8 +5,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use strongroom_util::private_file::PermissionRule;
+
 use super::secret;
-use crate::private_file::PermissionRule;
 use crate::seal::{NodeKey, SealError, offline_identity};
 
 fn mode(path: &Path) -> u32 {

@@ -3,14 +3,14 @@
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::records::Sealed;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret};
-use crate::domain::ids::KeyId;
-use crate::domain::records::Sealed;
-use crate::domain::secrets::SecretKind;
 use crate::seal::{Keyring, Part, SealError};
-use crate::secret::Secret;
 
 static KEYRING: LazyLock<Keyring> = LazyLock::new(|| Keyring::generate().unwrap().rotated().unwrap());
 

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER_PERMISSIVE;
+use strongroom_domain::records::Sealed;
 
 use super::{KeyPlace, secret};
-use crate::domain::records::Sealed;
 use crate::seal::keyring::Key;
 use crate::seal::{Keyring, Part, SealError};
 

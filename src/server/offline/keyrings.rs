@@ -3,8 +3,9 @@
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 
+use strongroom_domain::records::{KeyRecord, KeyringRecord};
+
 use super::{OpenedKey, open_key};
-use crate::domain::records::{KeyRecord, KeyringRecord};
 use crate::seal::{Keyring, OfflineIdentity, SealError};
 
 /// The keyrings of a disk. Each is opened when a key first needs it: the identity may ask its holder each time.

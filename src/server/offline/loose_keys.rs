@@ -6,17 +6,18 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use strongroom_domain::apply::{missing, package_bytes, salvaged};
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::records::{Fingerprint, KeyRecord};
+use strongroom_domain::rows::MachineKey;
+use strongroom_domain::sources::KeySources;
+use strongroom_domain::state::{State as _, StateError};
+use strongroom_domain::unapplied::disputed;
+use strongroom_store::remains::Remains;
+
 use super::keyrings::Keyrings;
 use super::pages;
-use crate::domain::apply::{missing, package_bytes, salvaged};
-use crate::domain::command::SalvagedKey;
-use crate::domain::ids::KeyId;
-use crate::domain::records::{Fingerprint, KeyRecord};
-use crate::domain::rows::MachineKey;
-use crate::domain::sources::KeySources;
-use crate::domain::state::{State as _, StateError};
-use crate::domain::unapplied::disputed;
-use crate::store::remains::Remains;
 
 /// Where a key was found. A later source knows more than an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,12 +3,12 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::routing::get;
+use strongroom_protocol::tls::ExpectedPeer;
+use strongroom_protocol::tls::testing::TestCa;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::client::TlsStream;
 
 use super::*;
-use crate::tls::ExpectedPeer;
-use crate::tls::testing::TestCa;
 
 /// Longer than any step of these tests takes.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,16 +1,17 @@
 //! `recover-cluster` on a node that cannot start: its log is damaged, or its identity.
 
+use strongroom_config::Config;
+use strongroom_store::StoreError;
+use strongroom_store::directory::{DataDir, Owner};
+use strongroom_store::log::scan::ScannedLog;
+use strongroom_store::remains::Remains;
+use strongroom_store::staging::Staging;
+
 use super::{RecoverError, RecoveryOrder, RecoveryPlan, live_ms};
-use crate::config::Config;
 use crate::raft::NodeError;
 use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survivor, survey};
 use crate::server::{ServerError, load_tls};
-use crate::store::StoreError;
-use crate::store::directory::{DataDir, Owner};
-use crate::store::log::scan::ScannedLog;
-use crate::store::remains::Remains;
-use crate::store::staging::Staging;
 
 /// Whether the data directory has data, but does not say whose it is.
 pub fn lacks_identity(config: &Config) -> bool {

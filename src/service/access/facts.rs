@@ -3,20 +3,20 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::domain::access::MachineAccess;
-use crate::domain::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::domain::enrolment::devices_of;
-use crate::domain::ids::{MachineId, Timestamp, UserName};
-use crate::domain::lookup;
-use crate::domain::people::{Person, UserNames};
-use crate::domain::policy::document::Policy;
-use crate::domain::policy::patterns::PatternTargets;
-use crate::domain::records::{KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::{MachineKeyState, keys_of, recent_keys_of};
-use crate::domain::rows::UserMachine;
-use crate::domain::sources::{KeySources, SecretRecord};
-use crate::domain::state::{Rows, StateError};
-use crate::proto::{
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
+use strongroom_domain::enrolment::devices_of;
+use strongroom_domain::ids::{MachineId, Timestamp, UserName};
+use strongroom_domain::lookup;
+use strongroom_domain::people::{Person, UserNames};
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::records::{KeyRecord, KeyState, MachineRecord};
+use strongroom_domain::rotation::{MachineKeyState, keys_of, recent_keys_of};
+use strongroom_domain::rows::UserMachine;
+use strongroom_domain::sources::{KeySources, SecretRecord};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
 };

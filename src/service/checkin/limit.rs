@@ -5,10 +5,11 @@ use std::hash::{BuildHasher as _, Hash};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::domain::disclosure::DenialCause;
-use crate::domain::ids::Timestamp;
-use crate::domain::tally::HOUR_MS;
-use crate::mutex::lock;
+use strongroom_domain::disclosure::DenialCause;
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::tally::HOUR_MS;
+use strongroom_util::mutex::lock;
+
 use crate::service::{ServiceError, now};
 
 /// Most subjects that one limit counts in an hour. Further ones pass: refusing them would let one sender lock

@@ -11,24 +11,24 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strongroom_config::CheckinSettings;
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use uuid::Uuid;
 
 use self::limit::HourlyLimit;
 use self::rules::MachineHoldings;
 use super::authz::Caller;
 use super::{ErrorKind, Service, ServiceError, now};
-use crate::config::CheckinSettings;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::secrets::SecretKind;
-use crate::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::envelope::{EnvelopeKey, FileVaultEnvelope};
-use crate::secret::Secret;
 
 /// Most new keys of one identity for one machine in an hour, and most notes of its contacts and users.
 const WRITES_PER_HOUR_MAX: u64 = 10;

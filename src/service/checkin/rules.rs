@@ -1,18 +1,19 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::compliance::contact::is_contact_due;
+use strongroom_domain::enrolment::{DeviceRecord, devices_of};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_domain::lookup;
+use strongroom_domain::records::{Fingerprint, KeyRecord, KeyState, MachineRecord};
+use strongroom_domain::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::tally::DAY_MS;
+
 use super::{CheckinProof, CheckinSender};
-use crate::domain::access::MachineAccess;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::compliance::contact::is_contact_due;
-use crate::domain::enrolment::{DeviceRecord, devices_of};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
-use crate::domain::lookup;
-use crate::domain::records::{Fingerprint, KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::{MachineKeyState, all_keys_of};
-use crate::domain::secrets::SecretKind;
-use crate::domain::state::{Rows, StateError};
-use crate::domain::tally::DAY_MS;
 use crate::service::authz::Caller;
 use crate::service::{ServiceError, now};
 

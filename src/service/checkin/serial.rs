@@ -2,12 +2,13 @@
 //!
 //! The name of the computer never chooses the machine: users choose that name, and many choose the same.
 
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::secret::Secret;
+
 use super::Checkins;
-use crate::domain::ids::MachineId;
-use crate::domain::lookup;
 use crate::raft::NodeError;
 use crate::seal::envelope::FileVaultEnvelope;
-use crate::secret::Secret;
 use crate::service::ServiceError;
 
 impl Checkins {

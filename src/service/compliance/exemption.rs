@@ -1,11 +1,12 @@
 //! Exemptions from the compliance policy, as they are decided on and listed.
 
-use crate::domain::compliance::{
+use strongroom_domain::compliance::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRequest, ExemptionRuling,
 };
-use crate::domain::ids::{Invalid, MachineId, Timestamp};
-use crate::domain::state::Rows;
-use crate::proto;
+use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
+use strongroom_domain::state::Rows;
+use strongroom_protocol::proto;
+
 use crate::raft::NodeError;
 
 /// How many exemptions are listed by default, and at most.

@@ -3,25 +3,26 @@
 mod exemption;
 mod upload;
 
-use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
-use super::authz::Caller;
-use super::error::unexpected;
-use super::report::{columns, names_users, without_repeats};
-use super::{Service, ServiceError, now, wire};
-use crate::domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
-use crate::domain::compliance::{CompliancePolicy, StateAt};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{MachineId, RequestId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::reports::{Bundle, ReportKind};
-use crate::proto::{
+use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
+use strongroom_domain::compliance::{CompliancePolicy, StateAt};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{MachineId, RequestId, Role, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::{Bundle, ReportKind};
+use strongroom_protocol::proto::{
     DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest, GetComplianceResponse,
     ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest, PutComplianceResponse,
     RequestExemptionRequest, RequestExemptionResponse, SetCompliancePolicyRequest,
     SetCompliancePolicyResponse, ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
 };
-use crate::store::view::View;
+use strongroom_store::view::View;
+
+use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
+use super::authz::Caller;
+use super::error::unexpected;
+use super::report::{columns, names_users, without_repeats};
+use super::{Service, ServiceError, now, wire};
 
 /// Most streams of uploads at once. Each has a few log entries in flight.
 pub const UPLOADERS_MAX: usize = 16;

@@ -6,22 +6,24 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
+use strongroom_domain::command::{Action, Contact, Refusal, Reply, UploadOutcome};
+use strongroom_domain::compliance::{ComplianceDocument, MachineReport, Merged};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::lookup;
+use strongroom_domain::names::domain_by;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
+    self, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse,
+};
+use strongroom_store::view::View;
 
 use super::{Service, unexpected};
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::apply::COMPLIANCE_BATCH_MAX;
-use crate::domain::command::{Action, Contact, Refusal, Reply, UploadOutcome};
-use crate::domain::compliance::{ComplianceDocument, MachineReport, Merged};
-use crate::domain::features::FeatureLevel;
-use crate::domain::lookup;
-use crate::domain::names::domain_by;
-use crate::domain::policy::Operation;
-use crate::proto::{self, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse};
 use crate::raft::{Committed, NodeError};
 use crate::service::authz::Caller;
 use crate::service::serving::{ResponseStream, Serving, spawn};
 use crate::service::{RequestStream, ServiceError, wire};
-use crate::store::view::View;
 
 /// Batches of one stream that are processed at once: while one waits for a quorum, the next is read.
 const BATCHES_IN_FLIGHT_MAX: usize = 4;

@@ -5,24 +5,25 @@ mod verify;
 
 use std::cmp::Reverse;
 
-use super::access::{facts, one_of};
-use super::authz::Caller;
-use super::{Service, ServiceError, now, wire};
-use crate::domain::access::MachineAccess;
-use crate::domain::apply::check_reason;
-use crate::domain::command::Action;
-use crate::domain::filing::{Correction, Filing};
-use crate::domain::ids::{Invalid, KeyId, MachineId, Timestamp};
-use crate::domain::lookup::{self, KeyIdPrefix, Query};
-use crate::domain::policy::Operation;
-use crate::domain::secrets::check_is_none;
-use crate::domain::sources::ImportLog;
-use crate::domain::state::{Row as _, Rows, StateError};
-use crate::proto::{
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::apply::check_reason;
+use strongroom_domain::command::Action;
+use strongroom_domain::filing::{Correction, Filing};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_domain::lookup::{self, KeyIdPrefix, Query};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::sources::ImportLog;
+use strongroom_domain::state::{Row as _, Rows, StateError};
+use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
     VerifyKeysRequest, VerifyKeysResponse,
 };
+
+use super::access::{facts, one_of};
+use super::authz::Caller;
+use super::{Service, ServiceError, now, wire};
 
 /// The changes of a machine that are corrections.
 pub(super) const CORRECTIONS: [&str; 7] =

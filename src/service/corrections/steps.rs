@@ -1,19 +1,20 @@
 //! Corrections that may concern every machine. Each call reads one page of this replica, commits what it finds there,
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::audit::facts::Facts;
+use strongroom_domain::command::Action;
+use strongroom_domain::compliance::ComplianceRecord;
+use strongroom_domain::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
+use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::people::{Person, UserNames};
+use strongroom_domain::records::{AuditEvent, MachineRecord};
+use strongroom_domain::sources::{ImportLog, KeySources};
+use strongroom_domain::state::{Row, Rows, StateError};
+use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
+
 use super::PAGE_ROWS;
-use crate::domain::access::MachineAccess;
-use crate::domain::audit::facts::Facts;
-use crate::domain::command::Action;
-use crate::domain::compliance::ComplianceRecord;
-use crate::domain::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
-use crate::domain::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
-use crate::domain::lookup::{self, AUDIT_PAGE_MAX};
-use crate::domain::people::{Person, UserNames};
-use crate::domain::records::{AuditEvent, MachineRecord};
-use crate::domain::sources::{ImportLog, KeySources};
-use crate::domain::state::{Row, Rows, StateError};
-use crate::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 use crate::raft::NodeError;
 use crate::service::access::one_of;
 use crate::service::authz::Caller;

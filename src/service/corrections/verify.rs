@@ -1,15 +1,16 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
-use crate::domain::deposit::ImportedDeposit;
-use crate::domain::ids::{KeyId, MachineId};
-use crate::domain::lookup;
-use crate::domain::names::resolve;
-use crate::domain::records::KeyRecord;
-use crate::domain::rows::ONLY_ROW;
-use crate::domain::secrets::SecretKind;
-use crate::domain::sources::{IndexProgress, KeySources, SecretRecord};
-use crate::domain::state::{Rows, StateError};
-use crate::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
+use strongroom_domain::deposit::ImportedDeposit;
+use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_domain::lookup;
+use strongroom_domain::names::resolve;
+use strongroom_domain::records::KeyRecord;
+use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::sources::{IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
+
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::{Keyring, Part, context_of};
 use crate::service::escrow_many::RECORDS_PER_MESSAGE_MAX;

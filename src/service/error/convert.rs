@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
+use strongroom_domain::command::{ApprovalAsked, Refusal, Reply};
+use strongroom_domain::ids::{Invalid, NodeId, RequestId};
+use strongroom_domain::journal::DegradedAsk;
+use strongroom_domain::records::Source;
+use strongroom_domain::state::StateError;
+use strongroom_protocol::proto::RefusedRecord;
+use strongroom_store::StoreError;
+use strongroom_util::error::chain;
+
 use super::{ErrorKind, ServiceError};
 use crate::backup::BackupError;
-use crate::domain::command::{ApprovalAsked, Refusal, Reply};
-use crate::domain::ids::{Invalid, NodeId, RequestId};
-use crate::domain::journal::DegradedAsk;
-use crate::domain::records::Source;
-use crate::domain::state::StateError;
-use crate::error::chain;
-use crate::proto::RefusedRecord;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::raft::network::PeerError;
 use crate::seal::SealError;
-use crate::store::StoreError;
 
 impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {

@@ -10,10 +10,11 @@ pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
 pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
-
-use crate::domain::disclosure::DenialCause;
-use crate::domain::ids::RequestId;
-use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY};
+use strongroom_domain::disclosure::DenialCause;
+use strongroom_domain::ids::RequestId;
+use strongroom_protocol::metadata::{
+    APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+};
 
 /// Why an operation failed. Callers decide by its kind and details; the message is only for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -161,7 +162,7 @@ impl ServiceError {
         self.0.is_not_begun
     }
 
-    /// The details as they travel beside the message, under their [keys](crate::metadata).
+    /// The details as they travel beside the message, under their [keys](strongroom_protocol::metadata).
     pub fn details(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let flag = |is_set: bool| is_set.then(|| "true".to_owned());
         let details = [

@@ -1,11 +1,13 @@
 //! Errors that come from another node. The service calls other nodes by gRPC, so this file alone knows its statuses.
 
+use strongroom_domain::ids::RequestId;
+use strongroom_protocol::metadata::{
+    APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+};
+use strongroom_protocol::proto::peer::RelayedRefusal;
 use tonic::Status;
 
 use super::{ErrorKind, ServiceError, is_printable};
-use crate::domain::ids::RequestId;
-use crate::metadata::{APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY};
-use crate::proto::peer::RelayedRefusal;
 use crate::raft::NodeError;
 use crate::raft::membership::Refused;
 
@@ -56,7 +58,7 @@ fn received<'a>(code: i32, message: &str, detail: impl Fn(&str) -> Option<&'a st
 /// The error that ends the leader's stream during a membership change. If the connection broke, the outcome is unknown.
 pub(in crate::service) fn interrupted(status: Status) -> ServiceError {
     if is_broken(&status) {
-        let why = crate::proto::status_text(&status);
+        let why = strongroom_protocol::proto::status_text(&status);
         return NodeError::from(Refused::interrupted(format!("the leader went away: {why}"))).into();
     }
     status.into()

@@ -1,9 +1,9 @@
+use strongroom_domain::command::Refusal;
+use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_protocol::proto::peer::RelayedRefusal;
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::command::Refusal;
-use crate::domain::ids::{Invalid, Timestamp};
-use crate::proto::peer::RelayedRefusal;
 
 const AGAIN: &str = "2026-01-01T01:10:00.000Z";
 

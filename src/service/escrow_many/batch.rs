@@ -3,23 +3,23 @@
 use std::mem::take;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::apply::{
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES, sealed_bytes,
 };
-use crate::domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
-use crate::domain::deposit::{Deposit, ImportedDeposit};
-use crate::domain::features::FeatureLevel;
-use crate::domain::filing::{Filing, RowNotes, SealedCopy};
-use crate::domain::ids::{Invalid, KeyId, MachineId, RequestId};
-use crate::domain::lookup;
-use crate::domain::names::resolve;
-use crate::domain::secrets::SECRET_MAX_BYTES;
+use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
+use strongroom_domain::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::filing::{Filing, RowNotes, SealedCopy};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::names::resolve;
+use strongroom_domain::secrets::SECRET_MAX_BYTES;
+use strongroom_protocol::proto::escrow_many_answer::Answer;
+use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
+use tokio::time::Instant;
+
 use crate::metrics::EscrowOutcome;
-use crate::proto::escrow_many_answer::Answer;
-use crate::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, NodeError};
 use crate::seal::Keyring;

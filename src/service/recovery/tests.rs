@@ -1,14 +1,14 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
+use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::command::Escrow;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{RequestId, Role};
+use strongroom_domain::records::{AuditEvent, Fingerprint, Sealed, Source};
+use strongroom_domain::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::*;
-use crate::client::{ClientError, Deposit};
-use crate::domain::command::Escrow;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{RequestId, Role};
-use crate::domain::records::{AuditEvent, Fingerprint, Sealed, Source};
-use crate::domain::secrets::SecretKind;
 use crate::raft::Node;
 use crate::server::in_process::{Fixture, until};
 use crate::service::now;
@@ -99,7 +99,10 @@ async fn a_reason_that_is_refused_without_a_quorum_may_be_good_elsewhere() {
     let Err(ClientError::Invalid(answer)) = &answer else { panic!("{answer:?}") };
     assert_eq!(answer.field.as_deref(), Some("reason"));
     let metadata = answer.status.metadata();
-    assert!(metadata.contains_key(crate::metadata::DEGRADED_KEY), "the client must try others: {metadata:?}");
+    assert!(
+        metadata.contains_key(strongroom_protocol::metadata::DEGRADED_KEY),
+        "the client must try others: {metadata:?}"
+    );
     third.stop().await;
 }
 

@@ -7,28 +7,28 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::census::{COURSE_WEEKS, Census, LineOrder, MachineLine, MachinePortrait};
+use strongroom_domain::reports::{Bundle, MachineFilter, MachineQuery};
+use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::sources::SecretRecord;
+use strongroom_store::spool::SpoolFile;
+use strongroom_store::spool::machines::MachineSink;
+use strongroom_store::spool::sort::Sorter;
+use strongroom_store::{StoreError, format};
+use strongroom_util::mutex::lock;
 use tokio::time::{sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{ReportSource, SourceData, names_users};
-use crate::domain::compliance::CompliancePolicy;
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::reports::census::{COURSE_WEEKS, Census, LineOrder, MachineLine, MachinePortrait};
-use crate::domain::reports::{Bundle, MachineFilter, MachineQuery};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::sources::SecretRecord;
-use crate::mutex::lock;
 use crate::raft::{NodeError, on_own_thread};
 use crate::service::authz::Caller;
 use crate::service::authz::stopping;
 use crate::service::serving::spawn;
 use crate::service::{Service, ServiceError, now};
-use crate::store::spool::SpoolFile;
-use crate::store::spool::machines::MachineSink;
-use crate::store::spool::sort::Sorter;
-use crate::store::{StoreError, format};
 
 /// Most censuses of past days that are kept beside that of today. The oldest one is dropped first.
 const PAST_DAYS_MAX: usize = 3;

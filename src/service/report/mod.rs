@@ -13,6 +13,22 @@ pub mod preview;
 mod query;
 mod send;
 
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
+use strongroom_domain::ids::{MachineId, Role, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::names::find_by_name;
+use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_domain::state::StateError;
+use strongroom_protocol::proto::{
+    Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
+};
+use strongroom_store::spool::Spool;
+use strongroom_store::spool::machines::MachineSink;
+use strongroom_store::view::View;
+
 use self::query::ReportQuery;
 pub use self::query::machine_filter;
 use self::send::ReportSender;
@@ -20,20 +36,7 @@ use super::authz::Caller;
 use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
 use super::{Service, ServiceError, now, wire};
-use crate::domain::audit::query::{Filter, Window};
-use crate::domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
-use crate::domain::ids::{MachineId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::names::find_by_name;
-use crate::domain::policy::{Operation, must_name_user};
-use crate::domain::records::LogPosition;
-use crate::domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
-use crate::domain::state::StateError;
-use crate::proto::{Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow};
 use crate::raft::NodeError;
-use crate::store::spool::Spool;
-use crate::store::spool::machines::MachineSink;
-use crate::store::view::View;
 
 /// Batches of rows that are prepared before the client asks for them.
 const BATCHES_AHEAD: usize = 2;

@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::compliance::{self, CompliancePolicy, FindingKind};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::records::MachineRecord;
+use strongroom_domain::reports::MachineQuery;
+use strongroom_domain::reports::census::MachineLine;
+use strongroom_domain::state::Rows as _;
+use strongroom_store::view::View;
+
 use super::census::{check_is_wanted, policy_in};
-use crate::domain::access::MachineAccess;
-use crate::domain::compliance::{self, CompliancePolicy, FindingKind};
-use crate::domain::ids::MachineId;
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::policy::document::Policy;
-use crate::domain::policy::patterns::PatternTargets;
-use crate::domain::records::MachineRecord;
-use crate::domain::reports::MachineQuery;
-use crate::domain::reports::census::MachineLine;
-use crate::domain::state::Rows as _;
 use crate::raft::on_own_thread;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError, now};
-use crate::store::view::View;
 
 /// Most machines that are named for one effect.
 const EXAMPLES_MAX: usize = 5;

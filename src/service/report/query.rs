@@ -1,10 +1,11 @@
 //! The parameters of a report, checked.
 
+use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
+use strongroom_domain::policy::Domains;
+use strongroom_domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
+use strongroom_protocol::proto::{ReportFilter, ReportRequest};
+
 use super::{now, wire};
-use crate::domain::ids::{Invalid, MachineId, Timestamp};
-use crate::domain::policy::Domains;
-use crate::domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
-use crate::proto::{ReportFilter, ReportRequest};
 
 /// Most values of one filter: more than there are different ones.
 const WORDS_MAX: usize = 32;

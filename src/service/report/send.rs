@@ -2,25 +2,25 @@
 
 use std::ops::ControlFlow;
 
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
+use strongroom_protocol::proto::report_chunk::Part;
+use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
+use strongroom_store::StoreError;
+use strongroom_store::format;
+use strongroom_store::spool::Spool;
+use strongroom_store::spool::sort::Sorter;
+use strongroom_util::task::spawn_blocking;
 use tokio::runtime::Handle;
 
 use super::query::{ReportQuery, SortOrder};
 use super::{ReportSource, Service, SourceData, cells};
-use crate::domain::audit::query::{Filter, Window};
-use crate::domain::ids::MachineId;
-use crate::domain::lookup;
-use crate::domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
-use crate::proto::report_chunk::Part;
-use crate::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use crate::raft::NodeError;
 use crate::service::ServiceError;
 use crate::service::audit::overtaken;
 use crate::service::serving::Serving;
-use crate::store::StoreError;
-use crate::store::format;
-use crate::store::spool::Spool;
-use crate::store::spool::sort::Sorter;
-use crate::task::spawn_blocking;
 
 /// Most rows of a batch, and about how many bytes.
 const BATCH_ROWS: usize = 256;

@@ -4,11 +4,11 @@ use std::fs;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
+use strongroom_domain::records::LogPosition;
 use tempfile::TempDir;
 
 use super::*;
-use crate::domain::records::LogPosition;
-use crate::store::block::BLOCK_MAX_BYTES;
+use crate::block::BLOCK_MAX_BYTES;
 
 /// Distance between two cuts: shorter than the records.
 const STEP_BYTES: usize = 24;

@@ -22,14 +22,14 @@ use aws_lc_rs::digest::{Context, SHA256, digest};
 use bytes::{Buf as _, Bytes};
 use serde::{Deserialize, Serialize};
 use sled::Batch;
+use strongroom_domain::mutation::Mutation;
 
 use super::{APPLIED_KEY, Database};
-use crate::mutation::Mutation;
-use crate::store::applied::Applied;
-use crate::store::block::{BLOCK_MAX_BYTES, Block, LAST_BOUND, Packer};
-use crate::store::files::{sync_dir, unless_gone};
-use crate::store::memtable::Changes;
-use crate::store::{StoreError, format};
+use crate::applied::Applied;
+use crate::block::{BLOCK_MAX_BYTES, Block, LAST_BOUND, Packer};
+use crate::files::{sync_dir, unless_gone};
+use crate::memtable::Changes;
+use crate::{StoreError, format};
 
 /// Blocks at which a batch is full. sled writes them in a few milliseconds.
 const BATCH_FULL_BLOCKS: usize = 256;
@@ -230,7 +230,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::store::database_dir::DatabaseDir;
+    use crate::database_dir::DatabaseDir;
 
     /// Leaves a database after so many batches of a flush of four that changes, empties and removes rows.
     /// Returns the state at its end.

@@ -10,8 +10,8 @@ use super::{
     DataDir, IDENTITY_FILE, LOCK_FILE, OWNER_FILE, Owner, holds_data, read_identity, read_owner,
     write_identity,
 };
-use crate::store::files::lock_file;
-use crate::store::{StoreError, is_of_the_disk};
+use crate::files::lock_file;
+use crate::{StoreError, is_of_the_disk};
 
 impl DataDir {
     /// Opens the directory at `path` for reading, and changes nothing in it. No node starts in it meanwhile. Its

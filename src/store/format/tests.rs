@@ -2,7 +2,7 @@
 //! reason.
 //!
 //! That holds from the first tagged release on. Until then a layout may still change, and its line with it.
-//! Raise [`DIRECTORY_FORMAT`](crate::store::directory::DIRECTORY_FORMAT) with such a change, so that the data
+//! Raise [`DIRECTORY_FORMAT`](crate::directory::DIRECTORY_FORMAT) with such a change, so that the data
 //! of earlier builds is refused and not misread.
 
 mod access;
@@ -17,34 +17,34 @@ use std::fmt::Debug;
 
 use serde::Deserializer;
 use serde::de::{Error as _, Visitor};
-use uuid::Uuid;
-
-use super::*;
-use crate::domain::audit::ChainHead;
-use crate::domain::backup::{BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
-use crate::domain::command::{
+use strongroom_domain::audit::ChainHead;
+use strongroom_domain::backup::{BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
+use strongroom_domain::command::{
     Action, AdmitNode, ApprovalAsked, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow,
     EscrowAnswer, Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, Refusal, RemoveNode,
     Reply, Reseal, ResealedKey, Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy,
     UploadOutcome,
 };
-use crate::domain::compliance::Merged;
-use crate::domain::enrolment::{DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{
+use strongroom_domain::compliance::Merged;
+use strongroom_domain::enrolment::{DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{
     ClusterId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp,
 };
-use crate::domain::journal::{
+use strongroom_domain::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
 };
-use crate::domain::names::MachineName;
-use crate::domain::records::*;
-use crate::domain::rows::{Heads, MachineKey, OlderKey, RequestRow, RequestSlot, UserMachine};
-use crate::domain::secrets::SecretKind;
-use crate::domain::state::{Row, Table};
-use crate::domain::tally::Slots;
-use crate::store::applied::Applied;
-use crate::store::digest::{Digest, DigestValue};
+use strongroom_domain::names::MachineName;
+use strongroom_domain::records::*;
+use strongroom_domain::rows::{Heads, MachineKey, OlderKey, RequestRow, RequestSlot, UserMachine};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::state::{Row, Table};
+use strongroom_domain::tally::Slots;
+use uuid::Uuid;
+
+use super::*;
+use crate::applied::Applied;
+use crate::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
 const GOLDEN: [&str; 7] = [

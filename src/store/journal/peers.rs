@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::journal::JournalEntry;
 
 use super::{FILE_MAX_BYTES, JournalError, TOLD_ENTRIES_MAX};
-use crate::domain::ids::NodeId;
-use crate::domain::journal::JournalEntry;
-use crate::store::format;
+use crate::format;
 
 /// The file of other nodes' entries. `tellers` has the sender of each entry.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,13 +1,13 @@
 use std::fs;
 
 use proptest::prelude::*;
+use strongroom_domain::command::Refusal;
+use strongroom_domain::ids::{KeyId, RequestId};
+use strongroom_domain::journal::{DegradedAsk, DegradedReveal, Knowledge};
+use strongroom_domain::records::{LogPosition, Source};
 use tempfile::TempDir;
 
 use super::*;
-use crate::domain::command::Refusal;
-use crate::domain::ids::{KeyId, RequestId};
-use crate::domain::journal::{DegradedAsk, DegradedReveal, Knowledge};
-use crate::domain::records::{LogPosition, Source};
 
 fn reveal(number: u64, shown: bool) -> DegradedReveal {
     DegradedReveal {

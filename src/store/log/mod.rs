@@ -30,6 +30,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_log::api::raft_log_writer::RaftLogWriter;
 use raft_log::{Config, RaftLog};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::mutation::Mutation;
+use strongroom_domain::records::LogPosition;
+use strongroom_util::task::spawn_blocking;
 
 use self::settle::settle;
 use self::shared::{SharedLog, holds, next_index, state_of};
@@ -37,11 +41,7 @@ use self::wal::{EntryBytes, LogId, Wal};
 use super::StoreError;
 use super::files::create_dir;
 use super::watermark::{LogWatermark, WatermarkFile};
-use crate::domain::ids::NodeId;
-use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
-use crate::mutation::Mutation;
-use crate::task::spawn_blocking;
 
 /// Entries kept in memory for readers.
 pub const CACHE_MAX_ENTRIES: usize = 65_536;

@@ -10,14 +10,14 @@ use bytes::{Buf as _, Bytes};
 use raft_log::chunked_wal::Config;
 use raft_log::codeq::Decode as _;
 use raft_log::{RaftLogAction, RaftLogRecord, WALRecord};
+use strongroom_domain::records::LogPosition;
 
 use super::StoredVote;
 use super::shared::next_index;
 use super::wal::{EntryBytes, LogId, Wal};
-use crate::domain::records::LogPosition;
-use crate::store::StoreError;
-use crate::store::files::entries;
-use crate::store::remains::sectors::read_past_errors;
+use crate::StoreError;
+use crate::files::entries;
+use crate::remains::sectors::read_past_errors;
 
 /// The type of a record with an entry.
 const APPEND: u32 = 1;

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 use raft_log::chunked_wal::Config;
 
-use crate::store::StoreError;
-use crate::store::files::{create_file, entries, lock_file, sync_dir};
+use crate::StoreError;
+use crate::files::{create_file, entries, lock_file, sync_dir};
 
 /// How many chunks with records are rewritten. raft-log writes the first record of a chunk only after it
 /// synced the previous one. So unsynced records are in the last chunk that has any; one more is rewritten for

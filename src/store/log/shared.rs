@@ -7,13 +7,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use raft_log::RaftLog;
+use strongroom_domain::records::LogPosition;
+use strongroom_util::task::spawn_blocking;
 
 use super::wal::{EntryBytes, FirstError, LogId, OnFlush, Wal};
 use super::{LogState, QUEUE_MAX_BYTES, QUEUE_MAX_FLUSHES};
-use crate::domain::records::LogPosition;
 use crate::metrics::LogMetrics;
-use crate::store::watermark::WatermarkFile;
-use crate::task::spawn_blocking;
+use crate::watermark::WatermarkFile;
 
 /// The log that all clones share.
 pub(super) struct SharedLog {

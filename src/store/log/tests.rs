@@ -331,8 +331,9 @@ async fn what_follows_an_error_names_the_first() {
 
 #[test]
 fn the_first_error_of_a_flush_is_what_later_ones_follow_from() {
-    use super::wal::{FirstError, OnFlush};
     use raft_log::Callback as _;
+
+    use super::wal::{FirstError, OnFlush};
     let first_error = FirstError::default();
     // Dropped without an attempt: that is no error.
     drop(OnFlush::new(first_error.clone(), drop));

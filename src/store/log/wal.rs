@@ -5,10 +5,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use raft_log::codeq::{Decode, Encode};
+use strongroom_domain::records::LogPosition;
 
 use super::StoredVote;
-use crate::domain::records::LogPosition;
-use crate::store::format::VALUE_MAX_BYTES;
+use crate::format::VALUE_MAX_BYTES;
 
 /// Our log ids, votes and payloads for raft-log.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]

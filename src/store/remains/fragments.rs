@@ -1,6 +1,6 @@
 //! Single rows out of damaged snapshots and databases.
 //!
-//! The files are searched for bytes that decode as a row, or as a [block](crate::store::block) of rows. No checksum
+//! The files are searched for bytes that decode as a row, or as a [block](crate::block) of rows. No checksum
 //! vouches for them, and a database also holds outdated versions of its rows. But a key that is damaged does not open.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,14 +8,14 @@ use std::io;
 use std::path::Path;
 
 use bytes::Buf as _;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyringRecord};
+use strongroom_domain::sources::{KeySources, SecretRecord};
+use strongroom_domain::state::{Row, Table};
 
 use super::sectors::search;
-use crate::domain::ids::KeyId;
-use crate::domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyringRecord};
-use crate::domain::sources::{KeySources, SecretRecord};
-use crate::domain::state::{Row, Table};
-use crate::store::block::Block;
-use crate::store::format;
+use crate::block::Block;
+use crate::format;
 
 /// Most bytes that a block is expected to unpack to.
 const BLOCK_MAX_BYTES: usize = 2 * 1024 * 1024;

@@ -21,6 +21,10 @@ mod states;
 
 use std::path::Path;
 
+use strongroom_domain::apply::apply;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::unapplied::Unapplied;
+
 pub use self::fragments::Fragments;
 use self::states::States;
 use super::StoreError;
@@ -29,9 +33,6 @@ use super::directory::DataDir;
 use super::format::{self, Payload};
 use super::log::scan::{ScannedEntry, ScannedLog};
 use super::view::{Transaction, View};
-use crate::domain::apply::apply;
-use crate::domain::records::LogPosition;
-use crate::domain::unapplied::Unapplied;
 
 /// Everything that is readable on a disk.
 pub struct Remains {

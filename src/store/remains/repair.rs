@@ -13,21 +13,21 @@
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use strongroom_domain::lookup;
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::unapplied::Unapplied;
 use uuid::Uuid;
 
 use super::Remains;
-use crate::domain::lookup;
-use crate::domain::records::LogPosition;
-use crate::domain::unapplied::Unapplied;
-use crate::store::StoreError;
-use crate::store::cut_off::CutOff;
-use crate::store::directory::DataDir;
-use crate::store::files::{remove_durably, sync_dir};
-use crate::store::log::scan::ScannedLog;
-use crate::store::log::{Log, LogOptions, StoredVote};
-use crate::store::note::NoteValue as _;
-use crate::store::snapshot::Snapshots;
-use crate::store::watermark::{RecoveringNote, Shortfall};
+use crate::StoreError;
+use crate::cut_off::CutOff;
+use crate::directory::DataDir;
+use crate::files::{remove_durably, sync_dir};
+use crate::log::scan::ScannedLog;
+use crate::log::{Log, LogOptions, StoredVote};
+use crate::note::NoteValue as _;
+use crate::snapshot::Snapshots;
+use crate::watermark::{RecoveringNote, Shortfall};
 
 /// Prefix of the folder that a damaged log is kept in.
 const DAMAGED_LOG: &str = "log.damaged-";

@@ -9,16 +9,16 @@ use tempfile::TempDir;
 
 use super::fragments::Fragments;
 use super::sectors::read_past_errors;
-use crate::store::StoreError;
-use crate::store::applied::Applied;
-use crate::store::database::Database;
-use crate::store::database_dir::{DAMAGED, REPLACED};
-use crate::store::directory::DataDir;
-use crate::store::files::entries;
-use crate::store::rebuild::load;
-use crate::store::shared::{OpenDatabase, SharedState};
-use crate::store::snapshot::SnapshotFile;
-use crate::store::view::View;
+use crate::StoreError;
+use crate::applied::Applied;
+use crate::database::Database;
+use crate::database_dir::{DAMAGED, REPLACED};
+use crate::directory::DataDir;
+use crate::files::entries;
+use crate::rebuild::load;
+use crate::shared::{OpenDatabase, SharedState};
+use crate::snapshot::SnapshotFile;
+use crate::view::View;
 
 /// Memory of sled's cache for each copy.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
+use strongroom_domain::records::LogPosition;
+use strongroom_util::task::spawn_blocking;
 
 use super::{BUFFER_BYTES, HASH_BYTES, HEADER_MAX_BYTES, KEY_MAX_BYTES, MAGIC};
-use crate::domain::records::LogPosition;
-use crate::store::StoreError;
-use crate::store::applied::Applied;
-use crate::store::files::FromStart;
-use crate::store::format::{self, FormatError, VALUE_MAX_BYTES};
-use crate::task::spawn_blocking;
+use crate::StoreError;
+use crate::applied::Applied;
+use crate::files::FromStart;
+use crate::format::{self, FormatError, VALUE_MAX_BYTES};
 
 /// A complete snapshot file. Clones share the open file.
 #[derive(Debug, Clone)]

@@ -27,6 +27,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use strongroom_domain::records::LogPosition;
+use strongroom_util::mutex::lock;
 use tokio::sync::watch;
 
 pub use self::file::SnapshotFile;
@@ -37,8 +39,6 @@ use super::StoreError;
 use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone};
 use super::removal;
-use crate::domain::records::LogPosition;
-use crate::mutex::lock;
 
 const MAGIC: &[u8; 8] = b"STRGSNAP";
 const HASH_BYTES: u64 = 32;

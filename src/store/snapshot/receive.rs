@@ -6,8 +6,8 @@ use tokio::io::AsyncWriteExt;
 
 use super::file::{TemporaryPath, damaged};
 use super::{HASH_BYTES, SnapshotFile, Snapshots};
-use crate::store::StoreError;
-use crate::store::files::create_file;
+use crate::StoreError;
+use crate::files::create_file;
 
 /// Size of a fresh database, in lengths of the snapshot file that fills it.
 const DATABASE_SHARE: u64 = 2;

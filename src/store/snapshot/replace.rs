@@ -1,8 +1,9 @@
 //! Replacing the snapshots of a wrong state by a peer's.
 
+use strongroom_domain::records::LogPosition;
+
 use super::{SnapshotFile, Snapshots, file_name, sync_dir};
-use crate::domain::records::LogPosition;
-use crate::store::StoreError;
+use crate::StoreError;
 
 impl Snapshots {
     /// As [`Snapshots::adopt`], but replaces all existing snapshots: they are of a wrong state.
@@ -56,7 +57,7 @@ mod tests {
 
     use super::super::complete;
     use super::*;
-    use crate::store::applied::Applied;
+    use crate::applied::Applied;
 
     fn applied(index: u64) -> Applied {
         Applied { position: Some(LogPosition { term: 1, index }), ..Applied::default() }

@@ -3,12 +3,12 @@
 use std::ops::{Bound, RangeBounds};
 
 use bytes::{Buf as _, Bytes};
+use strongroom_domain::state::{Row, Rows, StateError, Table};
 
 use super::SnapshotFile;
 use super::file::damaged;
-use crate::domain::state::{Row, Rows, StateError, Table};
-use crate::store::StoreError;
-use crate::store::view::{PrefixRange, decode, row_key};
+use crate::StoreError;
+use crate::view::{PrefixRange, decode, row_key};
 
 /// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
 const BLOCK_BYTES: usize = 32 * 1024;
@@ -100,13 +100,14 @@ fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::memory::Memory;
+    use strongroom_domain::records::SessionGeneration;
+    use strongroom_domain::state::State as _;
+
     use super::*;
-    use crate::domain::memory::Memory;
-    use crate::domain::records::SessionGeneration;
-    use crate::domain::state::State as _;
-    use crate::store::applied::Applied;
-    use crate::store::format;
-    use crate::store::snapshot::Snapshots;
+    use crate::applied::Applied;
+    use crate::format;
+    use crate::snapshot::Snapshots;
 
     #[test]
     fn a_file_answers_like_the_state_it_was_made_from_at_every_edge_of_a_block() {

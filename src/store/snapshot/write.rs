@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
+use strongroom_domain::mutation::Mutation;
 
 use super::{BUFFER_BYTES, MAGIC, SnapshotFile, Snapshots};
-use crate::mutation::Mutation;
-use crate::store::StoreError;
-use crate::store::applied::Applied;
-use crate::store::files::create_file;
-use crate::store::format;
+use crate::StoreError;
+use crate::applied::Applied;
+use crate::files::create_file;
+use crate::format;
 
 /// Bytes after which the file is synced. A single sync at the end of a gigabyte would delay the fsyncs of the
 /// log, which share the journal of the file system, by about a second.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Spool;
-use crate::store::StoreError;
-use crate::store::files::FromStart;
-use crate::store::format::{self, VALUE_MAX_BYTES};
+use crate::StoreError;
+use crate::files::FromStart;
+use crate::format::{self, VALUE_MAX_BYTES};
 
 /// Bytes read or written at once.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -104,7 +104,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::sample::Index;
 
-    use crate::store::spool::{SpoolLimits, Spools};
+    use crate::spool::{SpoolLimits, Spools};
 
     proptest! {
         /// From a damaged file come errors, or records of a bounded length. It ends, and never panics.

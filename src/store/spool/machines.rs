@@ -10,21 +10,23 @@ use std::iter::Peekable;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use strongroom_domain::compliance::history::AROUND_MAX;
+use strongroom_domain::compliance::{
+    ComplianceChange, CompliancePolicyRecord, ComplianceRecord, LastContact,
+};
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::records::{KeyHistory, KeyRecord};
+use strongroom_domain::reports::{Bundle, without_secrets};
+use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::rows::MachineKey;
+use strongroom_domain::state::{StateError, Table};
 
 use super::file::SpoolRecord;
 use super::sort::{Sorted, Sorter};
 use super::{Spool, SpoolFile, SpoolReader, SpoolWriter};
-use crate::domain::compliance::history::AROUND_MAX;
-use crate::domain::compliance::{ComplianceChange, CompliancePolicyRecord, ComplianceRecord, LastContact};
-use crate::domain::ids::Timestamp;
-use crate::domain::records::{KeyHistory, KeyRecord};
-use crate::domain::reports::{Bundle, without_secrets};
-use crate::domain::rotation::MachineKeyState;
-use crate::domain::rows::MachineKey;
-use crate::domain::state::{StateError, Table};
-use crate::store::StoreError;
-use crate::store::export::RowSink;
-use crate::store::format;
+use crate::StoreError;
+use crate::export::RowSink;
+use crate::format;
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
@@ -80,7 +82,7 @@ impl RowSink for MachineSink {
 }
 
 impl MachineSink {
-    /// An empty sink. Of the changes it takes those [around](crate::domain::compliance::history::around)
+    /// An empty sink. Of the changes it takes those [around](strongroom_domain::compliance::history::around)
     /// `as_of`.
     pub fn new(spool: Spool, as_of: Option<Timestamp>) -> Result<Self, StoreError> {
         Ok(Self {

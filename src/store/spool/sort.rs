@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::file::SpoolRecord;
 use super::{Spool, SpoolFile};
-use crate::store::StoreError;
+use crate::StoreError;
 
 /// Most runs on the disk. Past it they are merged into one. Reading takes a buffer of 64 KiB for each.
 const RUNS_MAX: usize = 64;
@@ -128,7 +128,7 @@ impl Iterator for Sorted {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::spool::{SpoolLimits, Spools};
+    use crate::spool::{SpoolLimits, Spools};
 
     fn sort(memory: usize, count: u32) -> (Vec<u32>, u64) {
         let dir = tempfile::tempdir().unwrap();

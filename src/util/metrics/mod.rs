@@ -4,9 +4,8 @@ mod histogram;
 mod labels;
 mod text;
 
-pub use prometheus_client::metrics::counter::Counter;
-pub use prometheus_client::metrics::gauge::Gauge;
-
 pub use histogram::{Histogram, HistogramValues};
 pub use labels::{Counters, Label};
+pub use prometheus_client::metrics::counter::Counter;
+pub use prometheus_client::metrics::gauge::Gauge;
 pub use text::{Metric, MetricValues, Sample, TextFormat, encode};

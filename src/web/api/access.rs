@@ -1,14 +1,14 @@
 //! The users and devices of machines, and the names of people.
 
 use serde::Deserialize;
-use utoipa::ToSchema;
-
-use super::{ApiCall, ApiResult, json_response};
-use crate::domain::policy::Operation;
-use crate::proto::{
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
     ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, MachineFacts, PersonFacts,
     ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
 };
+use utoipa::ToSchema;
+
+use super::{ApiCall, ApiResult, json_response};
 
 /// The names, devices, assignments and keys of a machine
 #[utoipa::path(get, path = "/api/v1/machines/{id}/access",

@@ -1,14 +1,14 @@
 //! Corrections of keys, the machines that have left, and erasing a person.
 
 use serde::Deserialize;
-use utoipa::ToSchema;
-
-use super::{ApiCall, ApiResult, json_response};
-use crate::domain::policy::Operation;
-use crate::proto::{
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ListDeparturesRequest, ListDeparturesResponse,
     MachineFacts,
 };
+use utoipa::ToSchema;
+
+use super::{ApiCall, ApiResult, json_response};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

@@ -2,22 +2,22 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
+use strongroom_protocol::proto::{
+    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
+};
+use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::{ApiCall, ApiResult, json_bytes, json_response, number};
-use crate::domain::ids::{Invalid, MachineId};
-use crate::domain::lookup;
-use crate::domain::policy::Operation;
-use crate::domain::tally::DAY_MS;
-use crate::proto::json::{JournalReport, RevealDetails};
-use crate::proto::{
-    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
-};
-use crate::secret::Secret;
 use crate::service::desk::ListedRequest;
 use crate::service::{ServiceError, now, wire};
-use crate::signed::receipt::disclosure::DisclosureReceipt;
 
 /// Bytes for a reveal without its secret and package: the users of the machine, and the receipt.
 const DETAILS_BYTES: usize = 32 * 1024;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-
-use super::{ApiCall, ApiResult, HttpRequest, Web, json_response, number};
-use crate::domain::ids::{Invalid, Timestamp};
-use crate::domain::policy::Operation;
-use crate::proto::{
+use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::proto::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, PutComplianceRequest, RotationRequest, RotationResponse,
 };
-use crate::secret::Secret;
+use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};
+use utoipa::ToSchema;
+
+use super::{ApiCall, ApiResult, HttpRequest, Web, json_response, number};
 use crate::service::ServiceError;
 use crate::service::refusals::{DeviceAttempt, DeviceRequest};
-use crate::signed::receipt::{EscrowStatement, Receipt};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

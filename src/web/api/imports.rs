@@ -2,22 +2,22 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::VolumeId;
+use strongroom_domain::ids::{Invalid, MachineId, RequestId, Timestamp};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::ReportKind;
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::escrow_many_answer::Answer;
+use strongroom_protocol::proto::{
+    CorrectionStep, EscrowManyAnswer, EscrowManyRequest, EscrowRequest, ImportNotes, ListImportsRequest,
+    ListImportsResponse, UndoImportRequest, VerifyKeysRequest, VerifyKeysResponse,
+};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::corrections::StepBody;
 use super::{ApiCall, ApiResult, json_response};
-use crate::domain::ids::VolumeId;
-use crate::domain::ids::{Invalid, MachineId, RequestId, Timestamp};
-use crate::domain::policy::Operation;
-use crate::domain::reports::ReportKind;
-use crate::metadata::TraceId;
-use crate::proto::escrow_many_answer::Answer;
-use crate::proto::{
-    CorrectionStep, EscrowManyAnswer, EscrowManyRequest, EscrowRequest, ImportNotes, ListImportsRequest,
-    ListImportsResponse, UndoImportRequest, VerifyKeysRequest, VerifyKeysResponse,
-};
-use crate::secret::Secret;
 use crate::web::oversight::fleet;
 
 #[derive(Deserialize, ToSchema)]

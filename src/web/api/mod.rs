@@ -22,6 +22,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use strongroom_domain::ids::{Invalid, RequestId};
+use strongroom_domain::json;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::metadata::TraceId;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -32,13 +37,8 @@ use super::account::Account;
 use super::failure::{classify, failed};
 use super::http_request::HttpRequest;
 use super::oidc::OidcError;
-use crate::domain::ids::{Invalid, RequestId};
-use crate::domain::json;
-use crate::domain::policy::Operation;
-use crate::metadata::TraceId;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};
-use crate::text::Utf8;
 
 /// The header that makes a repeated request take effect once.
 const IDEMPOTENCY_KEY: &str = "Idempotency-Key";

@@ -5,13 +5,13 @@ use std::time::Duration;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::ListExemptionsResponse;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
 use super::{ApiCall, ApiResult, json_response};
-use crate::domain::ids::Invalid;
-use crate::domain::policy::Operation;
-use crate::proto::ListExemptionsResponse;
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 use crate::web::oversight::audit::TrailAnswer;

@@ -2,16 +2,16 @@
 //!
 //! A person gets the identities that certificates would give: the account name at the desk, and domain and name
 //! as an end user. So limits and the rule of two persons hold across both ways in, and the
-//! [names of the person](crate::domain::people) decide which users of machines they are.
+//! [names of the person](strongroom_domain::people) decide which users of machines they are.
 
 use serde_json::Value;
+use strongroom_config::OidcSettings;
+use strongroom_domain::credential::Subject;
+use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
+use strongroom_domain::people::STATED_NAMES_MAX;
+use strongroom_domain::typed::{composed, lower};
 
 use super::OidcError;
-use crate::config::OidcSettings;
-use crate::domain::credential::Subject;
-use crate::domain::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
-use crate::domain::people::STATED_NAMES_MAX;
-use crate::domain::typed::{composed, lower};
 use crate::service::bindings::SignIn;
 use crate::web::account::{Account, PERSONAL_ROLES};
 
@@ -141,9 +141,9 @@ pub(super) fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use strongroom_config::Config;
 
     use super::*;
-    use crate::config::Config;
 
     /// The identities for `claims` as `role/name`, or the error.
     fn read(settings: &str, claims: &Value) -> String {

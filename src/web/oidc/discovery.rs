@@ -8,14 +8,14 @@ use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde_json::Value;
+use strongroom_config::provider_url;
+use strongroom_domain::ids::Timestamp;
+use strongroom_util::error::chain;
+use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 
 use super::OidcError;
-use crate::config::provider_url;
-use crate::domain::ids::Timestamp;
-use crate::error::chain;
-use crate::mutex::lock;
 use crate::service::now;
 use crate::web::https;
 

@@ -13,6 +13,10 @@ use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Validation};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strongroom_config::OidcSettings;
+use strongroom_domain::ids::{ClusterName, Timestamp};
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::tls::{TlsError, read_private};
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
 use zeroize::Zeroizing;
@@ -20,12 +24,8 @@ use zeroize::Zeroizing;
 use self::discovery::Discovery;
 use super::account::Account;
 use super::form_encoded;
-use crate::config::OidcSettings;
-use crate::domain::ids::{ClusterName, Timestamp};
 use crate::seal::Token;
 use crate::service::now;
-use crate::text::Utf8;
-use crate::tls::{TlsError, read_private};
 
 /// How far the provider's clock may be from ours, in seconds.
 const CLOCK_LEEWAY_SECONDS: u64 = 120;

@@ -1,11 +1,12 @@
 //! The users and devices of a computer, and the names of a person.
 
-use super::Overseer;
-use crate::domain::policy::Operation;
-use crate::proto::{
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{
     ChangeKeyRequest, ChangeMachineRequest, MachineFacts, PersonFacts, ReleasePersonRequest,
     ShowMachineRequest, ShowPersonRequest,
 };
+
+use super::Overseer;
 use crate::service::ServiceError;
 
 pub async fn machine(by: Overseer<'_>, machine: &str) -> Result<MachineFacts, ServiceError> {

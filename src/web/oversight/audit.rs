@@ -6,18 +6,18 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::audit::line;
+use strongroom_domain::audit::readers::Reader;
+use strongroom_domain::ids::{Invalid, MachineId, UserName};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::audit_part::Part;
+use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, moment, words};
-use crate::domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
-use crate::domain::audit::line;
-use crate::domain::audit::readers::Reader;
-use crate::domain::ids::{Invalid, MachineId, UserName};
-use crate::domain::policy::Operation;
-use crate::domain::tally::DAY_MS;
-use crate::proto::audit_part::Part;
-use crate::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 

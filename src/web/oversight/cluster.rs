@@ -1,11 +1,11 @@
 //! The nodes, and what to do about each warning.
 
 use serde::Serialize;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{BackupStatus, NodeStatus, StatusRequest};
 use utoipa::ToSchema;
 
 use super::{Overseer, UtcTime};
-use crate::domain::policy::Operation;
-use crate::proto::{BackupStatus, NodeStatus, StatusRequest};
 use crate::service::remedy::{Concern, advice};
 use crate::service::{ServiceError, now};
 

@@ -4,10 +4,10 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, iter, try_unfold};
+use strongroom_protocol::proto::ReportColumn;
+use strongroom_protocol::proto::csv::{csv_cell, csv_writer};
 
 use super::Overseer;
-use crate::proto::ReportColumn;
-use crate::proto::csv::{csv_cell, csv_writer};
 use crate::service::ServiceError;
 
 /// Sends `pieces` as a file, up to the one that is marked as the last. An error in the first one is the answer. A later

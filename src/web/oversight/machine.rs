@@ -4,19 +4,19 @@ use std::cmp::Reverse;
 
 use futures_util::future::join_all;
 use serde::Serialize;
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::compliance::words::Protector;
+use strongroom_domain::compliance::{FindingKind, VolumeState};
+use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::records::{KeyRecord, KeyState};
+use strongroom_domain::reports::Bundle;
+use strongroom_domain::reports::census::{MachineLine, MachinePortrait};
+use strongroom_protocol::proto::CustodyRequest;
 use utoipa::ToSchema;
 
 use super::fleet::MachineSummary;
 use super::{Overseer, UtcTime, past, words};
-use crate::domain::access::MachineAccess;
-use crate::domain::compliance::words::Protector;
-use crate::domain::compliance::{FindingKind, VolumeState};
-use crate::domain::ids::{MachineId, Timestamp};
-use crate::domain::policy::Operation;
-use crate::domain::records::{KeyRecord, KeyState};
-use crate::domain::reports::Bundle;
-use crate::domain::reports::census::{MachineLine, MachinePortrait};
-use crate::proto::CustodyRequest;
 use crate::service::ServiceError;
 
 /// Most keys and most events in an answer. An earlier `at` shows older ones.

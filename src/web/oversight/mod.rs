@@ -13,13 +13,13 @@ pub mod rules;
 pub mod words;
 
 use serde::{Serialize, Serializer};
+use strongroom_domain::ids::{Invalid, Role, Timestamp};
+use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::tally::DAY_MS;
 use utoipa::ToSchema;
 
 use super::account::Account;
 use super::http_request::HttpRequest;
-use crate::domain::ids::{Invalid, Role, Timestamp};
-use crate::domain::policy::{Operation, allows};
-use crate::domain::tally::DAY_MS;
 use crate::service::authz::Caller;
 use crate::service::{Service, now};
 

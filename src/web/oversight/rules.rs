@@ -2,18 +2,18 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use utoipa::ToSchema;
-
-use super::{Overseer, UtcTime, given, moment, words};
-use crate::domain::compliance::CompliancePolicy;
-use crate::domain::ids::MachineId;
-use crate::domain::policy::Operation;
-use crate::domain::policy::document::Policy;
-use crate::domain::tally::DAY_MS;
-use crate::proto::{
+use strongroom_domain::compliance::CompliancePolicy;
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::{
     DecideExemptionRequest, ListExemptionsRequest, ListExemptionsResponse, RequestExemptionRequest,
     SetCompliancePolicyRequest, SetPolicyRequest,
 };
+use utoipa::ToSchema;
+
+use super::{Overseer, UtcTime, given, moment, words};
 use crate::service::ServiceError;
 use crate::service::report::preview::PolicyEffect;
 

@@ -2,12 +2,12 @@
 
 use std::borrow::Borrow;
 
-use crate::domain::audit::AuditEvent;
-use crate::domain::compliance::words::Protector;
-use crate::domain::compliance::{ExemptionRuling, FindingKind, Reason, ReasonKind, Status};
-use crate::domain::ids::Identity;
-use crate::domain::records::KeyState;
-use crate::domain::secrets::SecretKind;
+use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::compliance::words::Protector;
+use strongroom_domain::compliance::{ExemptionRuling, FindingKind, Reason, ReasonKind, Status};
+use strongroom_domain::ids::Identity;
+use strongroom_domain::records::KeyState;
+use strongroom_domain::secrets::SecretKind;
 
 pub fn status(status: impl Borrow<Status>) -> &'static str {
     match status.borrow() {
@@ -119,7 +119,7 @@ pub fn reason(reason: &Reason) -> String {
     reason.volume.as_ref().map_or_else(|| capitalised(text), |volume| format!("Disk {volume} {text}"))
 }
 
-/// The name of a [`Conversion`](crate::domain::compliance::words::Conversion).
+/// The name of a [`Conversion`](strongroom_domain::compliance::words::Conversion).
 pub fn conversion(name: &str) -> String {
     if name == "decrypted" { "not encrypted".to_owned() } else { name.replace('-', " ") }
 }

@@ -3,15 +3,15 @@
 
 use askama::Template;
 use axum::response::Response;
+use strongroom_domain::command::Reveal;
+use strongroom_domain::ids::{Identity, Role};
+use strongroom_domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
+use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 
 use super::frame::{error_page_titled, render};
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
-use crate::domain::command::Reveal;
-use crate::domain::ids::{Identity, Role};
-use crate::domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
-use crate::proto::{DecideApprovalRequest, ListApprovalsRequest};
 use crate::service::desk::ListedRequest;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;

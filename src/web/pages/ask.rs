@@ -3,19 +3,19 @@
 //! A form is sent to its own address. It comes back with its problems, or the key does.
 
 use askama::Template;
+use strongroom_domain::apply::check_reason;
+use strongroom_domain::command::Reveal;
+use strongroom_domain::ids::{KeyId, Role, UserName};
+use strongroom_domain::policy::document::Reasons;
+use strongroom_domain::policy::must_name_user;
+use strongroom_domain::secrets::check_is_none;
+use strongroom_protocol::proto::{FindRequest, Key};
 
 use super::frame::render;
 use super::page_request::PageRequest;
 use super::search::find;
 use super::texts::{Language, Text};
 use super::{DESK, END_USER, PageResult, approvals, key};
-use crate::domain::apply::check_reason;
-use crate::domain::command::Reveal;
-use crate::domain::ids::{KeyId, Role, UserName};
-use crate::domain::policy::document::Reasons;
-use crate::domain::policy::must_name_user;
-use crate::domain::secrets::check_is_none;
-use crate::proto::{FindRequest, Key};
 use crate::service::ServiceError;
 use crate::service::desk::ListedRequest;
 use crate::web::failure::failed;

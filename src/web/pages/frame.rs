@@ -8,14 +8,14 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
+use strongroom_domain::ids::{Identity, Timestamp};
+use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
+use strongroom_protocol::metadata::TraceId;
 use uuid::Uuid;
 
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{APPROVERS, AUDITORS, DESK, END_USER, OVERSEERS, PageResult, STAFF};
-use crate::domain::ids::{Identity, Timestamp};
-use crate::domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
-use crate::metadata::TraceId;
 use crate::service::{ServiceError, now, wire};
 use crate::web::failure::{classify, failed};
 

@@ -28,13 +28,13 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
+use strongroom_domain::ids::Role;
 
 use self::oversight::{audit, cluster, exemptions, fleet, machine, person, rules};
 use self::page_request::PageRequest;
 use super::Web;
 use super::account::PERSONAL_ROLES;
 use super::http_request::HttpRequest;
-use crate::domain::ids::Role;
 use crate::service::ServiceError;
 
 const DESK: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk];

@@ -2,12 +2,12 @@
 
 use axum::http::{Method, header};
 use axum::response::Response;
+use strongroom_config::WebSettings;
+use strongroom_domain::ids::{Identity, RequestId, Role};
 
 use super::session::{NoSession, SESSION_COOKIE, Session, sealed, with_cookie};
 use super::texts::Language;
 use super::{PageHandler, PageResult, approvals, frame, sign_in};
-use crate::config::WebSettings;
-use crate::domain::ids::{Identity, RequestId, Role};
 use crate::service::{Service, ServiceError};
 use crate::web::http_request::HttpRequest;
 

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
+use strongroom_domain::ids::{Identity, MachineId, Timestamp, UserName};
+use strongroom_domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use strongroom_domain::secrets::{SecretKind, check_is_none};
+use strongroom_protocol::proto::{FindRequest, FindResponse, Key};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::frame::render;
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{DESK, PageResult, approvals, redirect};
-use crate::domain::ids::{Identity, MachineId, Timestamp, UserName};
-use crate::domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use crate::domain::secrets::{SecretKind, check_is_none};
-use crate::proto::{FindRequest, FindResponse, Key};
 use crate::service::ServiceError;
 use crate::service::desk::ListedRequest;
 use crate::web::form_encoded;

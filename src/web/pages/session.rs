@@ -2,10 +2,10 @@
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
+use strongroom_config::WebSettings;
+use strongroom_domain::ids::Timestamp;
 use uuid::Uuid;
 
-use crate::config::WebSettings;
-use crate::domain::ids::Timestamp;
 use crate::raft::NodeError;
 use crate::seal::Token;
 use crate::service::{Service, ServiceError, now};
@@ -128,9 +128,10 @@ pub(super) fn with_cookie(response: Response, name: &str, value: &str) -> Respon
 
 #[cfg(test)]
 mod tests {
+    use strongroom_config::Config;
+    use strongroom_domain::ids::Identity;
+
     use super::*;
-    use crate::config::Config;
-    use crate::domain::ids::Identity;
 
     #[test]
     fn a_session_ends_when_it_is_idle_or_old_or_from_the_future() {

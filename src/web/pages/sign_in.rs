@@ -1,13 +1,13 @@
 //! The three ways in: the identity provider, a certificate, and a link. And the way out.
 
 use askama::Template;
+use strongroom_domain::ids::Timestamp;
 
 use super::frame::render;
 use super::page_request::PageRequest;
 use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, with_cookie};
 use super::texts::Text;
 use super::{PageResult, redirect};
-use crate::domain::ids::Timestamp;
 use crate::service::sessions::{LINK_LIFETIME_MS, SignInTicket};
 use crate::service::{ServiceError, now};
 use crate::web::failure::failed;

@@ -5,8 +5,8 @@ use std::fmt::{self, Display};
 use std::sync::LazyLock;
 
 use askama::filters::{Html, HtmlSafe, escape};
+use strongroom_domain::ids::{Timestamp, is_plain};
 
-use crate::domain::ids::{Timestamp, is_plain};
 use crate::service::now;
 
 const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];

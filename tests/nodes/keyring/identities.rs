@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use strongroom::domain::ids::NodeId;
-
 use strongroom::seal::NodeKey;
 use strongroom::secret::Secret;
 

@@ -18,9 +18,6 @@ use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
-use crate::common::network::{Network, three_nodes_on_a_network};
-use crate::common::trail::{all_on_record, audit_of};
-use crate::common::*;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use strongroom::domain::audit::ChainHead;
@@ -32,6 +29,9 @@ use tokio::time::{Instant, sleep_until};
 use self::asked::{Asked, Tally};
 use self::clients::Clients;
 use self::plan::{Event, Plan};
+use crate::common::network::{Network, three_nodes_on_a_network};
+use crate::common::trail::{all_on_record, audit_of};
+use crate::common::*;
 
 /// How many seeds a normal run has.
 const SEEDS: u64 = 6;

@@ -5,19 +5,19 @@ use std::cell::Cell;
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::apply::apply;
-use crate::domain::command::{Action, Command};
-use crate::domain::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
-use crate::domain::compliance::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
-use crate::domain::compliance::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
-use crate::domain::compliance::{HistoryIndex, StateAt, VolumeReport};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
-use crate::domain::memory::Memory;
-use crate::domain::records::{FeatureLevelRecord, LogPosition, MachineRecord};
-use crate::domain::state::{Row, Rows, Table};
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::{command, initialize, report};
+use crate::apply::apply;
+use crate::command::{Action, Command};
+use crate::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
+use crate::compliance::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
+use crate::compliance::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
+use crate::compliance::{HistoryIndex, StateAt, VolumeReport};
+use crate::features::FeatureLevel;
+use crate::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
+use crate::memory::Memory;
+use crate::records::{FeatureLevelRecord, LogPosition, MachineRecord};
+use crate::state::{Row, Rows, Table};
+use crate::tally::DAY_MS;
+use crate::testing::{command, initialize, report};
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
 const OF_EVERY_COMMAND: usize = 4;
@@ -240,7 +240,7 @@ fn an_unchanged_report_writes_one_small_row() {
             Contact { machine: report.machine.clone(), at: Timestamp(at * 1_000), digest: report.digest() };
         let note = Action::NoteContact(vec![contact]);
         let (_, cost) = metered.apply(Role::Importer, at * 1_000, note);
-        let row: crate::domain::compliance::LastContact = metered.state.all().unwrap().remove(0);
+        let row: crate::compliance::LastContact = metered.state.all().unwrap().remove(0);
         if cost.written > 2 {
             // Now and then, the waiting confirmations are added to their run.
             settled += 1;

@@ -6,15 +6,15 @@ use super::{
     is_replaced, keep, keys_with_secret, listed_keys, machine_is_full, record_conflict, retire_derived_ids,
     same_key, sealed_for_another_name, sealed_with_old_key,
 };
-use crate::domain::apply::{ApplyContext, ApplyError, requests, room, rotation};
-use crate::domain::command::{Escrow, Escrowed, Refusal, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::names::domain_by;
-use crate::domain::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
-use crate::domain::rows::MachineKey;
-use crate::domain::state::State;
-use crate::domain::{legacy, lookup};
+use crate::apply::{ApplyContext, ApplyError, requests, room, rotation};
+use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::features::FeatureLevel;
 use crate::mutation::Mutation;
+use crate::names::domain_by;
+use crate::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::rows::MachineKey;
+use crate::state::State;
+use crate::{legacy, lookup};
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -2,9 +2,9 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
-use crate::domain::audit::line::render;
-use crate::domain::audit::tests::{altered, chain, events, every_event, head};
-use crate::domain::records::AuditRecord;
+use crate::audit::line::render;
+use crate::audit::tests::{altered, chain, events, every_event, head};
+use crate::records::AuditRecord;
 
 /// The checkpoint of a node that has this trail.
 fn signed(records: &[AuditRecord]) -> Vec<SignedHead> {
@@ -173,7 +173,7 @@ proptest! {
         let forgery = AuditRecord {
             sequence: before.sequence + 1,
             previous: before.hash,
-            at: crate::domain::ids::Timestamp(u64::MAX),
+            at: crate::ids::Timestamp(u64::MAX),
             ..records[0].clone()
         };
         forged.insert(at, render(&forgery));

@@ -1,8 +1,8 @@
 //! How assignments begin and end.
 
 use super::*;
-use crate::domain::access::assignments::ASSIGNMENTS_MAX;
-use crate::domain::command::Contact;
+use crate::access::assignments::ASSIGNMENTS_MAX;
+use crate::command::Contact;
 
 /// `PC-1` with key 1, which Ada uses.
 fn adas_laptop() -> (Fleet, Caller) {

@@ -1,9 +1,9 @@
 //! Devices that chose their own names.
 
 use super::*;
-use crate::domain::access::devices::{DEVICES_MAX, Standing};
-use crate::domain::records::FeatureLevelRecord;
-use crate::domain::state::State as _;
+use crate::access::devices::{DEVICES_MAX, Standing};
+use crate::records::FeatureLevelRecord;
+use crate::state::State as _;
 
 /// `PC-1`, imported with key 1 and its owner Ada.
 fn imported() -> Fleet {
@@ -83,7 +83,7 @@ fn a_name_that_was_taken_before_the_import_gets_no_imported_key() {
     fleet.change("PC-1", MachineChange::RejectDevice(device(1)));
     fleet.report(&thief, &[THIEF], &[2]);
     assert_eq!((fleet.gets(THIEF), fleet.gets(ADA), fleet.unproved("PC-1")), (vec![], vec![1], vec![]));
-    assert!(!crate::domain::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
+    assert!(!crate::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
 }
 
 #[test]

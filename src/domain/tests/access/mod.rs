@@ -12,24 +12,24 @@ mod salvage;
 
 use uuid::Uuid;
 
-use crate::domain::access::MachineAccess;
-use crate::domain::access::changes::{AccessAction, MachineChange};
-use crate::domain::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
-use crate::domain::compliance::MachineReport;
-use crate::domain::credential::Subject;
-use crate::domain::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
-use crate::domain::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{
+use crate::access::MachineAccess;
+use crate::access::changes::{AccessAction, MachineChange};
+use crate::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
+use crate::compliance::MachineReport;
+use crate::credential::Subject;
+use crate::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
+use crate::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::features::FeatureLevel;
+use crate::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
 };
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::lookup::{self, Query};
-use crate::domain::names::{domain_by, sealed_for};
-use crate::domain::records::{KeyState, RevealTally, Source};
-use crate::domain::rotation::keys_of;
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::{TestReplica, command, escrow, identity};
+use crate::inventory::{Description, ImportedMachine};
+use crate::lookup::{self, Query};
+use crate::names::{domain_by, sealed_for};
+use crate::records::{KeyState, RevealTally, Source};
+use crate::rotation::keys_of;
+use crate::tally::DAY_MS;
+use crate::testing::{TestReplica, command, escrow, identity};
 
 const ADA: &str = r"CORP\ada";
 const BEN: &str = r"CORP\ben";

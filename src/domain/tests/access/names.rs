@@ -1,8 +1,8 @@
 //! Names and serial numbers of machines, and the patterns that match them.
 
 use super::*;
-use crate::domain::access::labels::{MachineLabel, NAMES_MAX};
-use crate::domain::names::{find_by_name, resolve};
+use crate::access::labels::{MachineLabel, NAMES_MAX};
+use crate::names::{find_by_name, resolve};
 
 impl Fleet {
     /// Stores a label, and returns the machine that an importer means by it.

@@ -1,9 +1,9 @@
 //! Accounts at the identity provider, and the names of a person.
 
 use super::*;
-use crate::domain::audit::line;
-use crate::domain::command::ImportOutcome;
-use crate::domain::people::Person;
+use crate::audit::line;
+use crate::command::ImportOutcome;
+use crate::people::Person;
 
 const UPN: &str = "ada@corp.example";
 const SID: &str = "S-1-5-21-1-2-3-1001";
@@ -60,7 +60,7 @@ fn a_name_on_many_machines_is_released_in_steps() {
         [fleet.release(ADA, false), fleet.release(ADA, false)],
         [Reply::Unfinished, Reply::AccessChanged]
     );
-    assert_eq!(fleet.replica.state.count(crate::domain::state::Table::UserMachine), 0);
+    assert_eq!(fleet.replica.state.count(crate::state::Table::UserMachine), 0);
     assert!(matches!(fleet.release(ADA, false), Reply::Refused(_)));
 }
 
@@ -149,6 +149,6 @@ fn records_carry_the_subject_and_wider_names_and_verify_as_text() {
             (&"192.0.2.7".into(), &serde_json::json!(by.1.subject()))
         );
         assert!(line::parse(&text).is_ok_and(|read| read.genuine && read.record == record));
-        assert!(!crate::domain::audit::readers::Reader::SecondRelease.can_check(&record));
+        assert!(!crate::audit::readers::Reader::SecondRelease.can_check(&record));
     }
 }

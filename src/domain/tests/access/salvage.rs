@@ -1,13 +1,13 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
 use super::*;
-use crate::domain::apply::salvaged;
-use crate::domain::command::SalvagedKey;
-use crate::domain::filing::{Correction, Filing};
-use crate::domain::memory::Memory;
-use crate::domain::names::domain_of;
-use crate::domain::records::{AuditEvent, AuditRecord, LogPosition};
-use crate::domain::unapplied::Unapplied;
+use crate::apply::salvaged;
+use crate::command::SalvagedKey;
+use crate::filing::{Correction, Filing};
+use crate::memory::Memory;
+use crate::names::domain_of;
+use crate::records::{AuditEvent, AuditRecord, LogPosition};
+use crate::unapplied::Unapplied;
 
 impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.

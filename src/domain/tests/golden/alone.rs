@@ -4,16 +4,16 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
-use crate::domain::command::{Action, Command, DecideApproval};
-use crate::domain::disclosure::RevealRequest;
-use crate::domain::ids::{Identity, KeyId, RequestId, Timestamp};
-use crate::domain::journal::approvals::open_approvals;
-use crate::domain::journal::degraded::{
+use crate::command::{Action, Command, DecideApproval};
+use crate::disclosure::RevealRequest;
+use crate::ids::{Identity, KeyId, RequestId, Timestamp};
+use crate::journal::approvals::open_approvals;
+use crate::journal::degraded::{
     Circumstances, DegradedOutcome, PendingEntries, decide_approval, decide_reveal,
 };
-use crate::domain::journal::{JournalEntry, JournalEvent, JournalPlace};
-use crate::domain::records::{LogPosition, Source};
-use crate::domain::{key_requests, lookup};
+use crate::journal::{JournalEntry, JournalEvent, JournalPlace};
+use crate::records::{LogPosition, Source};
+use crate::{key_requests, lookup};
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -135,7 +135,7 @@ impl Script {
         &mut self,
         call: &Call,
         decide: impl FnOnce(
-            &crate::domain::memory::Memory,
+            &crate::memory::Memory,
             &PendingEntries<'_>,
             &Circumstances<'_>,
         ) -> Outcome<Result<JournalEvent, DegradedOutcome>>,

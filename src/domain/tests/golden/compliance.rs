@@ -5,21 +5,21 @@ use std::fmt::Write as _;
 use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, id, ids, optional, or_none, required};
-use crate::domain::command::{
+use crate::command::{
     Action, Contact, DecideExemption, ImportOutcome, RequestExemption, SetPolicy, UploadOutcome,
 };
-use crate::domain::compliance::words::{
+use crate::compliance::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
 };
-use crate::domain::compliance::{
+use crate::compliance::{
     DeviceError, DevicePolicy, ExemptionRuling, MachineReport, Merged, ReportTime, VolumeReport,
 };
-use crate::domain::ids::{KeyId, RequestId, Timestamp, UserName};
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::reports::judged::JudgedMachine;
-use crate::domain::reports::{Bundle, MachineFilter, MachineQuery, ReportKind};
+use crate::ids::{KeyId, RequestId, Timestamp, UserName};
+use crate::inventory::{Description, ImportedMachine};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::reports::judged::JudgedMachine;
+use crate::reports::{Bundle, MachineFilter, MachineQuery, ReportKind};
 
 pub(super) fn put(args: &mut ArgumentConsumer<'_>, told: Timestamp) -> Outcome<Action> {
     let mut reports = Vec::new();

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, optional, required};
-use crate::domain::audit::query::{Filter, Window};
-use crate::domain::ids::Timestamp;
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::records::MachineRecord;
-use crate::domain::reports::query::stale_days;
-use crate::domain::reports::{
+use crate::audit::query::{Filter, Window};
+use crate::ids::Timestamp;
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::MachineRecord;
+use crate::reports::query::stale_days;
+use crate::reports::{
     AuditedRequest, Bundle, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
 };
 
@@ -71,10 +71,7 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
     text(ReportKind::RecoveryAudit, &rows)
 }
 
-fn words<T>(
-    text: Option<&str>,
-    parse: impl Fn(&str) -> Result<T, crate::domain::ids::Invalid>,
-) -> Outcome<Vec<T>> {
+fn words<T>(text: Option<&str>, parse: impl Fn(&str) -> Result<T, crate::ids::Invalid>) -> Outcome<Vec<T>> {
     let words = text.unwrap_or_default().split('/').filter(|word| !word.is_empty());
     Ok(words.map(parse).collect::<Result<_, _>>()?)
 }

@@ -3,9 +3,9 @@
 use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, escrow, id, identity, optional, refused};
-use crate::domain::command::{Action, Escrow, SalvageOutcome, SalvagedKey};
-use crate::domain::ids::KeyId;
-use crate::domain::records::{KeyHistory, KeyRecord, KeyState, LogPosition};
+use crate::command::{Action, Escrow, SalvageOutcome, SalvagedKey};
+use crate::ids::KeyId;
+use crate::records::{KeyHistory, KeyRecord, KeyState, LogPosition};
 
 pub(super) fn salvage(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
     let Action::Escrow(Escrow {

@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use crate::domain::audit::{ChainHead, follow};
-use crate::domain::command::{Action, Command, DecideApproval, Reply, Reveal, SetPolicy};
-use crate::domain::disclosure::RevealRequest;
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Identity, KeyId, RequestId, Role, Timestamp};
-use crate::domain::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
-use crate::domain::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::records::{AuditEvent, AuditRecord, LogPosition, Source};
-use crate::domain::testing::{TestReplica, command, escrow, identity};
+use crate::audit::{ChainHead, follow};
+use crate::command::{Action, Command, DecideApproval, Reply, Reveal, SetPolicy};
+use crate::disclosure::RevealRequest;
+use crate::features::FeatureLevel;
+use crate::ids::{Identity, KeyId, RequestId, Role, Timestamp};
+use crate::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
+use crate::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use crate::testing::{TestReplica, command, escrow, identity};
 
 /// The number of nodes without a quorum.
 const NODES: usize = 2;

@@ -1,19 +1,19 @@
 //! A batch of escrows in one entry gives the same result as the escrows one by one.
 
 use proptest::prelude::*;
+use uuid::Uuid;
 
 use super::commands::{batch, batch_of_one_keyring, commands};
 use super::play;
-use crate::domain::apply::apply;
-use crate::domain::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{RequestId, Role, Timestamp};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::records::{FeatureLevelRecord, LogPosition};
-use crate::domain::state::State as _;
-use crate::domain::testing::command;
-use uuid::Uuid;
+use crate::apply::apply;
+use crate::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
+use crate::features::FeatureLevel;
+use crate::ids::{RequestId, Role, Timestamp};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::{FeatureLevelRecord, LogPosition};
+use crate::state::State as _;
+use crate::testing::command;
 
 /// The state after `commands`, at a `level` that allows batches.
 fn state_after(commands: &[Command], level: FeatureLevel) -> Memory {

@@ -5,26 +5,26 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::compliance;
-use crate::domain::apply::{apply, sealed_digest};
-use crate::domain::command::{
+use crate::apply::{apply, sealed_digest};
+use crate::command::{
     Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Contact, DecideApproval, DecideExemption, Escrow,
     ImportedKey, RecoverCluster, Refusal, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal,
     SalvagedKey, SetPolicy,
 };
-use crate::domain::compliance::{Exemption, ExemptionRuling};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::journal::{
+use crate::compliance::{Exemption, ExemptionRuling};
+use crate::features::FeatureLevel;
+use crate::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use crate::inventory::{Description, ImportedMachine};
+use crate::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
 };
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::records::{
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::{
     Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, Sealed, Source,
 };
-use crate::domain::secrets::SecretKind;
-use crate::domain::testing::{self, initialize, keyring, node};
+use crate::secrets::SecretKind;
+use crate::testing::{self, initialize, keyring, node};
 
 /// One of a few names, so that commands often concern the same things.
 fn name(prefix: &str, number: u8) -> String {

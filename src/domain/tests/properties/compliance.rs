@@ -5,24 +5,24 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use crate::domain::command::{Action, Contact, Reply, UploadOutcome};
-use crate::domain::compliance::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
-use crate::domain::compliance::record::CLOCK_AHEAD_MAX_MS;
-use crate::domain::compliance::words::{
+use crate::command::{Action, Contact, Reply, UploadOutcome};
+use crate::compliance::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
+use crate::compliance::record::CLOCK_AHEAD_MAX_MS;
+use crate::compliance::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
-use crate::domain::compliance::{
+use crate::compliance::{
     Code, ComplianceChange, CompliancePolicy, ComplianceRecord, DeviceError, DevicePolicy, Evidence,
     Exemption, ExemptionGrant, ExemptionRequest, HistoryIndex, KeyFacts, MachineReport, Merged, Moment,
     ReportMerger, ReportTime, StateAt, Status, VolumeReport, findings, verdict,
 };
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::domain::lookup;
-use crate::domain::memory::Memory;
-use crate::domain::state::Table;
-use crate::domain::tally::DAY_MS;
-use crate::domain::testing::TestReplica;
+use crate::features::FeatureLevel;
+use crate::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use crate::lookup;
+use crate::memory::Memory;
+use crate::state::Table;
+use crate::tally::DAY_MS;
+use crate::testing::TestReplica;
 
 /// A stamp later than the time of any report, so that every time is credible.
 const LATER: Timestamp = Timestamp(10_000 * DAY_MS);

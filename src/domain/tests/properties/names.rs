@@ -6,15 +6,15 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::compliance;
-use crate::domain::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
-use crate::domain::compliance::{MachineReport, VolumeReport};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::domain::lookup;
-use crate::domain::names::{NamedMachine, resolve};
-use crate::domain::policy::Domains;
-use crate::domain::records::KeyRecord;
-use crate::domain::testing::{self, TestReplica};
+use crate::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
+use crate::compliance::{MachineReport, VolumeReport};
+use crate::features::FeatureLevel;
+use crate::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use crate::lookup;
+use crate::names::{NamedMachine, resolve};
+use crate::policy::Domains;
+use crate::records::KeyRecord;
+use crate::testing::{self, TestReplica};
 
 /// The names of two machines, volumes and people.
 const MACHINES: [&[&str]; 2] = [
@@ -176,7 +176,7 @@ impl TestReplica {
                 answers.push(format!("{}: {keys:?}", names[0]));
             }
         }
-        answers.push(format!("{} machines", self.state.count(crate::domain::state::Table::Machine)));
+        answers.push(format!("{} machines", self.state.count(crate::state::Table::Machine)));
         answers
     }
 }

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::domain::command::{Action, Command, ConfirmKey, Escrow, Refusal, Reply, Reveal};
-use crate::domain::features::FeatureLevel;
-use crate::domain::ids::{KeyId, Role, Timestamp};
-use crate::domain::lookup::{self, Query};
-use crate::domain::records::{KeyRecord, KeyState, MachineRecord};
-use crate::domain::rotation::PENDING_PER_VOLUME_MAX;
-use crate::domain::testing::{TestReplica, command, escrow, identity, machine};
 use proptest::prelude::*;
+
+use crate::command::{Action, Command, ConfirmKey, Escrow, Refusal, Reply, Reveal};
+use crate::features::FeatureLevel;
+use crate::ids::{KeyId, Role, Timestamp};
+use crate::lookup::{self, Query};
+use crate::records::{KeyRecord, KeyState, MachineRecord};
+use crate::rotation::PENDING_PER_VOLUME_MAX;
+use crate::testing::{TestReplica, command, escrow, identity, machine};
 
 /// Volumes of the device.
 const VOLUMES: [&str; 2] = ["C:", "D:"];

@@ -1,8 +1,8 @@
+use strongroom_domain::ids::Role;
 use uuid::Uuid;
 
 use super::*;
 use crate::clock::unix_now;
-use crate::domain::ids::Role;
 use crate::signed::statement::tests::{check_kind, trust};
 use crate::tls::testing::TestCa;
 

@@ -5,11 +5,13 @@
 //! node's disk is lost first, there never is a record.
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::{
+    ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId,
+};
+use strongroom_domain::journal::JournalPlace;
+use strongroom_domain::records::{Fingerprint, KeyState};
 
 use super::flat::flat_receipt;
-use crate::domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId};
-use crate::domain::journal::JournalPlace;
-use crate::domain::records::{Fingerprint, KeyState};
 use crate::signed::json::{fingerprint, text};
 use crate::signed::statement::{Signed, SignedBytes, Statement, StatementError};
 use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors};

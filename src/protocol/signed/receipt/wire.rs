@@ -1,12 +1,12 @@
 //! Receipts as messages of gRPC.
 
+use strongroom_domain::ids::{ClusterId, Invalid, Timestamp};
+use strongroom_domain::journal::JournalPlace;
+use strongroom_domain::records::Fingerprint;
 use uuid::Uuid;
 
 use super::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag};
 use super::{EscrowStatement, Receipt};
-use crate::domain::ids::{ClusterId, Invalid, Timestamp};
-use crate::domain::journal::JournalPlace;
-use crate::domain::records::Fingerprint;
 use crate::proto;
 use crate::signed::{Signed, parse_fingerprint};
 

@@ -1,4 +1,4 @@
-//! The CA that the nodes run for [enrolled devices](crate::domain::enrolment). Every member derives its key from
+//! The CA that the nodes run for [enrolled devices](strongroom_domain::enrolment). Every member derives its key from
 //! the keyring, so nobody has to set it up or copy it.
 //!
 //! Its certificates name agents only, and prove nothing by themselves: the guard also finds their public key in
@@ -7,14 +7,14 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use rcgen::{DnType, Issuer, KeyPair, SanType, SubjectPublicKeyInfo};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use strongroom_domain::enrolment::PublicKeyHash;
+use strongroom_domain::ids::{Identity, Invalid};
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 use zeroize::Zeroizing;
 
 use super::CLIENT_VALIDITY;
 use super::index::IndexRecord;
 use super::params::{authority_params, ia5, leaf_params, random_serial};
-use crate::domain::enrolment::PublicKeyHash;
-use crate::domain::ids::{Identity, Invalid};
 use crate::tls::{CertificateFacts, Tls, TlsError, unix_now};
 
 /// The path in the URI of this CA, which tells it from all others.

@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::ids::Identity;
 
-use crate::domain::ids::Identity;
 use crate::tls::error::TlsError;
 use crate::tls::files::at;
 

@@ -4,10 +4,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
 };
+use strongroom_domain::ids::{ClusterName, Invalid, Role};
 use time::OffsetDateTime;
 
 use super::index::IndexRecord;
-use crate::domain::ids::{ClusterName, Invalid, Role};
 use crate::tls::certificate::CertificateFacts;
 use crate::tls::error::TlsError;
 

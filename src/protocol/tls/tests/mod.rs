@@ -9,13 +9,13 @@ mod resumption;
 use std::path::Path;
 use std::time::Duration;
 
+use strongroom_domain::ids::Role;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::ca::{FileNames, IssueRequest, Issued, Validity};
 use super::testing::TestCa;
 use super::*;
-use crate::domain::ids::Role;
 
 /// Longer than any of these steps takes. A test fails if it waits longer.
 const PATIENCE: Duration = Duration::from_secs(20);

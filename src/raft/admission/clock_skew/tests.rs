@@ -1,15 +1,15 @@
 use proptest::prelude::*;
+use strongroom_domain::command::{Action, Command, Reveal};
+use strongroom_domain::ids::{KeyId, RequestId};
+use strongroom_domain::lookup;
+use strongroom_domain::records::Source;
+use strongroom_store::format;
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::command::{Action, Command, Reveal};
-use crate::domain::ids::{KeyId, RequestId};
-use crate::domain::lookup;
-use crate::domain::records::Source;
 use crate::raft::consensus::leader::Forwarded;
 use crate::raft::{Node, NodeError};
 use crate::server::in_process::{Fixture, Running, until};
-use crate::store::format;
 
 const HOUR: i64 = 3_600_000;
 

@@ -1,15 +1,15 @@
 use futures_util::future::join_all;
+use strongroom_domain::command::{Action, Escrow, Reply};
+use strongroom_domain::ids::{KeyId, RequestId};
+use strongroom_domain::records::{Fingerprint, Sealed, Source};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{Request, Response};
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::command::{Action, Escrow, Reply};
-use crate::domain::ids::{KeyId, RequestId};
-use crate::domain::records::{Fingerprint, Sealed, Source};
-use crate::domain::secrets::SecretKind;
 use crate::metrics::{TextFormat, encode};
-use crate::proto::peer::peer_service_client::PeerServiceClient;
 use crate::raft::Node;
 use crate::server::in_process::{Fixture, until};
 

@@ -1,9 +1,9 @@
+use strongroom_domain::command::{Action, Refusal, Reveal};
+use strongroom_domain::ids::{Identity, KeyId, RequestId};
+use strongroom_domain::records::Source;
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::command::{Action, Refusal, Reveal};
-use crate::domain::ids::{Identity, KeyId, RequestId};
-use crate::domain::records::Source;
 use crate::raft::Node;
 use crate::server::in_process::{Fixture, until};
 

@@ -1,4 +1,4 @@
-//! Returns the keys of entries that Raft has [cut off](crate::store::cut_off), if the cluster lacks them.
+//! Returns the keys of entries that Raft has [cut off](strongroom_store::cut_off), if the cluster lacks them.
 //!
 //! After an ordinary change of the leader, their senders have repeated them, and nothing is missing. So these keys
 //! are reported only once an attempt to return them has failed.
@@ -6,18 +6,18 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::lookup;
+use strongroom_domain::unapplied::{Unapplied, UnappliedKey};
+use strongroom_store::cut_off::CutOff;
 use tokio::time::Instant;
 
 use super::{RETRY_AFTER, SalvageAttempt, Salvager, lost_key};
-use crate::domain::command::SalvagedKey;
-use crate::domain::features::FeatureLevel;
-use crate::domain::lookup;
-use crate::domain::unapplied::{Unapplied, UnappliedKey};
 use crate::raft::consensus::fatal;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
 use crate::seal::Keyring;
-use crate::store::cut_off::CutOff;
 
 /// How long the senders have to repeat their escrows. A repeated escrow stores more than salvage does.
 const RETRIES_FIRST: Duration = Duration::from_secs(10);

@@ -1,12 +1,13 @@
 //! The steps by which a lost key comes back, wherever it was found: find its place, seal it again, propose it.
 
-use crate::domain::apply::{missing, package_bytes};
-use crate::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use crate::domain::filing::KeyPlace;
-use crate::domain::ids::KeyId;
-use crate::domain::names::sealed_for;
-use crate::domain::records::KeyRecord;
-use crate::domain::state::{Rows, StateError};
+use strongroom_domain::apply::{missing, package_bytes};
+use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::filing::KeyPlace;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::names::sealed_for;
+use strongroom_domain::records::KeyRecord;
+use strongroom_domain::state::{Rows, StateError};
+
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::unexpected;

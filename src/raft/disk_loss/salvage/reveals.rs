@@ -12,15 +12,14 @@
 
 use std::sync::Arc;
 
+use strongroom_domain::audit::{ChainHead, record_hash};
+use strongroom_domain::command::{Action, Refusal, Reply};
+use strongroom_domain::ids::RequestId;
+use strongroom_domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use strongroom_domain::lookup;
+use strongroom_domain::records::{AuditEvent, AuditRecord};
+use strongroom_domain::state::{Rows, StateError};
 use uuid::Uuid;
-
-use crate::domain::audit::{ChainHead, record_hash};
-use crate::domain::command::{Action, Refusal, Reply};
-use crate::domain::ids::RequestId;
-use crate::domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
-use crate::domain::lookup;
-use crate::domain::records::{AuditEvent, AuditRecord};
-use crate::domain::state::{Rows, StateError};
 
 use super::{ReplacedState, Salvager};
 use crate::raft::error::NodeError;
@@ -147,11 +146,12 @@ fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::features::FeatureLevel;
+    use strongroom_domain::ids::{Role, Timestamp};
+    use strongroom_domain::tally::DAY_MS;
+    use strongroom_domain::testing::{TestReplica, reveal};
+
     use super::*;
-    use crate::domain::features::FeatureLevel;
-    use crate::domain::ids::{Role, Timestamp};
-    use crate::domain::tally::DAY_MS;
-    use crate::domain::testing::{TestReplica, reveal};
 
     /// A history with a reveal on each of these days.
     fn history(days: &[u64]) -> TestReplica {

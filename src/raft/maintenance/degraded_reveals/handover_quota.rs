@@ -7,10 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_store::journal::OWN_ENTRIES_MAX;
 use tokio::time::Instant;
-
-use crate::domain::ids::{Invalid, NodeId};
-use crate::store::journal::OWN_ENTRIES_MAX;
 
 /// Most new entries from one node in a [`PERIOD`]: a full journal.
 const ENTRIES_MAX: usize = OWN_ENTRIES_MAX;

@@ -1,9 +1,9 @@
+use strongroom_domain::ids::{KeyId, Timestamp};
+use strongroom_domain::journal::{DegradedReveal, JournalPlace, Knowledge};
+use strongroom_domain::records::{LogPosition, Source};
 use uuid::Uuid;
 
 use super::*;
-use crate::domain::ids::{KeyId, Timestamp};
-use crate::domain::journal::{DegradedReveal, JournalPlace, Knowledge};
-use crate::domain::records::{LogPosition, Source};
 use crate::server::in_process::{Fixture, until};
 
 fn decided_by(node: NodeId, sequence: u64, reason: &str) -> JournalEntry {

@@ -2,21 +2,21 @@
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
+use strongroom_domain::backup::BackupAction;
+use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_domain::journal::JournalEntry;
+use strongroom_domain::records::{AuditRecord, KeyringRecord};
+use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
+use strongroom_store::format;
 
 use super::{REVEALS_MAX, failed};
-use crate::domain::apply::SALVAGED_PER_ENTRY_MAX;
-use crate::domain::backup::BackupAction;
-use crate::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use crate::domain::ids::{Invalid, NodeId};
-use crate::domain::journal::JournalEntry;
-use crate::domain::records::{AuditRecord, KeyringRecord};
-use crate::proto::peer::{HandOverRequest, HandOverResponse};
 use crate::raft::consensus::Consensus;
 use crate::raft::disk_loss::salvage::lost_key;
 use crate::raft::disk_loss::salvage::reveals::unknown_reveal;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use crate::store::format;
 
 impl Consensus {
     /// Commits what `node`, whose cluster has ended, hands over and this cluster lacks.

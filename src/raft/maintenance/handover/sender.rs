@@ -6,17 +6,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::ids::{ClusterId, KeyId, NodeId};
+use strongroom_domain::journal::JournalEntry;
+use strongroom_domain::lookup;
+use strongroom_domain::records::KeyRecord;
+use strongroom_protocol::proto::peer::HandOverRequest;
+use strongroom_store::cut_off::CutOff;
+use strongroom_store::journal::Journal;
+use strongroom_store::replaced::Replaced;
+use strongroom_store::{StoreError, format};
+use strongroom_util::error::chain;
 use tokio::time::{sleep, timeout};
 
 use super::{REVEALS_MAX, failed};
-use crate::domain::apply::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
-use crate::domain::command::SalvagedKey;
-use crate::domain::ids::{ClusterId, KeyId, NodeId};
-use crate::domain::journal::JournalEntry;
-use crate::domain::lookup;
-use crate::domain::records::KeyRecord;
-use crate::error::chain;
-use crate::proto::peer::HandOverRequest;
 use crate::raft::admission::succession::{Kin, Successor};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::disk_loss::salvage::reveals::is_reveal;
@@ -24,10 +28,6 @@ use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
 use crate::raft::storage::log_store::log_id;
 use crate::raft::types::Vote;
-use crate::store::cut_off::CutOff;
-use crate::store::journal::Journal;
-use crate::store::replaced::Replaced;
-use crate::store::{StoreError, format};
 
 /// Between two looks at whether anything waits to be handed over.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -189,7 +189,7 @@ impl<'a> Heir<'a> {
         let request = HandOverRequest { sender: Some(self.consensus.introduction()?), ..request };
         match timeout(REQUEST_TIMEOUT, self.kin.client.hand_over(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner().left),
-            Ok(Err(status)) => Err(failed(crate::proto::status_text(&status))),
+            Ok(Err(status)) => Err(failed(strongroom_protocol::proto::status_text(&status))),
             Err(_) => Err(failed(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
         }
     }

@@ -1,6 +1,7 @@
+use strongroom_domain::ids::Timestamp;
+use strongroom_protocol::proto::NodeStatus;
+
 use super::*;
-use crate::domain::ids::Timestamp;
-use crate::proto::NodeStatus;
 use crate::seal::offline_identity;
 
 const CLUSTER: Uuid = Uuid::from_u128(0xc1);

@@ -1,19 +1,20 @@
 //! Golden vectors of assignments, devices and people.
 
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
+use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::devices::{KnownDevice, Standing};
+use strongroom_domain::access::disks::{ClosedKey, SystemVolume};
+use strongroom_domain::access::imports::ImportStatement;
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::life::{Loss, MachineLife, RetiredBy, Retirement};
+use strongroom_domain::command::ImportOutcome;
+use strongroom_domain::credential::Subject;
+use strongroom_domain::disclosure::RepeatLimit;
+use strongroom_domain::ids::{DeviceId, PersonId, UserName};
+use strongroom_domain::people::{Binding, NameSource, Person, PersonName};
+
 use super::*;
-use crate::domain::access::MachineAccess;
-use crate::domain::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::domain::access::changes::{AccessAction, MachineChange};
-use crate::domain::access::devices::{KnownDevice, Standing};
-use crate::domain::access::disks::{ClosedKey, SystemVolume};
-use crate::domain::access::imports::ImportStatement;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::access::life::{Loss, MachineLife, RetiredBy, Retirement};
-use crate::domain::command::ImportOutcome;
-use crate::domain::credential::Subject;
-use crate::domain::disclosure::RepeatLimit;
-use crate::domain::ids::{DeviceId, PersonId, UserName};
-use crate::domain::people::{Binding, NameSource, Person, PersonName};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

@@ -1,26 +1,26 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
-use uuid::Uuid;
-
-use super::{check, encode};
-use crate::domain::command::{
+use strongroom_domain::command::{
     Action, Command, Contact, DecideExemption, ImportOutcome, Refusal, Reply, RequestExemption, SetPolicy,
 };
-use crate::domain::compliance::contact::{Ahead, CONFIRMATIONS_MAX};
-use crate::domain::compliance::history::RunEntry;
-use crate::domain::compliance::words::{
+use strongroom_domain::compliance::contact::{Ahead, CONFIRMATIONS_MAX};
+use strongroom_domain::compliance::history::RunEntry;
+use strongroom_domain::compliance::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
-use crate::domain::compliance::{
+use strongroom_domain::compliance::{
     Code, ComplianceChange, CompliancePolicyRecord, ComplianceRecord, DeviceError, DevicePolicy,
     EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
     HistoryIndex, LastContact, LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
-use crate::domain::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
-use crate::domain::inventory::{Description, ImportedMachine, InventoryRecord};
-use crate::domain::records::{AuditEvent, AuditRecord, ExemptionTally, MachineRecord};
-use crate::domain::rows::RequestRow;
-use crate::domain::tally::Slots;
+use strongroom_domain::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
+use strongroom_domain::inventory::{Description, ImportedMachine, InventoryRecord};
+use strongroom_domain::records::{AuditEvent, AuditRecord, ExemptionTally, MachineRecord};
+use strongroom_domain::rows::RequestRow;
+use strongroom_domain::tally::Slots;
+use uuid::Uuid;
+
+use super::{check, encode};
 
 /// The variants and tables with vectors in this file.
 pub(super) const PINNED: [&str; 18] = [

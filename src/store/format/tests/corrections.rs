@@ -1,11 +1,12 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
+use strongroom_domain::access::life::RetiredBy;
+use strongroom_domain::filing::{Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest};
+use strongroom_domain::ids::UserName;
+use strongroom_domain::inventory::{Description, ImportedMachine};
+use strongroom_domain::sources::{ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal};
+
 use super::*;
-use crate::domain::access::life::RetiredBy;
-use crate::domain::filing::{Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest};
-use crate::domain::ids::UserName;
-use crate::domain::inventory::{Description, ImportedMachine};
-use crate::domain::sources::{ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

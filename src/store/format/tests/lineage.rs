@@ -1,7 +1,8 @@
 //! Golden vectors of the lineage of a cluster.
 
+use strongroom_domain::lineage::{Fork, Lineage, Predecessor};
+
 use super::*;
-use crate::domain::lineage::{Fork, Lineage, Predecessor};
 
 /// The variants and tables that have their vectors here.
 pub(super) const PINNED: [&str; 3] = ["Inherit", "Lineage", "RestoreCopy"];

@@ -1,7 +1,8 @@
 //! Golden vectors of the offline recipients.
 
+use strongroom_domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
+
 use super::*;
-use crate::domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 
 /// The variants and tables that have their vectors here.
 #[rustfmt::skip]

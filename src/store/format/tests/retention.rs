@@ -1,7 +1,8 @@
 //! Golden vectors of the expiry of audit records.
 
+use strongroom_domain::audit::expiry::AuditExpiry;
+
 use super::*;
-use crate::domain::audit::expiry::AuditExpiry;
 
 /// The variants and tables that have their vectors here.
 pub(super) const PINNED: [&str; 3] = ["AuditExpiry", "AuditExpired", "ExpireAudit"];

@@ -1,11 +1,10 @@
 //! Reads the secret of a check-in. Its form decides its kind, and one of no known form is generic.
 
+use strongroom_domain::ids::{Invalid, VolumeId};
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{SecretKind, canonical, likely_kind};
+use strongroom_domain::typed::letters;
 use zeroize::Zeroizing;
-
-use crate::domain::ids::{Invalid, VolumeId};
-use crate::domain::secrets::{SecretKind, canonical, likely_kind};
-use crate::domain::typed::letters;
-use crate::secret::Secret;
 
 /// What clients and scripts send when they have no key, folded by [`letters`].
 const PLACEHOLDERS: [&str; 11] = [

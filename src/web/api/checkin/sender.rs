@@ -4,13 +4,13 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
+use strongroom_domain::ids::{DeviceId, Identity, MachineId, Role};
+use strongroom_domain::secret::Secret;
+use strongroom_protocol::tls::ForeignDevice;
 
-use crate::domain::ids::{DeviceId, Identity, MachineId, Role};
-use crate::secret::Secret;
 use crate::service::ServiceError;
 use crate::service::checkin::serial::exact_machine;
 use crate::service::checkin::{CheckinProof, CheckinSender};
-use crate::tls::ForeignDevice;
 use crate::web::http_request::HttpRequest;
 
 /// Shortest fleet key, in bytes. Wrong keys are not limited, because many devices may share an address.

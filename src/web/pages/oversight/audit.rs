@@ -2,9 +2,9 @@
 
 use askama::Template;
 use serde_json::Value;
+use strongroom_domain::ids::Timestamp;
 
 use super::{answer, or_problem};
-use crate::domain::ids::Timestamp;
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 use crate::web::oversight::audit::{self, FILTERS, RecordAnswer, TrailAnswer};

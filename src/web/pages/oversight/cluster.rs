@@ -1,9 +1,9 @@
 //! The page of the cluster.
 
 use askama::Template;
+use strongroom_domain::ids::Timestamp;
 
 use super::answer;
-use crate::domain::ids::Timestamp;
 use crate::web::oversight::cluster::{self, ClusterAnswer};
 use crate::web::oversight::words;
 use crate::web::pages::PageResult;

@@ -1,10 +1,10 @@
 //! The page of exemptions, on which an officer decides.
 
 use askama::Template;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 
 use super::{answer, or_problem};
-use crate::domain::policy::Operation;
-use crate::proto::{Exemption, ListExemptionsResponse};
 use crate::service::ServiceError;
 use crate::web::oversight::fleet::MachineSummary;
 use crate::web::oversight::{machine, rules, words};

@@ -1,10 +1,10 @@
 //! The page of one computer.
 
 use askama::Template;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::{Exemption, KeyFacts, MachineFacts};
 
 use super::{answer, or_problem, shell_word};
-use crate::domain::policy::Operation;
-use crate::proto::{Exemption, KeyFacts, MachineFacts};
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, MachineAnswer, VolumeAnswer};

@@ -15,13 +15,13 @@ use std::borrow::Borrow;
 use std::fmt::Display;
 
 use askama::DynTemplate;
+use strongroom_domain::compliance::{self, FindingKind};
+use strongroom_domain::ids::Timestamp;
 
 use super::PageResult;
 use super::frame::render;
 use super::page_request::PageRequest;
 use super::texts::Text;
-use crate::domain::compliance::{self, FindingKind};
-use crate::domain::ids::Timestamp;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::form_encoded;

@@ -1,10 +1,10 @@
 //! The page of one person.
 
 use askama::Template;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::PersonFacts;
 
 use super::{answer, or_problem};
-use crate::domain::policy::Operation;
-use crate::proto::PersonFacts;
 use crate::service::ServiceError;
 use crate::web::oversight::{access, words};
 use crate::web::pages::PageResult;

@@ -1,6 +1,7 @@
 //! The geometry of the two pictures of the fleet. They hold numbers and our own words, and no text of a user.
 
-use crate::domain::compliance::Status;
+use strongroom_domain::compliance::Status;
+
 use crate::web::oversight::fleet::StatusCounts;
 
 /// Name, class in the style sheet and statuses of each part of the fleet.

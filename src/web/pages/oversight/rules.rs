@@ -2,11 +2,11 @@
 
 use askama::Template;
 use serde_json::Value;
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::policy::Operation;
 
 use super::settings::{RuleSetting, SettingControl, settings_of};
 use super::{answer, or_problem};
-use crate::domain::ids::Invalid;
-use crate::domain::policy::Operation;
 use crate::service::ServiceError;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
 use crate::web::oversight::words;

@@ -1,12 +1,12 @@
 //! The settings of both policies as the fields of a form. The policies check the values themselves.
 
 use serde_json::{Value, json};
+use strongroom_domain::compliance::Code;
+use strongroom_domain::compliance::words::{Cipher, Protector};
+use strongroom_domain::ids::Invalid;
+use strongroom_domain::policy::patterns::is_of_people;
+use strongroom_domain::secrets::SecretKind;
 
-use crate::domain::compliance::Code;
-use crate::domain::compliance::words::{Cipher, Protector};
-use crate::domain::ids::Invalid;
-use crate::domain::policy::patterns::is_of_people;
-use crate::domain::secrets::SecretKind;
 use crate::web::oversight::rules::PolicyKind;
 use crate::web::oversight::words;
 
@@ -193,9 +193,10 @@ impl RuleSetting {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::compliance::CompliancePolicy;
+    use strongroom_domain::policy::document::Policy;
+
     use super::*;
-    use crate::domain::compliance::CompliancePolicy;
-    use crate::domain::policy::document::Policy;
 
     #[test]
     fn the_forms_have_every_setting_and_lose_no_value() {

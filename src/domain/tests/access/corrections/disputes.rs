@@ -1,7 +1,7 @@
 //! Two secrets for one id, and one secret under two ids.
 
 use super::*;
-use crate::domain::apply::DISPUTED_MAX;
+use crate::apply::DISPUTED_MAX;
 
 #[test]
 fn the_secret_of_the_device_takes_the_id_of_a_wrong_import_and_both_stay() {

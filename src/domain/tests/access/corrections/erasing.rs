@@ -1,8 +1,8 @@
 //! Purging a machine, and forgetting a person.
 
 use super::*;
-use crate::domain::apply::{missing, salvaged};
-use crate::domain::state::Table;
+use crate::apply::{missing, salvaged};
+use crate::state::Table;
 
 impl Fleet {
     fn purge(&mut self, by: &str, machine: &str) -> Reply {

@@ -1,8 +1,8 @@
 //! What an import carries over, and how it is taken back.
 
 use super::*;
-use crate::domain::access::labels::MachineLabel;
-use crate::domain::sources::CLAIMS_MAX;
+use crate::access::labels::MachineLabel;
+use crate::sources::CLAIMS_MAX;
 
 fn of_directory(line: Line, is_retired: bool) -> Line {
     Line { notes: RowNotes { rename: Renaming::Later, is_retired: Some(is_retired), ..line.notes }, ..line }

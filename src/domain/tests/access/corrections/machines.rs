@@ -1,10 +1,10 @@
 //! Machines are renamed, merged, retired and lost.
 
 use super::*;
-use crate::domain::apply::apply;
-use crate::domain::filing::REFILED_PER_ENTRY_MAX;
-use crate::domain::records::LogPosition;
-use crate::domain::testing::sealings;
+use crate::apply::apply;
+use crate::filing::REFILED_PER_ENTRY_MAX;
+use crate::records::LogPosition;
+use crate::testing::sealings;
 
 fn rename(machine: &str, to: &str) -> Correction {
     Correction::Rename { machine: id(machine), to: id(to) }

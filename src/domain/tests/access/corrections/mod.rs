@@ -7,12 +7,12 @@ mod machines;
 mod property;
 
 use super::*;
-use crate::domain::command::{EscrowAnswer, Refusal};
-use crate::domain::compliance::CompliancePolicy;
-use crate::domain::filing::{Correction, Filing, Renaming, RowNotes};
-use crate::domain::records::{AuditEvent, KeyRecord, MachineRecord};
-use crate::domain::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
-use crate::domain::sources::KeySources;
+use crate::command::{EscrowAnswer, Refusal};
+use crate::compliance::CompliancePolicy;
+use crate::filing::{Correction, Filing, Renaming, RowNotes};
+use crate::records::{AuditEvent, KeyRecord, MachineRecord};
+use crate::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
+use crate::sources::KeySources;
 
 /// A row of a file of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::*;
-use crate::domain::apply::salvaged;
-use crate::domain::memory::Memory;
+use crate::apply::salvaged;
+use crate::memory::Memory;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, THIEF];
 const MACHINES: [&str; 4] = ["PC-1", "PC-2", "PC-3", "TYPO"];
