@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{Exit, Failure, Printer};
-use crate::server::ServerError;
-use crate::server::offline::OfflineCopy;
+use strongroom_node::server::ServerError;
+use strongroom_node::server::offline::OfflineDisk;
 
 /// The advice if a disk may have keys that did not come out.
 pub(super) const KEEP_DISK: &str = "keep this disk, and try that of another node";
@@ -24,8 +24,8 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Reads the directory.
-    pub(super) fn open(&self) -> Result<OfflineCopy, Failure> {
-        OfflineCopy::open(&self.data, super::identity::load_identity(&self.identity)?).map_err(|error| {
+    pub(super) fn open(&self) -> Result<OfflineDisk, Failure> {
+        OfflineDisk::open(&self.data, super::identity::load_identity(&self.identity)?).map_err(|error| {
             match error {
                 ServerError::Seal(_) => Failure::new(
                     Exit::Invalid,
@@ -38,12 +38,12 @@ impl Disk {
 }
 
 /// Warns about everything that could not be read.
-pub(super) fn warn_of_unread(copy: &OfflineCopy, printer: Printer) {
+pub(super) fn warn_of_unread(copy: &OfflineDisk, printer: Printer) {
     copy.unread().iter().for_each(|what| printer.note(&format!("warning: not read: {what}")));
 }
 
 /// Fails if the disk may have keys that could not be read.
-pub(super) fn check_all_read(copy: &OfflineCopy) -> Result<(), Failure> {
+pub(super) fn check_all_read(copy: &OfflineDisk) -> Result<(), Failure> {
     let Some(why) = copy.unread().first().filter(|_| copy.may_hide_keys()) else { return Ok(()) };
     Err(Failure::failed(format!("not all of this disk can be read: {why}")).with_hint(KEEP_DISK))
 }

@@ -15,10 +15,10 @@ use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 
 use super::output::{OutputFormat, shown_path};
-use crate::backup::BackupError;
 use crate::install::InstallError;
-use crate::raft::NodeError;
-use crate::server::ServerError;
+use strongroom_node::backup::BackupError;
+use strongroom_node::raft::NodeError;
+use strongroom_node::server::ServerError;
 
 /// The exit code of a failed command. Scripts rely on the numbers, and on the names in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

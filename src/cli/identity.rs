@@ -14,7 +14,7 @@ use super::input::{read, stdin_unbuffered};
 use super::output::shown_path;
 use super::terminal::Terminal;
 use super::{Exit, Failure};
-use crate::seal::{OfflineIdentity, SealError};
+use strongroom_node::seal::{OfflineIdentity, SealError};
 
 /// Reads the identity in the file at `path`. `-` stands for standard input, and asks for it if that is a terminal.
 pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {

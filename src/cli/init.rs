@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::node_config::NodeConfig;
 use super::{Exit, Failure, Printer};
-use crate::seal::{SealError, offline_identity};
-use crate::server::{self, ServerError};
+use strongroom_node::seal::{SealError, offline_identity};
+use strongroom_node::server::{self, ServerError};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("offline").args(["offline_recipient", "offline_identity_out"]).required(true))]

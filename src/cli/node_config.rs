@@ -8,9 +8,9 @@ use strongroom_config::{Config, ConfigError, Loaded, Overrides};
 use strongroom_domain::ids::Invalid;
 
 use super::{Exit, Failure, Printer};
-use crate::seal::SealError;
-use crate::server::identity;
-use crate::server::preflight::{Findings, ports_in_use, preflight};
+use strongroom_node::seal::SealError;
+use strongroom_node::server::identity;
+use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 
 /// A configuration file, with overrides.
 #[derive(Debug, Args)]

@@ -3,7 +3,7 @@
 use strongroom_local_cluster::LocalCluster;
 
 use super::{Failure, Global, Printer};
-use crate::service::sessions::LINK_LIFETIME_MS;
+use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
     let link = global.client()?.sign_in_link().await?;

@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::node_config::NodeConfig;
 use super::output::{cell, shell_word, table};
 use super::{Exit, Failure, Printer};
-use crate::raft::recovery::{Allowed, Loss, Survey, Survivor};
-use crate::server::ServerError;
-use crate::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
+use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
+use strongroom_node::server::ServerError;
+use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
 
 /// Start a new cluster from one surviving node, after the quorum is lost for good.
 ///
@@ -315,8 +315,8 @@ mod tests {
     use strongroom_store::recovery::RecoveryNote;
 
     use super::*;
-    use crate::raft::recovery::{KnownMembership, SurveyedMember};
-    use crate::raft::types::Member;
+    use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
+    use strongroom_node::raft::types::Member;
 
     /// Scripts rely on the names, formats and `null`s of the JSON.
     #[test]

@@ -13,7 +13,7 @@ use strongroom_util::error::chain;
 use super::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use super::find::{key_table, minute};
 use super::{Exit, Failure, Global, Printer};
-use crate::server::offline::{LostKey, OfflineCopy};
+use strongroom_node::server::offline::{LostKey, OfflineDisk};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
 /// Most keys in the table.
@@ -109,7 +109,7 @@ struct DiskSearch {
 }
 
 impl DiskSearch {
-    async fn all(&mut self, copy: &OfflineCopy) -> Result<(), Failure> {
+    async fn all(&mut self, copy: &OfflineDisk) -> Result<(), Failure> {
         let mark = copy.mark();
         for page in copy.pages() {
             let page = page?;

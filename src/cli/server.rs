@@ -11,10 +11,10 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::node_config::NodeConfig;
 use super::{Exit, Failure, Printer};
-use crate::raft::NodeError;
-use crate::raft::StopReason;
-use crate::server::{Server, ServerError, StopSignals};
-use crate::telemetry;
+use strongroom_node::raft::NodeError;
+use strongroom_node::raft::StopReason;
+use strongroom_node::server::{Server, ServerError, StopSignals};
+use strongroom_node::telemetry;
 
 /// Pause between two checks for the parent process.
 const PARENT_POLL: Duration = Duration::from_millis(500);

@@ -7,7 +7,7 @@ use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, Status
 
 use super::output::{age, cell, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
-use crate::service::remedy::advice;
+use strongroom_node::service::remedy::advice;
 
 /// Digits of a digest in the table: enough to see a difference.
 const DIGEST_SHOWN: usize = 12;

@@ -13,7 +13,7 @@ use strongroom::proto::escrow_service_client::EscrowServiceClient;
 use strongroom::proto::salvage_answer::Answer;
 use strongroom::proto::{EscrowRequest, KeptKey, LostKey, SalvageRequest};
 use strongroom::secret::Secret;
-use strongroom::server::offline::OfflineCopy;
+use strongroom::server::offline::OfflineDisk;
 use tonic::Code;
 
 use crate::common::trail::{audit_after, data};
@@ -168,7 +168,7 @@ async fn a_node_takes_back_no_secret_that_the_cluster_never_had() {
     let mut test = one_node().await;
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let identity = strongroom::seal::NodeKey::load(&test.cluster.layout().offline_identity()).expect("read");
-    let copy = OfflineCopy::open(&data(&test, 1), identity.into());
+    let copy = OfflineDisk::open(&data(&test, 1), identity.into());
     let mark = copy.expect("it opens").mark().to_vec();
     test.cluster.start(1).await.expect("it starts");
     test.cluster.wait_settled(&[1]).await.expect("it serves");

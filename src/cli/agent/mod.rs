@@ -17,7 +17,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::output::{OutputFormat, shown_path, wrapped};
 use super::{Endpoints, Exit, Failure, Global, Printer};
-use crate::telemetry;
+use strongroom_node::telemetry;
 
 /// The longest key file that `cryptsetup` reads.
 const KEY_FILE_MAX_BYTES: usize = 8 * 1024 * 1024;

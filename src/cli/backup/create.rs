@@ -12,10 +12,10 @@ use strongroom_store::snapshot::SnapshotHash;
 use tokio::time::timeout;
 
 use super::BackupReport;
-use crate::backup::{Backup, BackupContents};
 use crate::cli::output::facts;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
+use strongroom_node::backup::{Backup, BackupContents};
 
 /// Most attempts at a file, if nodes go away while they send it.
 const ATTEMPTS_MAX: usize = 3;

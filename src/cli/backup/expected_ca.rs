@@ -9,10 +9,10 @@ use clap::Args;
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{CertificateFacts, fingerprint};
 
-use crate::backup::{Backup, BackupError};
 use crate::cli::output::{facts, wrapped};
 use crate::cli::terminal::Terminal;
 use crate::cli::{Exit, Failure, Global, Printer};
+use strongroom_node::backup::{Backup, BackupError};
 
 /// Hexadecimal digits of a fingerprint.
 const FINGERPRINT_DIGITS: usize = 64;

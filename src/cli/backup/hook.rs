@@ -10,12 +10,12 @@ use strongroom_client::{Client, ClientOptions};
 use strongroom_config::Config;
 use tokio::net::TcpStream;
 
-use crate::backup::FREEZE_MAX;
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::wrapped;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::server::{identity, load_tls};
-use crate::service::remedy::plain_identity;
+use strongroom_node::backup::FREEZE_MAX;
+use strongroom_node::server::{identity, load_tls};
+use strongroom_node::service::remedy::plain_identity;
 
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);

@@ -18,9 +18,9 @@ use strongroom_protocol::signed::{Manifest, Signed};
 use super::identity::{load_identity, wrong_identity};
 use super::output::age;
 use super::{Failure, Global, Printer};
-use crate::backup::BackupContents;
-use crate::raft::now;
-use crate::seal::{Keyring, OfflineIdentity};
+use strongroom_node::backup::BackupContents;
+use strongroom_node::raft::now;
+use strongroom_node::seal::{Keyring, OfflineIdentity};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

@@ -10,12 +10,12 @@ use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
-use crate::backup::BackupContents;
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::{facts, line, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
-use crate::seal::missing_plugins;
-use crate::server::restore::{self, OldMember, RestorePlan};
+use strongroom_node::backup::BackupContents;
+use strongroom_node::seal::missing_plugins;
+use strongroom_node::server::restore::{self, OldMember, RestorePlan};
 
 /// Most machines that the text names.
 const NAMED_MAX: usize = 10;
@@ -64,9 +64,9 @@ impl RestoreCommand {
         let config = self.node.load_unchecked()?;
         let identity = match &self.identity {
             Some(path) => Some(load_identity(path)?),
-            None => {
-                crate::server::identity::existing(&config).map_err(super::wrong_identity)?.map(Into::into)
-            }
+            None => strongroom_node::server::identity::existing(&config)
+                .map_err(super::wrong_identity)?
+                .map(Into::into),
         };
         let contents = BackupContents::verify(self.expected_ca.open_or_ask(
             &self.file,

@@ -13,12 +13,12 @@ use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::signed::Manifest;
 
 use super::{load_identity, open_keyring};
-use crate::backup::{Backup, BackupContents};
 use crate::cli::keyring::show_keys;
 use crate::cli::{Exit, Failure, Global, Printer};
-use crate::raft::{NodeError, now};
-use crate::seal::OfflineIdentity;
-use crate::server::offline::open_key;
+use strongroom_node::backup::{Backup, BackupContents};
+use strongroom_node::raft::{NodeError, now};
+use strongroom_node::seal::OfflineIdentity;
+use strongroom_node::server::offline::open_key;
 
 /// Show the keys of one machine out of a backup, without any node.
 ///

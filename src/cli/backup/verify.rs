@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
-use crate::backup::BackupContents;
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
+use strongroom_node::backup::BackupContents;
 
 /// Check a backup, without any node.
 ///

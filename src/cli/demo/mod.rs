@@ -29,7 +29,7 @@ use super::output::{OutputFormat, line, wrapped};
 use super::sample;
 use super::server::stop_signals;
 use super::{Failure, Printer};
-use crate::web::https;
+use strongroom_node::web::https;
 
 /// The nodes of the demo.
 const NODES: [NodeId; 3] = [1, 2, 3];

@@ -14,8 +14,8 @@ use strongroom_domain::records::{KeyRecord, KeyState};
 use crate::cli::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
-use crate::seal::SealError;
-use crate::server::offline::{OfflineCopy, OpenedKey};
+use strongroom_node::seal::SealError;
+use strongroom_node::server::offline::{OfflineDisk, OpenedKey};
 
 /// Most keys that an error names.
 const NAMED_MAX: usize = 20;
@@ -53,7 +53,7 @@ impl OpenCommand {
     }
 
     /// Prints the requested keys with their secrets.
-    fn show(&self, copy: &OfflineCopy, format: OutputFormat) -> Result<(), Failure> {
+    fn show(&self, copy: &OfflineDisk, format: OutputFormat) -> Result<(), Failure> {
         let query =
             Query { key_id_prefix: self.key_id.clone(), machine: self.machine.clone(), ..Query::default() };
         let found = copy.find(&query)?;
@@ -65,7 +65,7 @@ impl OpenCommand {
     }
 
     /// Opens every key, and exports them if requested.
-    fn all(&self, copy: &OfflineCopy, printer: Printer) -> Result<(), Failure> {
+    fn all(&self, copy: &OfflineDisk, printer: Printer) -> Result<(), Failure> {
         let mut export = self.export.as_deref().map(Export::create).transpose()?;
         let (mut opened, mut disputed, mut refused) = (0_u64, 0_u64, Vec::new());
         for page in copy.pages() {

@@ -7,7 +7,7 @@ use strongroom_protocol::proto::{RecipientFacts, RecipientList};
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Global, Printer};
-use crate::seal::offline_recipient;
+use strongroom_node::seal::offline_recipient;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RecipientCommand {

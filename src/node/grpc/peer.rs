@@ -1,0 +1,329 @@
+//! Calls between nodes. This file checks which node calls; the encoded bodies belong to
+//! [`raft`](crate::raft).
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{Stream, StreamExt};
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::records::Source;
+use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::MemberProgress;
+use strongroom_protocol::proto::peer::peer_service_server::PeerService;
+use strongroom_protocol::proto::peer::{
+    AuditCheckpointRequest, AuditCheckpointResponse, CallBackRequest, CallBackResponse, DescribeRequest,
+    DescribeResponse, DigestsRequest, DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange,
+    ForwardedCommand, HandOverRequest, HandOverResponse, Introduction, KeepJournalRequest,
+    KeepJournalResponse, ProposeManyRequest, ProposeManyResponse, ProveCustodyRequest, ProveCustodyResponse,
+    ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
+    SnapshotChunk,
+};
+use strongroom_store::format;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::Instrument;
+
+use super::peer_authz::PeerCaller;
+use super::{StatusStream, streamed};
+use crate::raft::disk_loss::recovering::VotingState;
+use crate::raft::leader::Forwarded;
+use crate::raft::network::PeerError;
+use crate::raft::{Committed, NodeError, forwarding};
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError, error, wire};
+
+#[tonic::async_trait]
+impl PeerService for Service {
+    async fn describe(
+        &self,
+        request: Request<DescribeRequest>,
+    ) -> Result<Response<DescribeResponse>, Status> {
+        self.authorize_stranger(&request)?;
+        Ok(Response::new(self.describe_self()?))
+    }
+
+    async fn call_back(
+        &self,
+        request: Request<CallBackRequest>,
+    ) -> Result<Response<CallBackResponse>, Status> {
+        let call = Self::member_call(&request, self.authorize_member(&request)?.id)?;
+        Ok(Response::new(self.node.call_back(&call).await))
+    }
+
+    async fn meet(&self, request: Request<Introduction>) -> Result<Response<Introduction>, Status> {
+        let caller = self.authorize_stranger(&request)?.id;
+        Ok(Response::new(self.node.meet(caller, request.into_inner())?))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<HandOverRequest>,
+    ) -> Result<Response<HandOverResponse>, Status> {
+        let caller = self.authorize_stranger(&request)?.id;
+        self.check_serves()?;
+        Ok(Response::new(self.node.take_over(caller, request.into_inner()).await?))
+    }
+
+    type AppendStream = StatusStream<Envelope>;
+
+    async fn append(
+        &self,
+        request: Request<Streaming<Envelope>>,
+    ) -> Result<Response<Self::AppendStream>, Status> {
+        let caller = self.authorize_peer(&request)?;
+        // An error at once: if the stream merely ended, the leader would open another, and another.
+        if self.node.voting_state() == VotingState::None {
+            return Err(NodeError::from(PeerError::Recovering).into());
+        }
+        let id = caller.id;
+        // Only the credentials are cloned: a stream that ends late must not keep the node alive.
+        let tls = self.tls.clone();
+        let frames = while_authorized(request.into_inner(), move || Ok(caller.check(&tls)?));
+        Ok(Response::new(self.node.append(id, frames).map(|answer| answer.map_err(Status::from)).boxed()))
+    }
+
+    async fn vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        let caller = self.authorize_peer(&request)?.id;
+        self.node.check_candidate(&Self::member_call(&request, caller)?).await?;
+        Ok(Response::new(self.node.vote(caller, &request.into_inner().body).await?))
+    }
+
+    async fn pre_vote(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        let caller = self.authorize_peer(&request)?.id;
+        Ok(Response::new(self.node.pre_vote(caller, &request.into_inner().body).await?))
+    }
+
+    async fn transfer_leader(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        let caller = self.authorize_peer(&request)?.id;
+        if self.is_draining() {
+            // At once, so that a leader that is stopping too does not wait for this node.
+            return Err(Status::failed_precondition("this node is stopping and takes no leadership over"));
+        }
+        if let Some(why) = self.node.quarantine() {
+            return Err(Status::failed_precondition(format!("this node is quarantined: {why}")));
+        }
+        if let Some(skew) = self.node.clock_fault() {
+            return Err(Status::failed_precondition(format!("this node does not lead: {skew}")));
+        }
+        Ok(Response::new(self.node.transfer_leader(caller, &request.into_inner().body).await?))
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<SnapshotChunk>>,
+    ) -> Result<Response<Envelope>, Status> {
+        let caller = self.authorize_peer(&request)?.id;
+        Ok(Response::new(self.node.install_snapshot(caller, request.into_inner()).await?))
+    }
+
+    async fn propose_many(
+        &self,
+        request: Request<ProposeManyRequest>,
+    ) -> Result<Response<ProposeManyResponse>, Status> {
+        let caller = self.authorize_member(&request)?;
+        let request = request.into_inner();
+        forwarding::check_size(&request)?;
+        let outcomes = request.commands.into_iter().map(|ForwardedCommand { body, request_id }| {
+            as_part_of(request_id, self.commit_for(&caller, body))
+        });
+        let outcomes = join_all(outcomes).await.into_iter().map(forwarding::told).collect();
+        Ok(Response::new(ProposeManyResponse { outcomes }))
+    }
+
+    async fn propose(&self, request: Request<Envelope>) -> Result<Response<Envelope>, Status> {
+        let caller = self.authorize_member(&request)?;
+        let committed = self.commit_for(&caller, request.into_inner().body).await?;
+        Ok(Response::new(Envelope { body: format::encode(&committed).into(), ..Envelope::default() }))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<ReadIndexRequest>,
+    ) -> Result<Response<ReadIndexResponse>, Status> {
+        self.authorize_member(&request)?;
+        let index = self.node.read_index_as_leader().await.map_err(error::shared)?;
+        Ok(Response::new(ReadIndexResponse { index }))
+    }
+
+    type ChangeMembershipStream = StatusStream<MemberProgress>;
+
+    async fn change_membership(
+        &self,
+        request: Request<ForwardedChange>,
+    ) -> Result<Response<Self::ChangeMembershipStream>, Status> {
+        let caller = self.authorize_member(&request)?;
+        let request = request.into_inner();
+        check_source(&caller, request.source_node)?;
+        if self.node.leader() != Some(self.node.options().id) {
+            return Err(NodeError::NotLeader(self.node.leader()).into());
+        }
+        let change =
+            wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
+        let source = Source { node: request.source_node, address: request.source_address };
+        let caller = Caller::new(request.by.parse().map_err(ServiceError::from)?, source);
+        Ok(streamed(self.change_membership_here(change, caller)))
+    }
+
+    async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
+        self.authorize_member(&request)?;
+        Ok(Response::new(self.node.maintenance.divergence.digests(&request.into_inner())))
+    }
+
+    async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {
+        let caller = self.authorize_member(&request)?.id;
+        let entry = self.node.readmit(caller).await?;
+        Ok(Response::new(ReadmitResponse { term: entry.term, index: entry.index }))
+    }
+
+    type FetchSnapshotStream = StatusStream<SnapshotChunk>;
+
+    async fn fetch_snapshot(
+        &self,
+        request: Request<FetchSnapshotRequest>,
+    ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
+        let caller = self.authorize_member(&request)?.id;
+        let chunks = self.node.maintenance.snapshots.offer(caller, request.into_inner().min_index).await?;
+        Ok(Response::new(chunks.map(Ok).boxed()))
+    }
+
+    async fn keep_journal(
+        &self,
+        request: Request<KeepJournalRequest>,
+    ) -> Result<Response<KeepJournalResponse>, Status> {
+        let caller = self.authorize_reporter(&request)?;
+        self.node.maintenance.degraded_reveals.keep_journal(caller, &request.into_inner()).await?;
+        Ok(Response::new(KeepJournalResponse {}))
+    }
+
+    async fn relay(&self, request: Request<RelayRequest>) -> Result<Response<RelayResponse>, Status> {
+        self.authorize_member(&request)?;
+        Ok(Response::new(self.answer_relayed(request.into_inner()).await?))
+    }
+
+    async fn prove_custody(
+        &self,
+        request: Request<ProveCustodyRequest>,
+    ) -> Result<Response<ProveCustodyResponse>, Status> {
+        self.authorize_member(&request)?;
+        self.refuse_in_quarantine()?;
+        let ProveCustodyRequest { key_id, nonce, min_index } = request.into_inner();
+        // A node that cannot catch up in time answers for what it has.
+        drop(self.node.wait_applied(min_index).await);
+        Ok(Response::new(self.prove(key_id.parse().map_err(ServiceError::from)?, &nonce).await))
+    }
+
+    async fn audit_checkpoint(
+        &self,
+        request: Request<AuditCheckpointRequest>,
+    ) -> Result<Response<AuditCheckpointResponse>, Status> {
+        self.authorize_member(&request)?;
+        self.refuse_in_quarantine()?;
+        Ok(Response::new(AuditCheckpointResponse { checkpoint: self.checkpoint().await?.render() }))
+    }
+}
+
+impl Service {
+    /// Commits an encoded command that `caller` forwards.
+    async fn commit_for(&self, caller: &PeerCaller, body: Bytes) -> Result<Committed, Status> {
+        let command = Forwarded::decode(body)?;
+        check_source(caller, command.source)?;
+        Ok(self.node.commit_forwarded(command).await?)
+    }
+}
+
+/// Runs `work` as a part of the request with this id, so that its log lines carry the id. Not if the id is
+/// malformed, or if the whole call already is part of a request.
+async fn as_part_of<T>(request_id: String, work: impl Future<Output = T>) -> T {
+    match request_id.parse::<TraceId>() {
+        Ok(id) if TraceId::current().is_none() => {
+            let span = tracing::error_span!("request", request_id = %id, method = "ProposeMany");
+            id.scope(work).instrument(span).await
+        }
+        _ => work.await,
+    }
+}
+
+/// Checks that a node which forwards a request names itself as its source: the audit trail relies on that.
+fn check_source(caller: &PeerCaller, source: NodeId) -> Result<(), Status> {
+    if source == caller.id {
+        return Ok(());
+    }
+    tracing::warn!(node = caller.id, source, "a node named another as the source of a request");
+    Err(Status::permission_denied(format!("node {} may not speak for node {source}", caller.id)))
+}
+
+/// The frames of a stream, until it breaks or `authorized` refuses. A stream lasts as long as a leadership, so
+/// the sender's certificate may expire or be revoked meanwhile. The sender notices the end and opens another
+/// stream, which is checked anew.
+fn while_authorized<S, A>(frames: S, authorized: A) -> impl Stream<Item = Envelope> + Send + 'static
+where
+    S: Stream<Item = Result<Envelope, Status>> + Send + 'static,
+    A: Fn() -> Result<(), Status> + Send + 'static,
+{
+    frames
+        .map(move |frame| {
+            let frame = frame.ok()?;
+            match authorized() {
+                Ok(()) => Some(frame),
+                Err(status) => {
+                    tracing::warn!(%status, "an append stream is ended");
+                    None
+                }
+            }
+        })
+        .take_while(|frame| std::future::ready(frame.is_some()))
+        .filter_map(std::future::ready)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use strongroom_domain::ids::Role;
+    use strongroom_protocol::tls::ca::{IssueRequest, Selector};
+    use strongroom_protocol::tls::testing::TestCa;
+    use strongroom_protocol::tls::{ExpectedPeer, RevocationFile, Tls};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::mpsc;
+    use tokio_stream::wrappers::ReceiverStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_in_a_group_is_logged_under_its_own_request() {
+        let current = || async { TraceId::current().map(|id| id.to_string()) };
+        assert_eq!(as_part_of("abc".to_owned(), current()).await.as_deref(), Some("abc"));
+        assert_eq!(as_part_of("not one".to_owned(), current()).await, None);
+        let whole: TraceId = "whole".parse().unwrap();
+        let within = whole.scope(as_part_of("abc".to_owned(), current())).await;
+        assert_eq!(within.as_deref(), Some("whole"));
+    }
+
+    #[tokio::test]
+    async fn a_revocation_ends_a_stream_that_is_already_open() {
+        let ca = TestCa::new("acme");
+        let (mut paths, _) = ca.profile(IssueRequest::new(Role::Node, "1"));
+        paths.crl = RevocationFile::Required(ca.authority.revocation_list_path());
+        let node = Tls::load(paths).unwrap();
+        let (leader, issued) = ca.profile(IssueRequest::new(Role::Node, "2"));
+        let leader = Tls::load(leader).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connect = async {
+            let tcp = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            leader.connect(tcp, ExpectedPeer::Node(1)).await.unwrap()
+        };
+        let accept = async { node.accept(listener.accept().await.unwrap().0).await.unwrap() };
+        let (_connected, (_accepted, certificate)) = tokio::join!(connect, accept);
+
+        let (sender, frames) = mpsc::channel(1);
+        let judge = node.clone();
+        let mut taken = Box::pin(while_authorized(ReceiverStream::new(frames), move || {
+            judge.check(&certificate).map_err(|error| Status::permission_denied(error.to_string()))
+        }));
+        sender.send(Ok(Envelope::default())).await.unwrap();
+        assert!(taken.next().await.is_some(), "a frame of a good certificate is taken");
+        ca.authority.revoke(&Selector::Serial(issued.record.serial)).unwrap();
+        assert!(node.reload().unwrap());
+        sender.send(Ok(Envelope::default())).await.unwrap();
+        let next = tokio::time::timeout(Duration::from_secs(20), taken.next()).await;
+        assert!(next.expect("the stream ends by itself").is_none(), "no frame is taken after the revocation");
+    }
+}

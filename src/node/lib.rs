@@ -1,0 +1,25 @@
+//! A member of a Strongroom cluster.
+//!
+//! A module imports only those below it in this list:
+//!
+//! | module | what it is for |
+//! |---|---|
+//! | [`server`] | builds a node from its configuration, serves its ports, and stops it; also the offline tools |
+//! | [`web`] | the web port: the portal, the JSON API, signing in |
+//! | [`grpc`] | the gRPC adapters, and the service for other nodes |
+//! | [`service`] | the operations, with their checks of roles and input, and their one error |
+//! | [`backup`] | backup files: write, verify, restore, drill, schedule |
+//! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
+//! | [`seal`] | the keyring; seals and opens secrets |
+//! | [`metrics`] | the counters and timers of a node |
+//! | [`telemetry`] | logs |
+
+pub mod backup;
+pub mod grpc;
+pub mod metrics;
+pub mod raft;
+pub mod seal;
+pub mod server;
+pub mod service;
+pub mod telemetry;
+pub mod web;

@@ -1,0 +1,78 @@
+//! Starts a node: the consensus core, membership changes and the background tasks.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use strongroom_protocol::tls::Tls;
+use strongroom_store::directory::DataDir;
+
+use super::consensus::{Consensus, NodeOptions, check_start};
+use super::error::NodeError;
+use super::maintenance::{Maintenance, MaintenanceFiles};
+use super::membership::Membership;
+use super::storage::Storage;
+use crate::seal::NodeKey;
+
+/// A member of the cluster. Clones share it. It dereferences to [`Consensus`].
+#[derive(Clone)]
+pub struct Node {
+    consensus: Consensus,
+    /// Changes the members and the leader.
+    pub membership: Membership,
+    /// The background tasks.
+    pub maintenance: Arc<Maintenance>,
+    #[doc(hidden)]
+    #[deprecated(note = "use `maintenance`")]
+    pub upkeep: Arc<Maintenance>,
+}
+
+impl Deref for Node {
+    type Target = Consensus;
+
+    fn deref(&self) -> &Consensus {
+        &self.consensus
+    }
+}
+
+impl Node {
+    /// Starts the consensus core on `storage`, and the background tasks.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node must not start on this storage; [`NodeError::Fatal`] if openraft
+    /// does not start; [`NodeError::Journal`] if the journal of reveals cannot be read.
+    pub async fn start(
+        options: NodeOptions,
+        directory: DataDir,
+        storage: Storage,
+        tls: Tls,
+        key: NodeKey,
+    ) -> Result<Self, NodeError> {
+        // Checked before anything is written: the next log entry may be one that this release cannot apply.
+        check_start(&storage, &options)?;
+        // Opened before the core starts: a failed start must not leave a task that holds the storage.
+        let files = MaintenanceFiles::open(&directory)?;
+        let consensus = Consensus::start(options, directory, storage, tls, key).await?;
+        let membership = Membership::start(&consensus);
+        let maintenance = Arc::new(Maintenance::start(&consensus, &membership, files));
+        #[allow(deprecated)]
+        Ok(Self { consensus, membership, upkeep: maintenance.clone(), maintenance })
+    }
+
+    /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a
+    /// quarantined node has outgrown its limit, or the cluster went on without entries that this node has.
+    pub async fn stopped(&self) -> NodeError {
+        tokio::select! {
+            error = self.maintenance.divergence.log_overflow() => error,
+            error = self.forked() => error,
+            error = self.ended() => error,
+        }
+    }
+
+    /// Gives up this handle of a stopped node, and waits until nothing else holds the node: until then its data
+    /// directory is locked. Tasks that were running when it stopped release it one by one.
+    pub async fn released(self) {
+        let released = self.consensus.released();
+        drop(self);
+        released.await;
+    }
+}

@@ -1,0 +1,426 @@
+//! A node as a process: started from its configuration, served on its ports, drained when it stops.
+
+mod admin;
+pub mod admin_http;
+mod api;
+mod grpc;
+pub mod identity;
+#[cfg(test)]
+pub(crate) mod in_process;
+mod notify;
+mod observe;
+pub mod offline;
+mod port;
+pub mod preflight;
+pub mod recover;
+pub mod restore;
+mod slots;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use strongroom_config::{Config, NodeLimits};
+use strongroom_domain::command::{Action, Command, Initialize, Reply};
+use strongroom_domain::ids::{ClusterId, Identity, RequestId, Role};
+use strongroom_domain::mutation;
+use strongroom_domain::records::{KeyringRecord, NodeRecord, Source};
+use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
+use strongroom_store::StoreError;
+use strongroom_store::directory::{DataDir, Owner};
+use strongroom_store::log::LogOptions;
+use strongroom_store::policy::SnapshotPolicy;
+use strongroom_store::state_store::StateStoreOptions;
+use strongroom_util::task::spawn;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use self::admin::AdminView;
+use self::port::{ADMIN_CONNECTIONS_MAX, Access, PEER_CONNECTIONS_MAX, Port, PortLimits};
+use crate::backup::{BackupError, BackupKeeper};
+use crate::metrics::Metrics;
+use crate::raft::admission::{removed, succession};
+use crate::raft::network::PeerError;
+use crate::raft::storage::StorageOptions;
+use crate::raft::types::Member;
+use crate::raft::{Node, NodeError, NodeOptions, open_storage};
+use crate::seal::{Keyring, NodeKey, SealError};
+use crate::service::custody::Guesses;
+use crate::service::report::census::Censuses;
+use crate::service::sessions::Sessions;
+use crate::service::{NodeStreams, Service, now};
+use crate::telemetry;
+use crate::web::{self, WebSetup};
+
+/// How often certificate files are checked for changes.
+const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
+
+/// Longest a stopped node waits for its last tasks: all that they wait for answers or fails within this time.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Longest a stop may take, not counting the wait for current requests: handing over the leadership (two of
+/// the longest elections), closing connections and storage, and [`RELEASE_TIMEOUT`]. The service manager
+/// kills a node that takes longer.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The reason why a node does not start, or stopped by itself.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum ServerError {
+    #[error("the data directory {0} already belongs to a cluster")]
+    AlreadyInitialized(String),
+    /// A backup cannot be restored.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error("the certificate is for {certificate}, but the configuration says {expected}")]
+    Identity { certificate: Identity, expected: String },
+    #[error("listening on {address} for {port}: {source}")]
+    Listen { port: &'static str, address: SocketAddr, source: std::io::Error },
+    /// Consensus failed.
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    /// The keyring or the node's private key cannot be used.
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    #[error(
+        "`recover-cluster --apply` was begun on the data of this node and is not complete: run it again with --confirm {0}"
+    )]
+    RecoveryUnfinished(ClusterId),
+    /// Storage cannot be used.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// Credentials cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
+/// The parts of a node that is not started yet. Its data directory is locked, and its storage still closed, or
+/// open already.
+struct Claimed<S = StorageOptions> {
+    tls: Tls,
+    directory: DataDir,
+    key: NodeKey,
+    options: NodeOptions,
+    storage: S,
+}
+
+/// Opens the data directory and starts consensus, for `server` and `init` alike. The node serves no port yet.
+async fn assemble(config: &Config) -> Result<(Node, Tls), ServerError> {
+    mutation::announce();
+    let Claimed { tls, directory, key, options, storage } = claim(config)?;
+    let storage = open_storage(config.node_id, &directory, storage, &tls, &options.metrics.raft).await?;
+    recover::refuse_unfinished(&directory, &storage)?;
+    let node = Node::start(options, directory, storage, tls.clone(), key).await?;
+    Ok((node, tls))
+}
+
+/// The node's credentials.
+///
+/// # Errors
+/// [`ServerError::Tls`]; [`ServerError::Identity`] if they are those of another node.
+pub fn load_tls(config: &Config) -> Result<Tls, ServerError> {
+    let tls = Tls::load(tls_paths(config))?;
+    let identity = tls.identity();
+    if identity.cluster != config.cluster || identity.node_id() != Some(config.node_id) {
+        let expected = format!("spiffe://{}/{}/{}", config.cluster, Role::Node, config.node_id);
+        return Err(ServerError::Identity { certificate: identity, expected });
+    }
+    Ok(tls)
+}
+
+/// Loads the node's credentials and locks its data directory.
+fn claim(config: &Config) -> Result<Claimed, ServerError> {
+    let tls = load_tls(config)?;
+    let (key, directory) = identity::with_directory(config, || {
+        let directory = DataDir::open_or_create(&config.data_dir)?;
+        directory.claim(&Owner { cluster: config.cluster.clone(), node: config.node_id })?;
+        Ok(directory)
+    })?;
+    let metrics = Metrics::default();
+    let options = NodeOptions {
+        id: config.node_id,
+        member: member(config, &directory),
+        heartbeat_ms: config.raft.heartbeat_ms,
+        election_min_ms: config.raft.election_min_ms,
+        election_max_ms: config.raft.election_max_ms,
+        keep_entries: config.raft.keep_entries,
+        feature_level: config.upgrade.feature_level(),
+        metrics: metrics.clone(),
+    };
+    let policy = SnapshotPolicy { floor_bytes: config.raft.snapshot_log_bytes, ..SnapshotPolicy::default() };
+    let log = LogOptions { metrics: metrics.log.clone(), ..LogOptions::default() };
+    let state_store = StateStoreOptions { metrics: metrics.machine.clone(), ..StateStoreOptions::default() };
+    let storage = StorageOptions { log, machine: state_store, snapshots: policy };
+    Ok(Claimed { tls, directory, key, options, storage })
+}
+
+/// The node as other members know it.
+fn member(config: &Config, directory: &DataDir) -> Member {
+    Member {
+        peer_address: config.advertise.peer.clone(),
+        api_address: config.advertise.api.clone(),
+        zone: config.zone.clone(),
+        storage: directory.storage(),
+    }
+}
+
+/// The files with a node's credentials.
+fn tls_paths(config: &Config) -> TlsPaths {
+    TlsPaths {
+        ca: config.tls.ca.clone(),
+        cert: config.tls.cert.clone(),
+        key: config.tls.key.clone(),
+        crl: config.tls.crl.clone().into(),
+    }
+}
+
+/// Creates a new cluster with this node as its only member, and stops the node.
+///
+/// # Errors
+/// [`ServerError::AlreadyInitialized`] if the data directory belongs to a cluster, [`PeerError::Recovering`]
+/// if it once did; otherwise any error that keeps the node from starting or from writing the first entry.
+pub async fn initialize(config: &Config, offline_recipient: String) -> Result<ClusterId, ServerError> {
+    let (node, tls) = assemble(config).await?;
+    let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
+    node.stop().await;
+    outcome
+}
+
+async fn initialize_node(
+    node: &Node,
+    tls: &Tls,
+    config: &Config,
+    offline_recipient: String,
+) -> Result<ClusterId, ServerError> {
+    if node.cluster()?.is_some() {
+        return Err(ServerError::AlreadyInitialized(config.data_dir.display().to_string()));
+    }
+    // The directory holds remains of another cluster, and a new one must start empty.
+    if node.shortfall().is_some() {
+        return Err(NodeError::from(PeerError::Recovering).into());
+    }
+    let keyring = Keyring::generate()?;
+    let age_file = keyring.seal_to(&[node.recipient(), offline_recipient.clone()])?;
+    let (options, at, cluster) = (node.options(), now(), ClusterId(Uuid::new_v4()));
+    let initialize = Initialize {
+        cluster,
+        name: config.cluster.clone(),
+        offline_recipient,
+        node: NodeRecord {
+            id: options.id,
+            peer_address: options.member.peer_address.clone(),
+            api_address: options.member.api_address.clone(),
+            zone: options.member.zone.clone(),
+            storage: options.member.storage,
+            recipient: node.recipient(),
+            admitted_at: at,
+        },
+        keyring: KeyringRecord { generation: 1, current_key_version: keyring.current_version(), age_file },
+    };
+    let command = Command {
+        request: RequestId(Uuid::new_v4()),
+        at,
+        by: tls.identity(),
+        source: Source { node: options.id, address: String::new() },
+        action: Action::Initialize(initialize),
+    };
+    node.membership.form_cluster().await?;
+    match node.propose(&command).await?.reply {
+        Reply::Initialized => Ok(cluster),
+        Reply::Refused(refusal) => Err(NodeError::from(refusal).into()),
+        other => Err(NodeError::Fatal(format!("unexpected answer {other:?}")).into()),
+    }
+}
+
+/// The signals that stop a serving node.
+#[derive(Debug, Clone, Default)]
+pub struct StopSignals {
+    /// Hand over the leadership, finish current requests, and end.
+    pub gently: CancellationToken,
+    /// Cancelled after `gently`: cancel current requests.
+    pub now: CancellationToken,
+}
+
+/// A node with its ports.
+pub struct Server {
+    service: Service,
+    api: TcpListener,
+    peer: TcpListener,
+    admin: TcpListener,
+    web: Option<(TcpListener, WebSetup)>,
+    limits: NodeLimits,
+}
+
+impl Server {
+    /// Starts the node and binds its ports; serves nothing yet.
+    pub async fn start(config: &Config) -> Result<Self, ServerError> {
+        // Ports first, so that a port in use is found before the data directory is touched.
+        let api = listen("api", config.listen.api).await?;
+        let peer = listen("peer", config.listen.peer).await?;
+        let admin = listen("admin", config.listen.admin).await?;
+        let web = match &config.web {
+            Some(web) => Some((
+                listen("web", web.listen).await?,
+                WebSetup::load(web).map_err(|mut faults| faults.remove(0).1)?,
+            )),
+            None => None,
+        };
+        let links = config.web.as_ref().filter(|web| web.sign_in_links);
+        let starting = notify::starting(&config.data_dir);
+        let (node, tls) = assemble(config).await?;
+        drop(starting);
+        let service = Service {
+            group_signer: Default::default(),
+            backups: BackupKeeper::new(&node, &tls, config),
+            censuses: Censuses::default(),
+            followed_chain: Arc::default(),
+            node,
+            tls,
+            reveal_timeout: config.recovery.quorum_timeout(),
+            draining: CancellationToken::new(),
+            guesses: Guesses::default(),
+            streams: NodeStreams::default(),
+            sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
+            devices: Arc::default(),
+            refusals: Default::default(),
+            last_survey: Default::default(),
+            plain_identity: identity::plain_file(config).map(Arc::from),
+        };
+        Ok(Self { service, api, peer, admin, web, limits: config.limits.clone() })
+    }
+
+    /// The node, for tests that reach behind the ports.
+    #[cfg(test)]
+    pub(crate) fn node(&self) -> &Node {
+        &self.service.node
+    }
+
+    /// Serves until it is to `stop`. When this returns, the node's directory and ports are free.
+    ///
+    /// # Errors
+    /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed.
+    pub async fn run(self, stop: StopSignals) -> Result<(), ServerError> {
+        let Self { service, api, peer, admin, web, limits } = self;
+        let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
+        let drain = limits.drain_timeout();
+        let tls = service.tls.clone();
+        let metrics = &service.node.options().metrics.connections;
+        // The peer port first: nodes that start together need each other before they can serve clients.
+        let peers = PortLimits::of(PEER_CONNECTIONS_MAX);
+        let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&service));
+        let pages = http::admin(AdminView::new(service.clone()));
+        let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
+        // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
+        tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
+        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
+        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
+        let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
+        let clients = PortLimits::of(bound(limits.max_connections));
+        let api = Port::serve(api, Access::Clients(tls.clone()), clients, metrics, services);
+        let web = web.map(|(listener, setup)| serve_web(listener, setup, &service, clients));
+        let ports = OpenPorts { api, peer, admin, web, health };
+        let watching = CancellationToken::new();
+        let _ends_with_this = watching.clone().drop_guard();
+        spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
+        let feeding = notify::feed_watchdog(service.node.clone());
+        tracing::info!(node = service.node.options().id, "serving");
+        notify::serving(service.node.options().id);
+
+        let failed = tokio::select! {
+            () = stop.gently.cancelled() => None,
+            error = service.node.stopped() => Some(error),
+            never = ports.report_removal(&service) => match never {},
+        };
+        tracing::info!("stopping");
+        notify::stopping(drain + STOP_TIMEOUT);
+        // If the node failed, openraft may be the one to log why, so its errors stay visible.
+        let quiet = failed.is_none().then(telemetry::orderly_stop);
+        ports.stop(&service, failed.is_some(), drain, &stop.now).await;
+        // They hold the node, and consensus has stopped.
+        drop((feeding, service.backups));
+        release(service.node).await;
+        drop(quiet);
+        failed.map_or(Ok(()), |error| Err(error.into()))
+    }
+}
+
+/// Serves the portal and the JSON API. Their background tasks end when the node begins to stop.
+fn serve_web(listener: TcpListener, setup: WebSetup, service: &Service, limits: PortLimits) -> Port {
+    let tls = WebTls {
+        node: service.tls.clone(),
+        certificate: setup.certificate.clone(),
+        device_ca: setup.device_ca.clone(),
+    };
+    if let Some(device_ca) = setup.device_ca.clone() {
+        spawn(service.draining.clone().run_until_cancelled_owned(device_ca.watch(CERTIFICATE_POLL)));
+    }
+    if let Some(certificate) = setup.certificate.clone() {
+        spawn(service.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
+    }
+    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().retry_sign_outs()));
+    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_figures()));
+    let metrics = &service.node.options().metrics.connections;
+    Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(service.clone(), setup))
+}
+
+/// The ports of a serving node.
+struct OpenPorts {
+    api: Port,
+    peer: Port,
+    admin: Port,
+    web: Option<Port>,
+    health: api::Health,
+}
+
+impl OpenPorts {
+    /// Reports the node as not serving once it is removed. Until it is stopped, it refuses requests with the
+    /// reason.
+    async fn report_removal(&self, service: &Service) -> Infallible {
+        service.node.removal().noticed().await;
+        self.health.not_serving().await;
+        std::future::pending().await
+    }
+
+    /// Stops with as little disturbance as possible. First the node refuses new requests, so that clients go
+    /// elsewhere. Then it hands over the leadership. Then it finishes current requests, through the new
+    /// leader if need be, for at most `drain` or until `now`. The peer port stays open until the node has
+    /// stopped: until then it is a voter, and a follower that forwards those requests.
+    async fn stop(self, service: &Service, failed: bool, drain: Duration, now: &CancellationToken) {
+        let Self { api, peer, admin, web, health } = self;
+        service.draining.cancel();
+        health.not_serving().await;
+        let clients = || web.iter().chain([&api]);
+        let gently = async {
+            if !failed {
+                service.node.membership.hand_over().await;
+            }
+            health.end().await;
+            join_all(clients().map(|port| port.finish(drain))).await;
+        };
+        if now.run_until_cancelled(gently).await.is_none() {
+            tracing::warn!("told to stop again: current requests are cancelled");
+            join_all(clients().map(Port::cut)).await;
+        }
+        service.node.stop().await;
+        // A leader's append stream never ends by itself.
+        peer.cut().await;
+        admin.cut().await;
+    }
+}
+
+/// Releases `node`, which has stopped, and with it the lock of its directory.
+async fn release(node: Node) {
+    if tokio::time::timeout(RELEASE_TIMEOUT, node.released()).await.is_err() {
+        tracing::warn!("the node is still in use after {} s", RELEASE_TIMEOUT.as_secs());
+    }
+}
+
+async fn listen(port: &'static str, address: SocketAddr) -> Result<TcpListener, ServerError> {
+    TcpListener::bind(address).await.map_err(|source| ServerError::Listen { port, address, source })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,242 @@
+//! The operations on the cluster: status, rotation of the data key, membership changes.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::NodeId;
+use strongroom_domain::lineage::Lineage;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::peer::DescribeResponse;
+use strongroom_protocol::proto::{
+    ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
+    RotateKeyringResponse, StatusRequest, StatusResponse,
+};
+
+use super::authz::Caller;
+use super::remedy::{Concern, Remedy};
+use super::serving::ResponseStream;
+use super::{Service, ServiceError, health, now, wire};
+use crate::raft::admission::feature_level::{held_back, supported_by};
+use crate::raft::network::peers::{describe, process};
+use crate::raft::types::Member;
+use crate::raft::{NodeError, RotationOrder};
+
+/// Longest a member may take to answer before it is listed as unreachable.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Service {
+    /// Returns the status of the cluster.
+    pub async fn status(
+        &self,
+        caller: &Caller,
+        request: StatusRequest,
+    ) -> Result<StatusResponse, ServiceError> {
+        Ok(self.status_with_concerns(caller, request).await?.0)
+    }
+
+    /// Returns the id of the cluster and its predecessors.
+    pub async fn origin(
+        &self,
+        caller: &Caller,
+        _request: OriginRequest,
+    ) -> Result<ClusterOrigin, ServiceError> {
+        self.authorize(caller, Operation::Status)?;
+        Ok(self.node.origin()?.map(Into::into).unwrap_or_default())
+    }
+
+    /// Replaces the data key.
+    pub async fn rotate_keyring(
+        &self,
+        caller: &Caller,
+        request: RotateKeyringRequest,
+    ) -> Result<RotateKeyringResponse, ServiceError> {
+        self.authorize(caller, Operation::RotateKeyring)?;
+        let Caller { identity: by, source, .. } = caller.clone();
+        let request = wire::request_id(&request.request_id)?;
+        let order = RotationOrder { request, by: by.clone(), source };
+        let key_version = self.node.maintenance.resealing.rotate_data_key(order).await?;
+        tracing::info!(%by, key_version, "the data key is rotated");
+        Ok(RotateKeyringResponse { key_version })
+    }
+
+    /// Starts a membership change, and streams its progress.
+    pub async fn change_membership(
+        &self,
+        caller: &Caller,
+        request: MembershipChange,
+    ) -> Result<ResponseStream<MemberProgress>, ServiceError> {
+        self.authorize(caller, Operation::ChangeMembership)?;
+        self.request_membership_change(request, caller.clone())
+    }
+
+    /// The status of the cluster, and what to do about each of its warnings.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`].
+    pub async fn status_with_concerns(
+        &self,
+        caller: &Caller,
+        _request: StatusRequest,
+    ) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
+        self.authorize(caller, Operation::Status)?;
+        let cluster = self.node.cluster()?;
+        let vitals = self.node.vitals();
+        let mut members = self.node.members();
+        if members.is_empty() {
+            // Not added to a cluster yet: only this node can be listed.
+            let options = self.node.options();
+            members.insert(options.id, (options.member.clone(), false));
+        }
+        let nodes =
+            join_all(members.iter().map(|(id, (member, voter))| self.node_status(*id, member, *voter))).await;
+        let feature_level = self.node.feature_level()?;
+        let (backup, failed_drills) = self.backup_status()?;
+        let held =
+            feature_level_warnings(feature_level, &nodes).into_iter().map(|held| Remedy::Upgrade.of(held));
+        let mut concerns: Vec<_> =
+            held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
+        concerns.extend(self.lone_successor()?);
+        concerns.extend(super::keyring::plugin_concerns(&nodes));
+        let mut status = StatusResponse {
+            cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
+            cluster_name: self.tls.identity().cluster.to_string(),
+            leader: vitals.leader,
+            term: vitals.term,
+            nodes,
+            failure_tolerance: self.node.failure_tolerance(),
+            answered_by: self.node.options().id,
+            feature_level: feature_level.0,
+            warnings: concerns.iter().map(|concern| concern.warning.clone()).collect(),
+            backup,
+            keyring: wire::keyring_status(&self.node.view()?)?,
+            ..StatusResponse::default()
+        };
+        concerns.extend(health::judge(&mut status, now().0 / 1_000));
+        Ok((status, concerns))
+    }
+
+    /// The warning that a restore or a recovery has left one voter in the place of several.
+    fn lone_successor(&self) -> Result<Option<Concern>, NodeError> {
+        let had_several = Lineage::read(&self.node.view()?)?.0.iter().any(|old| old.members.len() > 1);
+        let warning =
+            "the cluster was restored or recovered and has one voter: every new key is on one disk only";
+        Ok((had_several && self.node.voters().len() == 1).then(|| Remedy::AddVoter.of(warning.to_owned())))
+    }
+
+    /// This node's own status.
+    pub(crate) fn describe_self(&self) -> Result<DescribeResponse, ServiceError> {
+        let (options, vitals) = (self.node.options(), self.node.vitals());
+        // `None` if the node has just started or its disk does not answer; shown as zeros.
+        let usage = self.node.maintenance.disk_usage.last();
+        let state = usage.map(|usage| usage.machine);
+        let journal = self.node.maintenance.degraded_reveals.journal_stats();
+        let (opening, salvage) =
+            (self.node.maintenance.key_check.report(), self.node.maintenance.salvage.report());
+        let status = NodeStatus {
+            id: options.id,
+            role: vitals.role.to_owned(),
+            zone: options.member.zone.clone(),
+            api_address: options.member.api_address.clone(),
+            peer_address: options.member.peer_address.clone(),
+            applied: vitals.digest.index,
+            committed: vitals.committed,
+            last_log: vitals.last_log,
+            digest: vitals.digest.value.to_string(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            purged: vitals.purged,
+            snapshot: vitals.snapshot,
+            certificate_not_before: self.tls.not_before(),
+            certificate_expires_at: self.tls.expires_at(),
+            last_log_term: vitals.last_log_term,
+            agreement: self.node.maintenance.divergence.agreement().to_string(),
+            doubt: self.node.shortfall().map(|lack| lack.to_string()).unwrap_or_default(),
+            states_set_aside: u32::try_from(salvage.states).unwrap_or(u32::MAX),
+            keys_set_aside: salvage.left,
+            quarantine: self.node.held_log().map(|held| held.to_string()).unwrap_or_default(),
+            feature_level: options.feature_level.0,
+            draining: self.is_draining(),
+            frozen: self.backups.is_frozen(),
+            backup_fault: self.backups.fault().unwrap_or_default(),
+            plain_identity: self.plain_identity.as_ref().is_some_and(|file| file.exists()),
+            disk_free_bytes: usage.map_or(0, |usage| usage.space.free),
+            disk_size_bytes: usage.map_or(0, |usage| usage.space.size),
+            disk_used_bytes: usage.map_or(0, |usage| usage.disk_bytes()),
+            overlay_bytes: state.map_or(0, |state| state.overlay_bytes as u64),
+            overlay_max_bytes: state.map_or(0, |state| state.overlay_max_bytes as u64),
+            journal_own: journal.own as u64,
+            journal_told: journal.told as u64,
+            journal_oldest_age_ms: journal.oldest.map(|at| now().0.saturating_sub(at.0)),
+            journal_fault: journal.fault,
+            journal_begun_anew: journal.begun_anew,
+            keys_not_opened: opening.unopened,
+            not_opened: opening.named.iter().map(ToString::to_string).collect(),
+            missing_plugins: self.missing_plugins(),
+            opening_fault: opening.fault,
+            opened_all_at_ms: opening.complete.map(|pass| pass.at.0),
+            keys_opened: opening.complete.map_or(0, |pass| pass.opened),
+            strays: self.node.strays().current(),
+            clock_ahead_ms: self.node.clock_skew().0,
+            clock_fault: self.node.clock_fault().map(|skew| skew.to_string()).unwrap_or_default(),
+            ..NodeStatus::default()
+        };
+        Ok(DescribeResponse {
+            status: Some(status),
+            storage: options.member.storage.to_string(),
+            recipient: self.node.recipient(),
+            cluster: self.node.cluster()?.map(|cluster| cluster.id.to_string()).unwrap_or_default(),
+            term: vitals.term,
+            leader: vitals.leader,
+            quorum_age_ms: self.node.freshness().quorum_age.map(wire::millis),
+            origin: self.node.origin()?.map(Into::into),
+            process: process().to_owned(),
+            membership: self.node.known_membership().map(Into::into),
+        })
+    }
+
+    async fn node_status(&self, id: NodeId, member: &Member, voter: bool) -> NodeStatus {
+        let described = if id == self.node.options().id {
+            self.describe_self().ok()
+        } else {
+            self.ask_to_describe(id).await
+        };
+        let unreachable = NodeStatus { role: "unreachable".to_owned(), ..NodeStatus::default() };
+        let reachable = described.is_some();
+        let about = described.and_then(|described| described.status).unwrap_or(unreachable);
+        NodeStatus {
+            id,
+            zone: member.zone.clone(),
+            api_address: member.api_address.clone(),
+            peer_address: member.peer_address.clone(),
+            voter,
+            reachable,
+            last_contact_ms: self.last_contact_ms(id),
+            stuck_ms: self.node.maintenance.divergence.stuck(id).map(wire::millis),
+            ..about
+        }
+    }
+
+    /// The time since this node last heard from another: an answer, a call, or at the leader an
+    /// acknowledgement. Zero for this node itself.
+    fn last_contact_ms(&self, id: NodeId) -> Option<u64> {
+        if id == self.node.options().id {
+            return Some(0);
+        }
+        self.node.peers().into_iter().find(|peer| peer.id == id)?.last_contact.map(wire::millis)
+    }
+
+    async fn ask_to_describe(&self, id: NodeId) -> Option<DescribeResponse> {
+        let mut client = self.node.member_client(id)?;
+        let described = describe(&mut client, DESCRIBE_TIMEOUT).await.ok()?;
+        self.node.heard_from(id);
+        Some(described)
+    }
+}
+
+/// The members that keep the feature level from rising, although others run a newer release.
+fn feature_level_warnings(level: FeatureLevel, nodes: &[NodeStatus]) -> Vec<String> {
+    let supports = |node: &NodeStatus| node.reachable.then(|| supported_by(node));
+    let members: Vec<_> = nodes.iter().map(|node| (node.id, supports(node))).collect();
+    let holding = held_back(level, &members);
+    holding.iter().map(|held| format!("the feature level stays at {level}: {held}")).collect()
+}

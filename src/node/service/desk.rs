@@ -1,0 +1,96 @@
+//! Requests for keys as the people at the desk see them: their own, and those that need a second person.
+
+use std::time::Duration;
+
+use strongroom_domain::disclosure::assigned_since;
+use strongroom_domain::ids::{Identity, Role, VolumeId};
+use strongroom_domain::key_requests::{self, KeyRequest, RequestState};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::tally::DAY_MS;
+use tokio::time::timeout;
+
+use super::authz::Caller;
+use super::{Service, ServiceError, now};
+
+/// Longest wait for a quorum before a page is made from this replica as it is.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most requests in a list that have ended; older ones are left out. Open ones are all listed.
+pub const ENDED_MAX: usize = 50;
+
+/// A request for a key, with what helps to judge it.
+#[derive(Debug, Clone)]
+pub struct ListedRequest {
+    /// The request.
+    pub request: KeyRequest,
+    /// The volume of its key.
+    pub volume: Option<VolumeId>,
+    /// Whether the user who was named may have the key.
+    pub user_is_known: bool,
+    /// How many keys the person who asked was shown within the last day.
+    pub shown_today: u64,
+}
+
+impl Service {
+    /// Brings this replica up to date if a quorum answers soon. Returns whether one did. A person's next step
+    /// may reach another node, which must know of the step before.
+    pub async fn catch_up(&self) -> bool {
+        let confirm = async { self.node.wait_applied(self.node.read_index().await.ok()?).await.ok() };
+        self.node.leader_in_contact().is_some()
+            && matches!(timeout(CATCH_UP_TIMEOUT, confirm).await, Ok(Some(())))
+    }
+
+    /// The caller's own recent requests, the newest first.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`], for [`Operation::Recover`].
+    pub async fn own_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
+        self.authorize(caller, Operation::Recover)?;
+        let own = caller.identity.clone();
+        let mut listed = self.list_requests(Some(own.clone())).await?;
+        for ListedRequest { request, volume, .. } in &mut listed {
+            // An end user must not learn whether somebody else's key exists.
+            if own.role == Role::SelfService && request.state == RequestState::Denied {
+                (request.machine, *volume) = (None, None);
+            }
+        }
+        Ok(listed)
+    }
+
+    /// Everybody's recent requests that needed a second person, the newest first.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`], for [`Operation::Approve`].
+    pub async fn approval_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
+        self.authorize(caller, Operation::Approve)?;
+        self.list_requests(None).await
+    }
+
+    /// The requests of one identity, or else all with an approval.
+    async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, ServiceError> {
+        let journal = self.node.maintenance.degraded_reveals.own_entries();
+        let listed = self.read_state(move |view| {
+            let (at, policy) = (now(), lookup::policy(view)?);
+            let (mut listed, mut ended) = (Vec::new(), 0);
+            for request in key_requests::recent(view, &journal, at)? {
+                let is_wanted = of.as_ref().map_or(request.approval.is_some(), |own| request.by == *own);
+                if !is_wanted || (!request.state.is_open() && ended == ENDED_MAX) {
+                    continue;
+                }
+                ended += usize::from(!request.state.is_open());
+                let key = lookup::key(view, request.key_id)?;
+                let named = key.as_ref().zip(request.user.as_ref());
+                let assigned =
+                    named.map(|(key, user)| assigned_since(view, &policy, key, user, at)).transpose()?;
+                listed.push(ListedRequest {
+                    volume: key.map(|key| key.volume),
+                    user_is_known: assigned.flatten().is_some(),
+                    shown_today: lookup::reveals(view, Some(request.by.person()))?.slots.within(DAY_MS, at),
+                    request,
+                });
+            }
+            Ok(listed)
+        });
+        Ok(listed.await?)
+    }
+}

@@ -1,0 +1,187 @@
+//! The reveal policy, and approvals by a second person.
+
+use strongroom_domain::command::{Action, Command, DecideApproval, Reply, SetPolicy};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Invalid, RequestId};
+use strongroom_domain::journal::{DegradedDecision, JournalEvent};
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::records::Approval;
+use strongroom_protocol::proto::{
+    self, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,
+    SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
+};
+
+use super::authz::Caller;
+use super::error::{self, unexpected};
+use super::{Service, ServiceError, now, wire};
+use crate::raft::{NodeError, on_own_thread};
+
+impl Service {
+    /// Returns the policy for reveals.
+    pub async fn show_policy(
+        &self,
+        caller: &Caller,
+        request: ShowPolicyRequest,
+    ) -> Result<ShowPolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::ShowPolicy)?;
+        let freshness = self.fresh(request.consistency).await?;
+        let view = self.node.view()?;
+        let (record, policy) = (lookup::policy_record(&view)?, lookup::policy(&view)?);
+        Ok(ShowPolicyResponse {
+            version: record.as_ref().map_or(0, |record| record.version),
+            // Written from the parsed policy, so that settings which are newer than the record are listed
+            // too.
+            policy: policy.to_json(),
+            set_at_ms: record.as_ref().map(|record| record.set_at.0),
+            set_by: record.map(|record| record.set_by.to_string()).unwrap_or_default(),
+            freshness: Some(freshness),
+        })
+    }
+
+    /// Replaces the policy for reveals.
+    pub async fn set_policy(
+        &self,
+        caller: &Caller,
+        request: SetPolicyRequest,
+    ) -> Result<SetPolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::SetPolicy)?;
+        let SetPolicyRequest { request_id, policy, replaces } = request;
+        let policy = Policy::from_json(&policy)?;
+        if !policy.domains.is_empty() {
+            // An older leader would accept the policy, but older members could not read it.
+            self.require_level(FeatureLevel::NAMES)?;
+        }
+        if !policy.is_released() {
+            self.require_level(FeatureLevel::VERSION_0_2)?;
+        }
+        let action = Action::SetPolicy(SetPolicy { policy: policy.to_json(), replaces });
+        let command = caller.command(wire::request_id(&request_id)?, action);
+        match self.commit(&command).await?.reply {
+            Reply::PolicySet { version } => {
+                tracing::info!(version, "the policy is set");
+                Ok(SetPolicyResponse { version })
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns the open requests for approval.
+    pub async fn list_approvals(
+        &self,
+        caller: &Caller,
+        request: ListApprovalsRequest,
+    ) -> Result<ListApprovalsResponse, ServiceError> {
+        self.authorize(caller, Operation::Approve)?;
+        let freshness = self.fresh(request.consistency).await?;
+        let node = self.node.clone();
+        let read = move || {
+            let view = node.view()?;
+            Ok((
+                lookup::policy(&view)?,
+                lookup::approvals(&view, now())?,
+                node.maintenance.degraded_reveals.approvals()?,
+            ))
+        };
+        let (policy, known, alone) = on_own_thread(read).await?;
+        let known = known.into_iter().map(|known| approval(known, &policy, false));
+        let alone = alone.into_iter().map(|alone| approval(alone, &policy, true));
+        Ok(ListApprovalsResponse { approvals: known.chain(alone).collect(), freshness: Some(freshness) })
+    }
+
+    /// Grants or refuses a request for approval.
+    pub async fn decide_approval(
+        &self,
+        caller: &Caller,
+        request: DecideApprovalRequest,
+    ) -> Result<DecideApprovalResponse, ServiceError> {
+        let denied = self.authorize_or_deny(caller, Operation::Approve)?;
+        let parsed = decision(&request);
+        if let Some(denied) = denied {
+            if let Ok((request, decide)) = parsed {
+                self.record_denial(caller.clone(), request, Action::DecideApproval(decide)).await;
+            }
+            return Err(denied);
+        }
+        let (request, decide) = parsed?;
+        let DecideApproval { approval: id, granted } = decide;
+        let command = caller.command(request, Action::DecideApproval(decide));
+        // The quorum is checked first, so that a decision of this node alone never gets into the log as well,
+        // where it would mean nothing.
+        let answer = match self.no_quorum().await? {
+            None => self.decide_with_quorum(&command).await?,
+            Some(no_quorum) if self.node.maintenance.degraded_reveals.was_asked(id) => {
+                self.decide_at_this_node(&command, no_quorum).await?
+            }
+            Some(no_quorum) => return Err(no_quorum.into()),
+        };
+        tracing::info!(approval = %id, granted, "a reveal was decided by a second person");
+        Ok(answer)
+    }
+
+    async fn decide_with_quorum(&self, command: &Command) -> Result<DecideApprovalResponse, ServiceError> {
+        match self.commit(command).await?.reply {
+            Reply::ApprovalDecided => Ok(DecideApprovalResponse {
+                freshness: Some(wire::freshness(&self.node, "quorum")),
+                ..Default::default()
+            }),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Decides on a reveal that was requested at this node without a quorum.
+    async fn decide_at_this_node(
+        &self,
+        command: &Command,
+        no_quorum: NodeError,
+    ) -> Result<DecideApprovalResponse, ServiceError> {
+        let (entry, freshness) = self.decide_without_quorum(command, no_quorum).await?;
+        match entry.what {
+            JournalEvent::ApprovalDecided(DegradedDecision { denied: Some(refusal), .. }) => {
+                Err(error::degraded(refusal))
+            }
+            JournalEvent::ApprovalDecided(_) => Ok(DecideApprovalResponse {
+                freshness: Some(freshness),
+                journal: entry.place.journal.to_string(),
+                journal_sequence: entry.place.sequence,
+            }),
+            JournalEvent::ApprovalAsked(_) | JournalEvent::Reveal(_) => {
+                Err(ServiceError::internal("a decision was taken for a reveal"))
+            }
+        }
+    }
+}
+
+fn decision(message: &DecideApprovalRequest) -> Result<(RequestId, DecideApproval), Invalid> {
+    let approval = wire::uuid("approval", &message.approval).map(RequestId)?;
+    Ok((wire::request_id(&message.request_id)?, DecideApproval { approval, granted: message.granted }))
+}
+
+fn approval(approval: Approval, policy: &Policy, degraded: bool) -> proto::Approval {
+    let is_granted = policy.grants(&approval);
+    let Approval {
+        id,
+        key_id,
+        machine,
+        asked_by,
+        user,
+        reason,
+        asked_at,
+        expires_at,
+        granted_by,
+        asked_again: _,
+    } = approval;
+    proto::Approval {
+        id: id.to_string(),
+        key_id: key_id.to_string(),
+        machine: machine.to_string(),
+        asked_by: asked_by.to_string(),
+        user: user.map(|user| user.to_string()).unwrap_or_default(),
+        reason,
+        asked_at_ms: asked_at.0,
+        expires_at_ms: expires_at.0,
+        granted_by: granted_by.filter(|_| is_granted).map(|by| by.to_string()).unwrap_or_default(),
+        degraded,
+    }
+}

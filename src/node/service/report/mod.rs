@@ -1,0 +1,226 @@
+//! Reports from this node's replica.
+//!
+//! One pass over the database copies all that a report needs, as of one index
+//! ([`Node::take_machines`](crate::raft::Node)). After that only temporary files are read, as fast as the
+//! client reads the report. One machine is in memory at a time. Rows that are sorted by another column are
+//! sorted on disk.
+//!
+//! The recovery audit instead reads the audit trail page by page, up to its end when the report began.
+//! Records never change, so the pages belong to one state.
+
+pub mod census;
+pub mod preview;
+mod query;
+mod send;
+
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::compliance::{CompliancePolicy, CompliancePolicyRecord};
+use strongroom_domain::ids::{MachineId, Role, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::names::find_by_name;
+use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::records::LogPosition;
+use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_domain::state::StateError;
+use strongroom_protocol::proto::{
+    Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
+};
+use strongroom_store::spool::Spool;
+use strongroom_store::spool::machines::MachineSink;
+use strongroom_store::view::View;
+
+use self::query::ReportQuery;
+pub use self::query::machine_filter;
+use self::send::ReportSender;
+use super::authz::Caller;
+use super::serving::spawn;
+use super::serving::{ResponseStream, Serving};
+use super::{Service, ServiceError, now, wire};
+use crate::raft::NodeError;
+
+/// Batches of rows that are prepared before the client asks for them.
+const BATCHES_AHEAD: usize = 2;
+/// Most reports at once: each takes a pass over the database, disk space and a thread.
+pub const REPORTS_MAX: usize = 4;
+/// Most lists of machines that are read from a census at once.
+pub(super) const LISTS_MAX: usize = 8;
+
+/// The data of a report, and the state it belongs to.
+struct ReportSource {
+    data: SourceData,
+    policy: CompliancePolicy,
+    policy_version: u64,
+    position: LogPosition,
+}
+
+enum SourceData {
+    Machine(Box<Bundle>),
+    Machines(Box<MachineSink>),
+    /// With the time of the last expired record, if the period of the report begins before it.
+    AuditTrail(Window, Option<Timestamp>),
+}
+
+impl ReportSource {
+    fn new(
+        data: SourceData,
+        policy: Option<&CompliancePolicyRecord>,
+        position: LogPosition,
+    ) -> Result<Self, StateError> {
+        let policy_version = policy.map_or(0, |record| record.version);
+        let policy = policy.map(|record| CompliancePolicy::stored(&record.policy)).transpose()?;
+        Ok(Self { data, policy: policy.unwrap_or_default(), policy_version, position })
+    }
+}
+
+/// A machine, and its rows in the computer report.
+pub(super) struct Computer {
+    pub bundle: Box<Bundle>,
+    pub rows: Vec<ReportRow>,
+}
+
+impl Service {
+    /// Starts a report. The recovery audit is made from the audit trail, so it takes the permission to read
+    /// that.
+    pub async fn report(
+        &self,
+        caller: &Caller,
+        request: ReportRequest,
+    ) -> Result<ResponseStream<ReportChunk>, ServiceError> {
+        let kind: ReportKind = request.report.parse()?;
+        let operation = match kind {
+            ReportKind::RecoveryAudit => Operation::ReadAudit,
+            _ => Operation::ReadCompliance,
+        };
+        self.authorize(caller, operation)?;
+        let mut query = ReportQuery::read(kind, names_users(caller.identity.role), &request)?;
+        query.machines.filter.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
+        let (serving, answers) = Serving::begin(self, caller, self.streams.reports.take()?, BATCHES_AHEAD);
+        self.node.wait_applied(request.min_index).await?;
+        let freshness = self.fresh(request.consistency).await?;
+        tracing::info!(by = %caller.identity, report = %kind, "a report is made");
+        let sender = ReportSender::new(self.clone(), serving, query.order);
+        spawn(sender.run(query, freshness));
+        Ok(answers)
+    }
+
+    async fn report_source(&self, query: &ReportQuery, spool: &Spool) -> Result<ReportSource, ServiceError> {
+        match (query.machines.kind, &query.machine) {
+            (ReportKind::RecoveryAudit, _) => {
+                let filter = Filter { since: query.recovery.since, ..Filter::default() };
+                let read = move |view: &View| {
+                    let head = lookup::heads(view)?.audit.sequence;
+                    // Only the beginning of the trail can be found by time. A record carries the time at
+                    // which it was written, which may be long after the reveal it tells of.
+                    let window = Window { after: 0, to: head }.within(view, &filter)?;
+                    let policy = lookup::compliance_policy_record(view)?;
+                    let position = view.position().unwrap_or_default();
+                    let expired_until = lookup::audit_expiry(view)?.reaches_into(filter.since);
+                    Ok(ReportSource::new(
+                        SourceData::AuditTrail(window, expired_until),
+                        policy.as_ref(),
+                        position,
+                    )?)
+                };
+                Ok(self.read_state(read).await?)
+            }
+            (_, Some(machine)) => self.one_machine(machine.clone()).await,
+            (_, None) => {
+                let as_of = query.machines.as_of.then_some(query.machines.at);
+                let (sink, position) =
+                    self.node.maintenance.reports.take_machines(spool.clone(), as_of).await?;
+                let policy = sink.policy().cloned();
+                Ok(ReportSource::new(SourceData::Machines(Box::new(sink)), policy.as_ref(), position)?)
+            }
+        }
+    }
+
+    async fn one_machine(&self, id: MachineId) -> Result<ReportSource, ServiceError> {
+        let unknown = ServiceError::not_found(format!("no machine {id} is known"));
+        let read = move |view: &View| {
+            // The caller may know the machine by the name that it gives itself.
+            let Some(id) = find_by_name(view, &id)?.into_iter().next() else { return Ok(None) };
+            let Some(machine) = lookup::machine(view, &id)? else { return Ok(None) };
+            let bundle = Box::new(Bundle::read(view, machine)?);
+            let policy = lookup::compliance_policy_record(view)?;
+            let position = view.position().unwrap_or_default();
+            Ok(Some(ReportSource::new(SourceData::Machine(bundle), policy.as_ref(), position)?))
+        };
+        self.read_state(read).await?.ok_or(unknown)
+    }
+
+    /// One machine, as in the computer report.
+    pub(super) async fn computer(
+        &self,
+        id: MachineId,
+        as_of: Option<Timestamp>,
+        names_users: bool,
+    ) -> Result<Computer, ServiceError> {
+        let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } = self.one_machine(id).await?
+        else {
+            return Err(ServiceError::internal("one machine was read as something else"));
+        };
+        let query = MachineQuery {
+            kind: ReportKind::Computer,
+            at: as_of.unwrap_or_else(now),
+            as_of: as_of.is_some(),
+            filter: Default::default(),
+            stale_days: None,
+            names_users,
+        };
+        if let Some(record) = bundle.compliance.as_mut().filter(|_| !names_users) {
+            record.report.users.clear();
+        }
+        let rows = ReportBuilder::new(query, policy).add(&bundle);
+        let rows = rows.iter().map(|row| ReportRow { cells: cells(row) }).collect();
+        Ok(Computer { bundle, rows })
+    }
+}
+
+fn header(query: &MachineQuery, source: &ReportSource, freshness: Freshness) -> ReportHeader {
+    ReportHeader {
+        report: query.kind.to_string(),
+        // Of the entry the report was made at. The node may have applied more since.
+        freshness: Some(Freshness {
+            applied: source.position.index,
+            term: source.position.term,
+            ..freshness
+        }),
+        at_ms: query.at.0,
+        as_of: query.as_of,
+        policy_version: source.policy_version,
+        columns: columns(query.kind),
+        expired_until_ms: match source.data {
+            SourceData::AuditTrail(_, expired_until) => expired_until.map(|at| at.0),
+            _ => None,
+        },
+    }
+}
+
+/// Whether `role` may learn who uses a machine. A role that must name a user to see a key may not.
+pub(super) fn names_users(role: Role) -> bool {
+    !must_name_user(role)
+}
+
+/// The columns of a report.
+pub(super) fn columns(kind: ReportKind) -> Vec<ReportColumn> {
+    let column = |column: &Column| ReportColumn {
+        name: column.name.to_owned(),
+        kind: column.kind.as_str().to_owned(),
+        of_machine: column.of_machine,
+    };
+    kind.columns().iter().map(column).collect()
+}
+
+/// The rows of one machine, with the columns about the machine itself left blank in all but the first. So the
+/// rows are no larger than the stored machine, and fit in one message.
+pub(super) fn without_repeats(mut rows: Vec<ReportRow>) -> Vec<ReportRow> {
+    for row in rows.iter_mut().skip(1) {
+        let cells = ReportKind::Computer.columns().iter().zip(&mut row.cells);
+        cells.filter(|(column, _)| column.of_machine).for_each(|(_, cell)| cell.clear());
+    }
+    rows
+}
+
+fn cells(row: &[Cell]) -> Vec<String> {
+    row.iter().map(ToString::to_string).collect()
+}

@@ -1,0 +1,140 @@
+//! What a new policy would do to the fleet. Each preview takes a pass over all machines, and the slot of a report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::compliance::{self, CompliancePolicy, FindingKind};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::records::MachineRecord;
+use strongroom_domain::reports::MachineQuery;
+use strongroom_domain::reports::census::MachineLine;
+use strongroom_domain::state::Rows as _;
+use strongroom_store::view::View;
+
+use super::census::{check_is_wanted, policy_in};
+use crate::raft::on_own_thread;
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError, now};
+
+/// Most machines that are named for one effect.
+const EXAMPLES_MAX: usize = 5;
+/// Machines that are read through one view.
+const PAGE_MACHINES: usize = 512;
+
+/// An effect of a new policy on a machine.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PolicyEffect {
+    /// Its status changes from the first to the second.
+    Status(compliance::Status, compliance::Status),
+    /// It gets a finding, or loses it.
+    Finding(FindingKind, bool),
+    /// Its keys need a second person from now on, or no longer.
+    Approval(bool),
+    /// This pattern matches no machine, which may be a mistake.
+    Unmatched(String),
+}
+
+/// For each effect, the number of machines and the first of them.
+#[derive(Debug, Default)]
+pub struct PolicyEffects(pub BTreeMap<PolicyEffect, (u64, Vec<MachineId>)>);
+
+impl PolicyEffects {
+    fn count(&mut self, effect: PolicyEffect, machine: &MachineId) {
+        let (count, examples) = self.0.entry(effect).or_default();
+        *count += 1;
+        if examples.len() < EXAMPLES_MAX {
+            examples.push(machine.clone());
+        }
+    }
+}
+
+impl Service {
+    /// Judges every machine by the compliance policy in force, and by a new one.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
+    pub async fn preview_compliance(
+        &self,
+        caller: &Caller,
+        request: CompliancePolicy,
+    ) -> Result<PolicyEffects, ServiceError> {
+        self.authorize(caller, Operation::SetCompliancePolicy)?;
+        let (slot, reports) = (self.streams.reports.take()?, &self.node.maintenance.reports);
+        let (sink, _) = reports.take_machines(reports.spool(), None).await?;
+        let unwanted = self.draining.child_token();
+        let _until_the_caller_leaves = unwanted.clone().drop_guard();
+        let judge = move || {
+            let (old, query, _slot) = (policy_in(&sink)?, MachineQuery::of_all(None, now()), slot);
+            let mut effects = PolicyEffects::default();
+            for bundle in sink.bundles()? {
+                check_is_wanted(&unwanted)?;
+                let bundle = bundle?;
+                let lines = [&old, &request].map(|policy| MachineLine::judge(&bundle, &query, policy));
+                let [Some(before), Some(after)] = lines else { continue };
+                if before.verdict.status != after.verdict.status {
+                    effects.count(
+                        PolicyEffect::Status(before.verdict.status, after.verdict.status),
+                        &after.machine,
+                    );
+                }
+                for kind in FindingKind::ALL.into_iter().filter(|kind| before.has(*kind) != after.has(*kind))
+                {
+                    effects.count(PolicyEffect::Finding(kind, after.has(kind)), &after.machine);
+                }
+            }
+            Ok(effects)
+        };
+        Ok(on_own_thread(judge).await?)
+    }
+
+    /// Finds the machines whose keys need a second person by only one of two policies: that in force, and a new one.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no slot for it.
+    pub async fn preview_reveals(
+        &self,
+        caller: &Caller,
+        request: Policy,
+    ) -> Result<PolicyEffects, ServiceError> {
+        self.authorize(caller, Operation::SetPolicy)?;
+        let (old, new) = (lookup::policy(&self.node.view()?)?, request);
+        let (mut effects, mut after) = (PolicyEffects::default(), None::<Vec<u8>>);
+        if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
+            return Ok(effects);
+        }
+        let _slot = self.streams.reports.take()?;
+        let mut unmatched: BTreeSet<String> = new.patterns().cloned().collect();
+        loop {
+            let policies = [old.clone(), new.clone()];
+            let read = move |view: &View| {
+                let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
+                for machine in &page {
+                    let access = MachineAccess::read(view, machine, now())?;
+                    let [old, new] = &policies;
+                    let (before, after) = (
+                        PatternTargets::read(view, old, &access, now())?,
+                        PatternTargets::read(view, new, &access, now())?,
+                    );
+                    let was = old.approval_patterns().any(|pattern| before.matches(pattern));
+                    let is = new.approval_patterns().any(|pattern| after.matches(pattern));
+                    unmatched.retain(|pattern| !after.matches(pattern));
+                    if was != is {
+                        effects.count(PolicyEffect::Approval(is), &machine.id);
+                    }
+                }
+                Ok((effects, unmatched, page.last().map(|last| last.id.row_key())))
+            };
+            (effects, unmatched, after) = self.read_state(read).await?;
+            if after.is_none() {
+                effects.0.extend(
+                    unmatched.into_iter().map(|pattern| (PolicyEffect::Unmatched(pattern), (0, Vec::new()))),
+                );
+                return Ok(effects);
+            }
+        }
+    }
+}

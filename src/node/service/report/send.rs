@@ -1,0 +1,273 @@
+//! Makes the rows of a report and sends them, on a thread of its own because it reads from disk.
+
+use std::ops::ControlFlow;
+
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup;
+use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
+use strongroom_protocol::proto::report_chunk::Part;
+use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
+use strongroom_store::StoreError;
+use strongroom_store::format;
+use strongroom_store::spool::Spool;
+use strongroom_store::spool::sort::Sorter;
+use strongroom_util::task::spawn_blocking;
+use tokio::runtime::Handle;
+
+use super::query::{ReportQuery, SortOrder};
+use super::{ReportSource, Service, SourceData, cells};
+use crate::raft::NodeError;
+use crate::service::ServiceError;
+use crate::service::audit::overtaken;
+use crate::service::serving::Serving;
+
+/// Most rows of a batch, and about how many bytes.
+const BATCH_ROWS: usize = 256;
+const BATCH_BYTES: usize = 64 * 1024;
+
+/// The reason why a report ends before its totals.
+struct ReportError(ServiceError);
+
+impl<E: Into<NodeError>> From<E> for ReportError {
+    fn from(error: E) -> Self {
+        Self(error.into().into())
+    }
+}
+
+/// `Break` once the report has as many rows as the client wants.
+type RowResult = Result<ControlFlow<()>, ReportError>;
+
+/// A report in progress.
+pub(super) struct ReportSender {
+    service: Service,
+    serving: Serving<ReportChunk>,
+    runtime: Handle,
+    order: SortOrder,
+    batch: Vec<ReportRow>,
+    batch_bytes: usize,
+    totals: ReportTotals,
+}
+
+impl ReportSender {
+    pub fn new(service: Service, serving: Serving<ReportChunk>, order: SortOrder) -> Self {
+        Self {
+            service,
+            serving,
+            runtime: Handle::current(),
+            order,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            totals: ReportTotals::default(),
+        }
+    }
+
+    /// Copies the data that the report needs, and sends the report from the copy.
+    pub async fn run(self, query: ReportQuery, freshness: Freshness) {
+        let spool = self.service.node.maintenance.reports.spool();
+        let source = tokio::select! {
+            // The client is gone: stop reading the database too.
+            () = self.serving.abandoned() => return,
+            source = self.service.report_source(&query, &spool) => source,
+        };
+        let source = match source {
+            Ok(source) => source,
+            Err(why) => return self.serving.end(why),
+        };
+        let header = super::header(&query.machines, &source, freshness);
+        let span = tracing::Span::current();
+        let served = spawn_blocking(move || {
+            let _in_span = span.enter();
+            self.serve(header, &query, source, spool);
+        });
+        // Errors were sent to the client already. After a panic, the missing totals tell that the report is
+        // incomplete.
+        drop(served.await);
+    }
+
+    fn serve(mut self, header: ReportHeader, query: &ReportQuery, source: ReportSource, spool: Spool) {
+        if let Err(ReportError(why)) = self.send_all(header, query, source, spool) {
+            tracing::info!(why = why.message(), "report ended early");
+            self.serving.end(why);
+        }
+    }
+
+    fn send_all(
+        &mut self,
+        header: ReportHeader,
+        query: &ReportQuery,
+        source: ReportSource,
+        spool: Spool,
+    ) -> Result<(), ReportError> {
+        self.send(Part::Header(header))?;
+        let mut sorter =
+            self.order.column.map(|column| RowSorter { column, sorter: Sorter::new(spool), count: 0 });
+        match source.data {
+            SourceData::AuditTrail(window, _) => {
+                self.report_on_trail(window, source.position.index, &query.recovery, &mut sorter)?;
+            }
+            machines => {
+                let mut report = ReportBuilder::new(query.machines.clone(), source.policy);
+                self.report_on_machines(machines, &mut report, &mut sorter)?;
+            }
+        }
+        if let Some(RowSorter { sorter, .. }) = sorter {
+            for record in sorter.finish()? {
+                let (_, value) = record?;
+                if self.send_within_limit(format::decode(&value)?)?.is_break() {
+                    break;
+                }
+            }
+        }
+        self.flush()?;
+        self.send(Part::Totals(self.totals.clone()))
+    }
+
+    fn report_on_machines(
+        &mut self,
+        data: SourceData,
+        report: &mut ReportBuilder,
+        sorter: &mut Option<RowSorter>,
+    ) -> Result<(), ReportError> {
+        let bundles: Box<dyn Iterator<Item = Result<_, StoreError>>> = match data {
+            SourceData::Machine(bundle) => Box::new(std::iter::once(Ok(*bundle))),
+            SourceData::Machines(sink) => Box::new(sink.bundles()?),
+            SourceData::AuditTrail(..) => return Ok(()),
+        };
+        let mut last = None;
+        for (number, bundle) in bundles.enumerate() {
+            // A report with few rows may send nothing for a long time.
+            if number % BATCH_ROWS == 0 {
+                self.check()?;
+            }
+            let bundle = bundle?;
+            let rows = report.add(&bundle);
+            // A page ends between two machines, because the next page begins after a machine.
+            if sorter.is_none() && !rows.is_empty() && self.is_full() {
+                self.totals.truncated = true;
+                self.totals.next = last.as_ref().map(MachineId::to_string).unwrap_or_default();
+                return Ok(());
+            }
+            for row in rows {
+                match sorter {
+                    Some(sorter) => sorter.push(&row, self.order.descending)?,
+                    None => self.send_row(cells(&row))?,
+                }
+            }
+            self.totals.machines = report.machines();
+            last = Some(bundle.machine.id);
+        }
+        for row in report.finish() {
+            if self.take(row, sorter)?.is_break() {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    fn report_on_trail(
+        &mut self,
+        mut window: Window,
+        index: u64,
+        filter: &RecoveryFilter,
+        sorter: &mut Option<RowSorter>,
+    ) -> Result<(), ReportError> {
+        while !window.is_empty() {
+            self.check()?;
+            let view = self.service.node.view()?;
+            if window.is_overtaken(&view).map_err(NodeError::State)? {
+                return Err(ReportError(overtaken()));
+            }
+            let page = window.next_page(&view, &Filter::default(), false).map_err(NodeError::State)?;
+            let mut rows = Vec::new();
+            for request in
+                page.iter().filter_map(AuditedRequest::of).filter(|request| request.matches(filter))
+            {
+                let key = lookup::key(&view, request.key_id).map_err(NodeError::State)?;
+                // As of the report's own index: this view may be newer.
+                let key = key.filter(|key| key.position.index <= index);
+                rows.push(request.row(key.map(|key| key.kind)));
+            }
+            // Before anything is sent: the store has to wait for a view.
+            drop(view);
+            for row in rows {
+                if self.take(row, sorter)?.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a row to `sorter` if there is one, otherwise sends it.
+    fn take(&mut self, row: Vec<Cell>, sorter: &mut Option<RowSorter>) -> RowResult {
+        let Some(sorter) = sorter else { return self.send_within_limit(cells(&row)) };
+        sorter.push(&row, self.order.descending)?;
+        Ok(ControlFlow::Continue(()))
+    }
+
+    fn send_within_limit(&mut self, cells: Vec<String>) -> RowResult {
+        if self.is_full() {
+            self.totals.truncated = true;
+            return Ok(ControlFlow::Break(()));
+        }
+        self.send_row(cells).map(ControlFlow::Continue)
+    }
+
+    /// Whether the report has as many rows as the client wants.
+    fn is_full(&self) -> bool {
+        self.order.limit > 0 && self.totals.rows >= self.order.limit
+    }
+
+    fn send_row(&mut self, cells: Vec<String>) -> Result<(), ReportError> {
+        self.totals.rows += 1;
+        self.batch_bytes += cells.iter().map(|cell| cell.len() + 4).sum::<usize>();
+        self.batch.push(ReportRow { cells });
+        if self.batch.len() >= BATCH_ROWS || self.batch_bytes >= BATCH_BYTES {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), ReportError> {
+        if self.batch.is_empty() {
+            return Ok(());
+        }
+        self.check()?;
+        self.batch_bytes = 0;
+        let rows = std::mem::take(&mut self.batch);
+        self.send(Part::Rows(ReportRows { rows }))
+    }
+
+    fn send(&self, part: Part) -> Result<(), ReportError> {
+        self.runtime.block_on(self.serving.send(ReportChunk { part: Some(part) })).map_err(ReportError)
+    }
+
+    /// Checks whether the report may continue. It can last long after its client was authorised.
+    fn check(&self) -> Result<(), ReportError> {
+        if self.serving.is_abandoned() {
+            return Err(ReportError(ServiceError::cancelled("nobody reads it any more")));
+        }
+        self.serving.check().map_err(ReportError)
+    }
+}
+
+/// Sorts rows by one column, on disk.
+struct RowSorter {
+    column: usize,
+    sorter: Sorter,
+    count: u64,
+}
+
+impl RowSorter {
+    fn push(&mut self, row: &[Cell], descending: bool) -> Result<(), StoreError> {
+        let mut key = row[self.column].sort_key();
+        if descending {
+            key.iter_mut().for_each(|byte| *byte = !*byte);
+        }
+        // Rows with the same value keep their order.
+        key.extend_from_slice(&self.count.to_be_bytes());
+        self.count += 1;
+        self.sorter.push(&key, &format::encode(&cells(row)))
+    }
+}

@@ -1,0 +1,165 @@
+//! Requests that need a second person: the page of the one who waits, and that of the one who decides. Both pages
+//! reload by themselves.
+
+use askama::Template;
+use axum::response::Response;
+use strongroom_domain::command::Reveal;
+use strongroom_domain::ids::{Identity, Role};
+use strongroom_domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
+use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
+
+use super::frame::{error_page_titled, render};
+use super::page_request::PageRequest;
+use super::texts::Text;
+use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
+use crate::service::desk::ListedRequest;
+use crate::service::{ErrorKind, ServiceError};
+use crate::web::failure::failed;
+use crate::web::with_header;
+
+/// The texts of both pages name this number.
+const RELOAD_SECONDS: u64 = 10;
+/// Most requests on a page that have ended.
+const ENDED_SHOWN_MAX: usize = 8;
+
+#[derive(Template)]
+#[template(path = "request.html", config = "web/askama.toml")]
+struct RequestPage<'a> {
+    v: &'a PageRequest,
+    listed: &'a ListedRequest,
+    steps: &'a ApprovalSteps,
+    approvers: Vec<Role>,
+}
+
+/// Shows how the visitor's own request stands.
+pub(super) async fn follow(v: &PageRequest) -> PageResult {
+    let own = v.signed_in()?.account.requests(&v.http).await?;
+    let mut own = own.iter().filter_map(|listed| Some((listed, listed.request.approval.as_ref()?)));
+    let found = own.find(|(_, steps)| steps.id.to_string() == v.http.id);
+    let Some((listed, steps)) = found else {
+        let unknown = ServiceError::not_found("no such request");
+        return Ok(error_page_titled(v, &unknown, v.t("wait.unknown")));
+    };
+    let page =
+        render(&RequestPage { v, listed, steps, approvers: v.service().policy()?.approval.approvers })?;
+    Ok(if listed.request.state == RequestState::Waiting { reloading(v, page) } else { page })
+}
+
+/// Repeats a request word for word, as an approval demands. The form has all of it, so the key can still be saved
+/// when the request is no longer listed.
+pub(super) async fn repeat(v: &PageRequest) -> PageResult {
+    let identity =
+        v.identity(if v.field("role") == Role::SelfService.as_str() { END_USER } else { ASKERS })?;
+    let (key_id, user) = (v.field("key").parse()?, v.field("user").parse().ok());
+    key::reveal(v, identity, Reveal { key_id, user, reason: v.field("reason").to_owned() }).await
+}
+
+#[derive(Template)]
+#[template(path = "approvals.html", config = "web/askama.toml")]
+struct ApprovalsPage<'a> {
+    v: &'a PageRequest,
+    /// Each request, with the reason why the visitor cannot decide it.
+    waiting: Vec<(ListedRequest, Option<Text>)>,
+    decided: Vec<ListedRequest>,
+    problem: Option<Text>,
+}
+
+pub(super) async fn list(v: &PageRequest) -> PageResult {
+    list_with(v, None).await
+}
+
+async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
+    let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
+    let all = v.service().approval_requests(&v.http.caller(approver)).await?;
+    let (waiting, mut decided): (Vec<_>, _) =
+        all.into_iter().partition(|listed| listed.request.state == RequestState::Waiting);
+    decided.truncate(ENDED_SHOWN_MAX);
+    // The oldest first, so that a new request never slips under the pointer.
+    let waiting = waiting.into_iter().rev().map(|listed| {
+        let person = listed.request.by.person();
+        let obstacle = if person == approver.person() { "approvals.own" } else { "approvals.not_yours" };
+        let needs_quorum = listed.request.approval.as_ref().is_some_and(|steps| !steps.degraded);
+        let outage = (needs_quorum && v.is_alone()).then_some("approvals.stuck");
+        (listed, policy.may_approve(approver, &person).err().map(|_| obstacle).or(outage).map(|key| v.t(key)))
+    });
+    Ok(reloading(v, render(&ApprovalsPage { v, waiting: waiting.collect(), decided, problem })?))
+}
+
+pub(super) async fn decide(v: &PageRequest) -> PageResult {
+    let (approval, decision) = (v.field("approval"), v.field("granted"));
+    let granted = decision.parse().map_err(|_| ServiceError::invalid_argument("the form has no decision"))?;
+    let message = DecideApprovalRequest {
+        request_id: v.request_id(&[approval, decision]),
+        approval: approval.to_owned(),
+        granted,
+    };
+    let caller = v.http.caller(v.signed_in()?.account.approver(v.service())?);
+    let Err(error) = v.service().decide_approval(&caller, message).await else {
+        return Ok(redirect(if v.reloads() { "/approvals" } else { "/approvals?still=1" }));
+    };
+    let problem = match error.kind() {
+        ErrorKind::AlreadyExists | ErrorKind::NotFound => "approvals.gone",
+        ErrorKind::PermissionDenied => "approvals.not_yours",
+        _ => return Err(error),
+    };
+    Ok(failed(list_with(v, Some(v.t(problem))).await?, &error))
+}
+
+/// How many requests wait for a decision that the visitor may make.
+pub(super) async fn count_to_decide(v: &PageRequest) -> Result<usize, ServiceError> {
+    if v.identity(APPROVERS).is_err() {
+        return Ok(0);
+    }
+    let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
+    let open = v.service().list_approvals(&v.http.caller(approver), ListApprovalsRequest::default()).await?;
+    let waiting = open.approvals.iter().filter(|approval| approval.granted_by.is_empty());
+    let askers = waiting.filter_map(|approval| approval.asked_by.parse::<Identity>().ok());
+    Ok(askers.filter(|asker| policy.may_approve(approver, &asker.person()).is_ok()).count())
+}
+
+/// The open requests of `identity`, then the last few others.
+pub(super) async fn recent(v: &PageRequest, identity: &Identity) -> Result<Vec<ListedRequest>, ServiceError> {
+    let own = v.service().own_requests(&v.http.caller(identity)).await?;
+    let (open, ended): (Vec<_>, _) = own.into_iter().partition(|listed| listed.request.state.is_open());
+    Ok(open.into_iter().chain(ended.into_iter().take(ENDED_SHOWN_MAX)).collect())
+}
+
+fn reloading(v: &PageRequest, page: Response) -> Response {
+    if v.reloads() {
+        with_header(page, "refresh", &format!("{RELOAD_SECONDS}; url={}", v.path()))
+    } else {
+        page
+    }
+}
+
+impl PageRequest {
+    /// A visitor can stop it: a screen reader begins anew with each reload.
+    fn reloads(&self) -> bool {
+        self.field("still").is_empty()
+    }
+
+    fn role(&self, role: &Role) -> Text {
+        match role {
+            Role::Helpdesk => self.t("role.helpdesk"),
+            Role::HelpdeskAdvanced => self.t("role.lead"),
+            Role::Officer => self.t("role.officer"),
+            Role::SelfService => self.t("role.user"),
+            other => Text::quote(other),
+        }
+    }
+
+    pub(super) fn state(&self, state: &RequestState) -> Text {
+        self.t(match state {
+            RequestState::Waiting => "recover.state_waiting",
+            RequestState::Approved => "recover.state_approved",
+            RequestState::Rejected | RequestState::Denied => "recover.state_denied",
+            RequestState::Expired => "recover.state_expired",
+            RequestState::Shown => "recover.state_shown",
+        })
+    }
+
+    /// The computer of a request, or its key id if there is no such key.
+    pub(super) fn computer(&self, request: &KeyRequest) -> String {
+        request.machine.clone().map_or_else(|| self.short(request.key_id), String::from)
+    }
+}

@@ -1,0 +1,170 @@
+//! What all pages share: the head with the visitor's pages, the foot with the state of the cluster, and errors.
+//!
+//! Templates know the [`PageRequest`] as `v`.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use askama::{DynTemplate, Template};
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse as _, Response};
+use strongroom_domain::ids::{Identity, Timestamp};
+use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
+use strongroom_protocol::metadata::TraceId;
+use uuid::Uuid;
+
+use super::page_request::PageRequest;
+use super::texts::Text;
+use super::{APPROVERS, AUDITORS, DESK, END_USER, OVERSEERS, PageResult, STAFF};
+use crate::service::{ServiceError, now, wire};
+use crate::web::failure::{classify, failed};
+
+/// A member counts as down after this long without a message. Members compare their states every two seconds.
+const DOWN_AFTER: Duration = Duration::from_secs(6);
+
+pub(super) fn render(page: &dyn DynTemplate) -> PageResult {
+    Ok(Html(page.dyn_render().map_err(unrendered)?).into_response())
+}
+
+pub(super) fn unrendered(error: askama::Error) -> ServiceError {
+    ServiceError::internal(format!("making the page: {error}"))
+}
+
+impl PageRequest {
+    /// A text in the visitor's language.
+    pub fn t(&self, key: &'static str) -> Text {
+        self.language.text(key)
+    }
+
+    /// Path and name of each page for the visitor's roles.
+    pub fn pages(&self) -> Vec<(&'static str, Text)> {
+        let all = [
+            (DESK, "/", "common.nav_recover"),
+            (APPROVERS, "/approvals", "common.nav_approvals"),
+            (STAFF, "/computers", "common.nav_computers"),
+            (AUDITORS, "/audit", "common.nav_audit"),
+            (OVERSEERS, "/rules", "common.nav_rules"),
+            (OVERSEERS, "/cluster", "common.nav_cluster"),
+            (END_USER, "/self", "common.nav_self"),
+        ];
+        let own = all.into_iter().filter(|(roles, ..)| self.identity(roles).is_ok());
+        own.map(|(_, path, name)| (path, self.t(name))).collect()
+    }
+
+    /// Tells one form from another: see [`PageRequest::request_id`].
+    pub fn new_form(&self) -> Uuid {
+        Uuid::new_v4()
+    }
+
+    /// How fresh the page is, in one sentence.
+    pub fn cluster_state(&self) -> Text {
+        let node = &self.service().node;
+        let is_down = |age: Option<Duration>| age.is_none_or(|age| age > DOWN_AFTER);
+        let down: Vec<_> = node
+            .peers()
+            .iter()
+            .filter(|peer| is_down(peer.last_contact))
+            .map(|peer| peer.id.to_string())
+            .collect();
+        let text = match (self.is_current, down.len(), self.last_quorum()) {
+            (false, ..) if !self.is_alone() => self.t("common.behind"),
+            (false, _, Some(at)) => self.t("common.alone").time(at),
+            (false, _, None) => self.t("common.alone_since_start"),
+            (true, 0, _) => self.t("common.all_well"),
+            (true, 1, _) => self.t("common.one_away"),
+            (true, ..) => self.t("common.some_away"),
+        };
+        text.with("node", node.options().id).with("away", down.join(", "))
+    }
+
+    /// The age of the last verified backup, for those who answer for the cluster.
+    pub fn backup_state(&self) -> Option<Text> {
+        self.identity(OVERSEERS).ok()?;
+        Some(match self.service().backup_status().ok()?.0 {
+            Some(backup) => self.t("common.backup").nested("age", &self.ago(&Timestamp(backup.at_ms))),
+            None => self.t("common.no_backup"),
+        })
+    }
+
+    /// Whether this node has lost its quorum, and is not merely slow.
+    pub fn is_alone(&self) -> bool {
+        !self.is_current && self.service().has_no_leader()
+    }
+
+    /// When this node last knew of a quorum, if it has since it started.
+    pub fn last_quorum(&self) -> Option<Timestamp> {
+        self.service().node.quorum_age().map(|age| Timestamp(now().0.saturating_sub(wire::millis(age))))
+    }
+
+    /// Where anybody gets help.
+    pub fn call_help(&self) -> Text {
+        self.call(self.settings().help_contact.as_deref())
+    }
+
+    /// Where the help desk gets help.
+    pub fn call_lead(&self) -> Text {
+        self.call(self.settings().escalation_contact.as_deref())
+    }
+
+    fn call(&self, contact: Option<&str>) -> Text {
+        contact.map_or_else(|| self.t("common.ask_support"), |contact| self.t("common.call").contact(contact))
+    }
+
+    pub fn ago(&self, at: &Timestamp) -> Text {
+        match now().0.saturating_sub(at.0) / 60_000 {
+            0 => self.t("common.just_now"),
+            minutes @ ..60 => self.t("common.minutes_ago").with("count", minutes),
+            minutes @ ..1_440 => self.t("common.hours_ago").with("count", minutes / 60),
+            minutes => self.t("common.days_ago").with("count", minutes / 1_440),
+        }
+    }
+
+    pub fn disk(&self, volume: impl Display) -> Text {
+        self.t("common.disk").with("disk", volume)
+    }
+
+    /// The beginning of a key id, as a locked screen shows it.
+    pub fn short(&self, key_id: impl Display) -> String {
+        key_id.to_string().to_uppercase().chars().take(KEY_ID_PREFIX_MIN_DIGITS).collect()
+    }
+
+    /// A person's name, as Windows writes it.
+    pub fn name(&self, identity: &Identity) -> String {
+        identity.name.replace('/', r"\")
+    }
+}
+
+#[derive(Template)]
+#[template(path = "error.html", config = "web/askama.toml")]
+struct ErrorPage<'a> {
+    v: &'a PageRequest,
+    title: Text,
+    is_busy: bool,
+    /// Whether a key was not found without a quorum.
+    may_lack_key: bool,
+    /// The beginning of the request's id, if the node is at fault.
+    request: Option<String>,
+}
+
+pub(super) fn error_page(v: &PageRequest, error: &ServiceError) -> Response {
+    let title = v.t(match classify(error).0 {
+        StatusCode::SERVICE_UNAVAILABLE => "error.busy_title",
+        StatusCode::NOT_FOUND => "error.missing_title",
+        StatusCode::FORBIDDEN => "error.role_title",
+        status if status.is_client_error() => "error.stale_title",
+        _ => "error.fault_title",
+    });
+    error_page_titled(v, error, title)
+}
+
+pub(super) fn error_page_titled(v: &PageRequest, error: &ServiceError, title: Text) -> Response {
+    let (status, _) = classify(error);
+    let request = TraceId::current()
+        .filter(|_| status.is_server_error())
+        .map(|id| id.as_str().chars().take(8).collect());
+    let is_of_key = v.path().starts_with("/keys/");
+    let may_lack_key = status == StatusCode::NOT_FOUND && is_of_key && v.is_alone();
+    let page =
+        ErrorPage { v, title, may_lack_key, is_busy: status == StatusCode::SERVICE_UNAVAILABLE, request };
+    failed(render(&page).unwrap_or_default(), error)
+}

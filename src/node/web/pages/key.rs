@@ -1,0 +1,181 @@
+//! The page with the key, or with the reason why it cannot be shown. No other page has a secret.
+
+use std::fmt::Write as _;
+
+use askama::Template;
+use axum::body::Bytes;
+use axum::response::{Html, IntoResponse as _, Response};
+use data_encoding::BASE64;
+use qrcodegen::{QrCode, QrCodeEcc};
+use strongroom_domain::command::Reveal;
+use strongroom_domain::disclosure::DenialCause;
+use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
+use zeroize::Zeroizing;
+
+use super::frame::{render, unrendered};
+use super::page_request::PageRequest;
+use super::session::{EXPIRED, SESSION_COOKIE, with_cookie};
+use super::texts::Text;
+use super::{PageResult, redirect};
+use crate::service::{ErrorKind, ServiceError};
+use crate::web::failure::failed;
+use crate::web::{form_encoded, with_header};
+
+/// The stylesheet hides the key after this many minutes. A minute later the browser leaves the page.
+const SHOWN_MINUTES: u64 = 5;
+/// Longest secret that gets a QR code. A denser code is hard to scan from a screen.
+const QR_MAX_BYTES: usize = 256;
+/// Bytes for the page without its secret.
+const PAGE_BYTES: usize = 64 * 1024;
+/// The spelling alphabet of radio operators.
+const SPELLING: &str = "Alfa Bravo Charlie Delta Echo Foxtrot Golf Hotel India Juliett Kilo Lima Mike November Oscar \
+                        Papa Quebec Romeo Sierra Tango Uniform Victor Whiskey X-ray Yankee Zulu";
+
+#[derive(Template)]
+#[template(path = "key.html", config = "web/askama.toml")]
+struct KeyPage<'a> {
+    v: &'a PageRequest,
+    to: &'a Identity,
+    asked: &'a Reveal,
+    key: &'a RecoverResponse,
+    kind: SecretKind,
+    secret: &'a str,
+    has_package: bool,
+}
+
+#[derive(Template)]
+#[template(path = "denied.html", config = "web/askama.toml")]
+struct DeniedPage<'a> {
+    v: &'a PageRequest,
+    key_id: KeyId,
+    why: Text,
+    is_end_user: bool,
+    /// The query of the form, if another user name may help.
+    again: Option<String>,
+}
+
+/// Reveals a key to `to`: as a page, or as the file that the field `save` names.
+pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> PageResult {
+    let (key_id, user) = (asked.key_id.to_string(), asked.user.clone().map(String::from).unwrap_or_default());
+    if !v.is_current && v.signed_in()?.may_be_signed_out(v.service()) {
+        return Ok(with_cookie(redirect(v.path()), SESSION_COOKIE, EXPIRED));
+    }
+    let request_id = v.request_id(&[&key_id, &user, &asked.reason]);
+    let (reason, package) = (asked.reason.clone(), v.field("save") == "package");
+    let caller = v.http.caller(to);
+    let request = RecoverRequest { request_id, key_id, reason, user, package };
+    let key = match v.service().recover(&caller, request).await {
+        Ok(key) => key,
+        Err(error) => return denied(v, to, &asked, error),
+    };
+    let secret = str::from_utf8(&key.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
+    let kind = key.kind.parse()?;
+    let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
+    let page = KeyPage { v, to, asked: &asked, key: &key, kind, secret, has_package };
+    match v.field("save") {
+        "" => page.show(),
+        "package" if page.kind == SecretKind::BitlockerPackage => {
+            let package = BASE64
+                .decode(&key.secret)
+                .map_err(|_| ServiceError::internal("the package is not base64"))?;
+            Ok(page.file("KeyPackage", Secret::new(package).into_bytes()))
+        }
+        "package" => Ok(page.file("KeyPackage", key.package.clone())),
+        // The secret alone, as `cryptsetup --key-file` takes it.
+        _ => Ok(page.file("txt", key.secret.clone())),
+    }
+}
+
+/// Whether a package is stored with a key. If this replica lacks the key, another node has revealed it.
+async fn stores_package(v: &PageRequest, to: &Identity, key_id: KeyId) -> bool {
+    if let Some(key) = v.service().node.view().ok().and_then(|view| lookup::key(&view, key_id).ok()?) {
+        return key.sealed_package.is_some();
+    }
+    let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
+    super::search::find(v, to, query).await.is_ok_and(|found| found.keys.iter().any(|key| key.has_package))
+}
+
+fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -> PageResult {
+    if let Some(approval) = error.approval() {
+        return Ok(redirect(&format!("/requests/{approval}")));
+    }
+    let (is_end_user, mut again) = (to.role == Role::SelfService, None);
+    let why = match (error.kind(), error.denial_cause()) {
+        (ErrorKind::PermissionDenied, Some(DenialCause::User)) if is_end_user => v.t("denied.not_yours"),
+        (ErrorKind::PermissionDenied, Some(DenialCause::User)) => {
+            again = Some(form_encoded(&["user", "reason", "words", "q"].map(|name| (name, v.field(name)))));
+            v.t("denied.user").code("user", asked.user.clone().map(String::from).unwrap_or_default())
+        }
+        (ErrorKind::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
+        (ErrorKind::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
+        (ErrorKind::PermissionDenied, _) => v.t("denied.role"),
+        (ErrorKind::AlreadyExists, _) => v.t("denied.too_many"),
+        _ => return Err(error),
+    };
+    Ok(failed(render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, again })?, &error))
+}
+
+/// Whether a locked screen shows the id of such a key.
+pub(super) fn has_id_on_screen(kind: &str, key_id: &str) -> bool {
+    kind == SecretKind::BitlockerPassword.as_str() && key_id.parse().is_ok_and(|id: KeyId| !id.is_derived())
+}
+
+impl KeyPage<'_> {
+    fn show(&self) -> PageResult {
+        // At full size from the start: a buffer that grows leaves copies of the secret that nobody wipes.
+        let mut html = String::with_capacity(PAGE_BYTES + self.secret.len() * "&#60;".len());
+        self.render_into(&mut html).map_err(unrendered)?;
+        let page = Html(Secret::from(html).into_bytes()).into_response();
+        Ok(with_header(page, "refresh", &format!("{}; url=/", (SHOWN_MINUTES + 1) * 60)))
+    }
+
+    fn file(&self, extension: &str, content: Bytes) -> Response {
+        let machine = self.key.machine.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        let name = format!("{machine}-{}.{extension}", self.v.short(&self.key.key_id));
+        with_header(
+            content.into_response(),
+            "content-disposition",
+            &format!(r#"attachment; filename="{name}""#),
+        )
+    }
+
+    fn is_end_user(&self) -> bool {
+        self.to.role == Role::SelfService
+    }
+
+    fn shown_at(&self) -> Text {
+        Text::moment(Timestamp(self.key.revealed_at_ms))
+    }
+
+    /// The classes of the boxes; `None` for a secret that has no groups.
+    fn boxes(&self) -> Option<&'static str> {
+        match self.kind {
+            SecretKind::BitlockerPassword => Some("key"),
+            SecretKind::FilevaultRecovery => Some("key letters six"),
+            SecretKind::LuksRecovery => Some("key letters"),
+            SecretKind::BitlockerPackage | SecretKind::Generic | SecretKind::TpmOwner => None,
+        }
+    }
+
+    /// The word to say for a letter; `None` for a digit.
+    fn word(&self, letter: &char) -> Option<&'static str> {
+        SPELLING.split(' ').find(|word| word.starts_with(letter.to_ascii_uppercase()))
+    }
+
+    /// The size of the QR code, and an SVG path with a line across each dark square.
+    fn qr(&self) -> Option<(i32, Zeroizing<String>)> {
+        let secret = Some(self.secret).filter(|secret| secret.len() <= QR_MAX_BYTES)?;
+        let code = QrCode::encode_text(secret, QrCodeEcc::Medium).ok()?;
+        let mut path = Zeroizing::new(String::with_capacity(PAGE_BYTES / 2));
+        for y in 0..code.size() {
+            for x in (0..code.size()).filter(|x| code.get_module(*x, y)) {
+                write!(path, "M{x} {y}h1").ok()?;
+            }
+        }
+        Some((code.size(), path))
+    }
+}

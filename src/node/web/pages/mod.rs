@@ -1,0 +1,138 @@
+//! The portal: pages that are made here, and work without scripts.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | [`page_request`], [`session`] | who asks for a page |
+//! | [`frame`], [`texts`] | what all pages share, in the visitor's language |
+//! | [`sign_in`] | begins and ends sessions |
+//! | [`search`], [`ask`], [`key`] | the three steps to a key: find it, give a reason, read it |
+//! | [`approvals`] | both sides of a request that needs a second person |
+//! | [`oversight`] | computers, people, the audit trail, rules and the cluster |
+
+mod approvals;
+mod ask;
+mod frame;
+mod key;
+mod oversight;
+mod page_request;
+mod search;
+mod session;
+mod shown_key;
+mod sign_in;
+mod texts;
+
+use std::sync::{Arc, LazyLock};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::{MethodFilter, get, on};
+use futures_util::future::BoxFuture;
+use strongroom_domain::ids::Role;
+
+use self::oversight::{audit, cluster, exemptions, fleet, machine, person, rules};
+use self::page_request::PageRequest;
+use super::Web;
+use super::account::PERSONAL_ROLES;
+use super::http_request::HttpRequest;
+use crate::service::ServiceError;
+
+const DESK: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk];
+const END_USER: &[Role] = &[Role::SelfService];
+const ASKERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::SelfService];
+const APPROVERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer];
+const AUDITORS: &[Role] = &[Role::Auditor];
+const OFFICERS: &[Role] = &[Role::Officer];
+/// Those who answer for the whole.
+const OVERSEERS: &[Role] = &[Role::Officer, Role::Auditor, Role::Operator];
+const STAFF: &[Role] =
+    &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Auditor, Role::Operator];
+const SEE_USERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer, Role::Auditor, Role::Operator];
+/// No session is needed.
+const ANYONE: &[Role] = &[];
+
+type PageResult = Result<Response, ServiceError>;
+type PageHandler = for<'a> fn(&'a PageRequest) -> BoxFuture<'a, PageResult>;
+
+macro_rules! pages {
+    ($($method:ident $path:literal, $roles:expr, $handler:path;)+) => {
+        &[$((MethodFilter::$method, $path, $roles, |v| Box::pin($handler(v)))),+]
+    };
+}
+
+/// Every page, and the roles that it is for. The operations behind it check the role again.
+const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
+    GET "/", &PERSONAL_ROLES, home;
+    GET "/keys/{id}", DESK, ask::at_the_desk;
+    POST "/keys/{id}", DESK, ask::at_the_desk;
+    GET "/self", END_USER, ask::as_end_user;
+    POST "/self", END_USER, ask::as_end_user;
+    GET "/requests/{id}", ASKERS, approvals::follow;
+    POST "/requests/{id}", ASKERS, approvals::repeat;
+    GET "/approvals", APPROVERS, approvals::list;
+    POST "/approvals", APPROVERS, approvals::decide;
+    GET "/computers", STAFF, fleet::page;
+    GET "/computers/export", STAFF, fleet::export;
+    GET "/computer", STAFF, machine::page;
+    POST "/computer", STAFF, machine::request_exemption;
+    POST "/computer/access", OFFICERS, machine::change_access;
+    GET "/person", SEE_USERS, person::page;
+    POST "/person", OFFICERS, person::page;
+    GET "/audit", AUDITORS, audit::page;
+    GET "/audit/export", AUDITORS, audit::export;
+    GET "/audit/{id}", AUDITORS, audit::record;
+    GET "/rules", OVERSEERS, rules::page;
+    GET "/rules/{id}", OFFICERS, rules::change;
+    POST "/rules/{id}", OFFICERS, rules::change;
+    GET "/exemptions", OVERSEERS, exemptions::page;
+    POST "/exemptions", OFFICERS, exemptions::decide;
+    GET "/cluster", OVERSEERS, cluster::page;
+    GET "/signin/certificate", ANYONE, sign_in::by_certificate;
+    GET "/signin/link", ANYONE, sign_in::by_link;
+    GET "/signin/oidc", ANYONE, sign_in::to_provider;
+    GET "/signin/callback", ANYONE, sign_in::from_provider;
+    POST "/signout", ANYONE, sign_in::sign_out;
+};
+
+/// Path, type and content of each file that pages load.
+const ASSETS: [(&str, &str, &str); 3] = [
+    ("/strongroom.css", "text/css; charset=utf-8", include_str!("../assets/strongroom.css")),
+    ("/strongroom.js", "text/javascript; charset=utf-8", include_str!("../assets/strongroom.js")),
+    ("/strongroom.svg", "image/svg+xml", include_str!("../assets/strongroom.svg")),
+];
+
+pub(super) fn router() -> Router<Arc<Web>> {
+    // Now, so that the first visitor does not wait for it.
+    LazyLock::force(&texts::TEXTS);
+    let page = |roles, handler: PageHandler| {
+        move |State(web): State<Arc<Web>>, request: Request| async move {
+            PageRequest::serve(HttpRequest::read(web, request).await, roles, handler).await
+        }
+    };
+    let mut router = Router::new()
+        .fallback(page(ANYONE, |_| Box::pin(async { Err(ServiceError::not_found("no such page")) })));
+    for &(method, path, roles, handler) in PAGES {
+        router = router.route(path, on(method, page(roles, handler)));
+    }
+    for (path, kind, content) in ASSETS {
+        router = router.route(
+            path,
+            get(async move || ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=600")], content)),
+        );
+    }
+    router
+}
+
+/// The first page of the visitor's role.
+async fn home(v: &PageRequest) -> PageResult {
+    match v.pages().first() {
+        Some(("/", _)) => search::page(v).await,
+        Some((path, _)) => Ok(redirect(path)),
+        None => Err(ServiceError::permission_denied("no page")),
+    }
+}
+
+fn redirect(to: &str) -> Response {
+    Redirect::to(to).into_response()
+}

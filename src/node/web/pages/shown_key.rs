@@ -1,0 +1,53 @@
+//! What the pages say about a key. The last report of its device counts more than its state.
+
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::Key;
+
+use super::page_request::PageRequest;
+use super::texts::Text;
+
+/// A key as the pages show it.
+pub(super) trait ShownKey {
+    fn is_older(&self) -> bool;
+    fn is_unconfirmed(&self) -> bool;
+    /// Whether a locked screen shows its id.
+    fn has_id_on_screen(&self) -> bool;
+    fn stored_at(&self) -> Timestamp;
+    /// What it opens, and when.
+    fn purpose(&self, v: &PageRequest) -> Text;
+}
+
+impl ShownKey for Key {
+    fn is_older(&self) -> bool {
+        let is_gone = self.on_disk.map_or(self.state == "retired", |on_disk| !on_disk);
+        // The last report may be from before the device confirmed another key.
+        self.state == "withdrawn" || !self.replaced_by.is_empty() || (is_gone && !self.is_unconfirmed())
+    }
+
+    fn is_unconfirmed(&self) -> bool {
+        self.state == "disputed" || (self.state == "pending" && self.on_disk != Some(true))
+    }
+
+    fn has_id_on_screen(&self) -> bool {
+        super::key::has_id_on_screen(&self.kind, &self.key_id)
+    }
+
+    fn stored_at(&self) -> Timestamp {
+        Timestamp(self.made_at_ms.unwrap_or(self.escrowed_at_ms))
+    }
+
+    fn purpose(&self, v: &PageRequest) -> Text {
+        let text = match (self.kind.parse(), self.retired_at_ms) {
+            (Ok(SecretKind::TpmOwner), _) => v.t("found.tpm"),
+            (Ok(SecretKind::BitlockerPackage), _) => v.t("key.package"),
+            _ if self.state == "disputed" => v.t("found.disputed"),
+            _ if self.state == "withdrawn" => v.t("found.withdrawn"),
+            _ if self.is_unconfirmed() => v.t("found.pending"),
+            _ if !self.is_older() => v.t("found.current"),
+            (_, Some(at)) => v.t("found.replaced").date(Timestamp(at)),
+            (_, None) => v.t("found.former"),
+        };
+        text.with("disk", &self.volume)
+    }
+}

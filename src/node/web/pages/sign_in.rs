@@ -1,0 +1,204 @@
+//! The three ways in: the identity provider, a certificate, and a link. And the way out.
+
+use askama::Template;
+use strongroom_domain::ids::Timestamp;
+
+use super::frame::render;
+use super::page_request::PageRequest;
+use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, with_cookie};
+use super::texts::Text;
+use super::{PageResult, redirect};
+use crate::service::sessions::{LINK_LIFETIME_MS, SignInTicket};
+use crate::service::{ServiceError, now};
+use crate::web::failure::failed;
+use crate::web::form_encoded;
+use crate::web::oidc::{OidcError, PendingSignIn, Provider, SIGN_IN_MAX_SECONDS};
+
+/// Longest address to return to after signing in. It must fit in a cookie.
+const NEXT_MAX_BYTES: usize = 1_024;
+
+#[derive(Template)]
+#[template(path = "sign_in.html", config = "web/askama.toml")]
+struct SignInPage<'a> {
+    v: &'a PageRequest,
+    note: Option<Text>,
+    /// The note is about an attempt that failed.
+    is_problem: bool,
+    down_since: Option<Timestamp>,
+    /// The query that leads back to the page that was wanted.
+    next: String,
+    logout_url: Option<&'a str>,
+}
+
+fn page(v: &PageRequest, note: Option<Text>, is_problem: bool, next: &str) -> PageResult {
+    let oidc = v.settings().oidc.as_ref().filter(|_| has_ended(v));
+    render(&SignInPage {
+        v,
+        note,
+        is_problem,
+        down_since: provider(v).ok().and_then(Provider::down_since),
+        next: form_encoded(&[("next", own_page(next))]),
+        logout_url: oidc.and_then(|oidc| oidc.logout_url.as_deref()),
+    })
+}
+
+/// The answer to a visitor without a session, at the address of the page that was wanted.
+pub(super) fn required(v: &PageRequest) -> PageResult {
+    let note = match v.session {
+        Err(NoSession::Expired) => Some(v.t("signin.expired")),
+        Err(NoSession::SignedOut) if v.field("signed-out") == "here" => Some(v.t("signin.signed_out_here")),
+        Err(NoSession::SignedOut) => Some(v.t("signin.signed_out")),
+        _ => None,
+    };
+    let page = page(v, note, false, v.http.head.uri.path_and_query().map_or("/", |next| next.as_str()))?;
+    Ok(if v.path() == "/" {
+        page
+    } else {
+        failed(page, &ServiceError::unauthenticated("nobody is signed in"))
+    })
+}
+
+pub(super) async fn by_certificate(v: &PageRequest) -> PageResult {
+    match Session::of_certificate(&v.http)? {
+        Some(session) => enter(v, &session, v.field("next")),
+        None => refuse(v, Some(v.t("signin.cert_missing")), v.field("next")),
+    }
+}
+
+pub(super) async fn by_link(v: &PageRequest) -> PageResult {
+    let ticket = v.service().node.keyring()?.open_token(v.field("t")).filter(|_| v.settings().sign_in_links);
+    if let Some(SignInTicket(identity, generation, expires_at)) = ticket
+        // The upper bound is for a link from a node whose clock is far ahead.
+        && (now().0..now().0 + 2 * LINK_LIFETIME_MS).contains(&expires_at.0)
+        && generation >= v.service().session_generation(&identity)?
+    {
+        return enter(v, &Session::begin(v.service(), identity.into(), false)?, "/");
+    }
+    refuse(v, Some(v.t("signin.link_expired")), "/")
+}
+
+pub(super) async fn to_provider(v: &PageRequest) -> PageResult {
+    let callback = format!("{}/signin/callback", v.http.origin());
+    // Once a session has ended, the next person at this browser must not get in on the provider's old one.
+    let max_age = if has_ended(v) { 0 } else { v.settings().session_timeout_ms / 1_000 };
+    let pending = PendingSignIn::new(callback, own_page(v.field("next")).to_owned(), max_age);
+    let cookie = format!("{}; Max-Age={SIGN_IN_MAX_SECONDS}", sealed(v.service(), &pending)?);
+    match provider(v)?.sign_in_url(&pending).await {
+        Ok(url) => Ok(with_cookie(redirect(&url), &pending_cookie(pending.state), &cookie)),
+        Err(error) => explain(v, &error, &pending.next),
+    }
+}
+
+pub(super) async fn from_provider(v: &PageRequest) -> PageResult {
+    let keyring = v.service().node.keyring()?;
+    let pending = v
+        .http
+        .cookie(&pending_cookie(v.field("state")))
+        .and_then(|cookie| keyring.open_token::<PendingSignIn>(cookie));
+    let Some(pending) = pending.filter(|pending| pending.is_answered_by(v.field("state"))) else {
+        return refuse(v, Some(v.t("signin.failed")), "/");
+    };
+    let account = match v.field("code") {
+        "" => Err(OidcError::Refused(format!("the provider answered {:.64}", v.field("error")))),
+        code => provider(v)?.sign_in(&pending, code, &v.service().tls.identity().cluster).await,
+    };
+    let response = match account {
+        Ok(account) if account.is_person() => match account.bound(&v.http).await? {
+            Ok(account) => enter(v, &Session::begin(v.service(), account, false)?, &pending.next),
+            Err(refusal) => {
+                tracing::warn!(error = refusal.to_string(), "single sign-on failed");
+                refuse(v, Some(v.t("signin.name_taken")), &pending.next)
+            }
+        },
+        Ok(device) => explain(v, &OidcError::NoRole(device.first.name), &pending.next),
+        Err(error) => explain(v, &error, &pending.next),
+    };
+    Ok(with_cookie(response?, &pending_cookie(pending.state), "; Max-Age=0"))
+}
+
+/// A session that has expired may sign out too: its person's other sessions may not have.
+pub(super) async fn sign_out(v: &PageRequest) -> PageResult {
+    let Some(session) = Session::in_cookie(&v.http)? else { return required(v) };
+    if v.field("session") != session.id.to_string() {
+        return Err(ServiceError::invalid_argument("the form belongs to another session"));
+    }
+    // Sessions that began without a quorum have their time as their generation.
+    let ended = session.generation.max(now().0);
+    let everywhere = v.service().sign_out(v.http.caller(&session.account.first), ended).await;
+    tracing::info!(by = %session.account.first, everywhere, "signed out");
+    Ok(with_cookie(redirect(if everywhere { "/" } else { "/?signed-out=here" }), SESSION_COOKIE, SIGNED_OUT))
+}
+
+fn enter(v: &PageRequest, session: &Session, next: &str) -> PageResult {
+    tracing::info!(by = %session.account.first, way = v.path(), "signed in");
+    Ok(with_cookie(redirect(own_page(next)), SESSION_COOKIE, &sealed(v.service(), session)?))
+}
+
+fn explain(v: &PageRequest, error: &OidcError, next: &str) -> PageResult {
+    tracing::warn!(error = error.to_string(), "single sign-on failed");
+    let problem = match error {
+        OidcError::Down(_) => None,
+        OidcError::Clock => Some(v.t("signin.clock")),
+        OidcError::Refused(_) => Some(v.t("signin.failed")),
+        OidcError::Name(_) => Some(v.t("signin.name")),
+        OidcError::NoRole(user) => Some(v.t("signin.no_role").with("user", user)),
+        OidcError::TooManyGroups => Some(v.t("signin.too_many_groups")),
+    };
+    refuse(v, problem, next)
+}
+
+fn refuse(v: &PageRequest, problem: Option<Text>, next: &str) -> PageResult {
+    Ok(failed(page(v, problem, true, next)?, &ServiceError::unauthenticated("signing in failed")))
+}
+
+fn provider(v: &PageRequest) -> Result<&Provider, ServiceError> {
+    v.http.web.provider.as_ref().ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
+}
+
+/// Whether this browser had a session.
+fn has_ended(v: &PageRequest) -> bool {
+    matches!(v.session, Err(NoSession::Expired | NoSession::SignedOut))
+}
+
+/// The name of the cookie with a [`PendingSignIn`]. Each has its own, so that two tabs can sign in at once.
+fn pending_cookie(state: impl std::fmt::Display) -> String {
+    format!("{SESSION_COOKIE}-{state}")
+}
+
+/// `next` if it is a page of the portal, and otherwise the first page. A link must not lead a person from our
+/// sign-in to another site, or into the session of somebody else.
+fn own_page(next: &str) -> &str {
+    let (path, _) = next.split_once('?').unwrap_or((next, ""));
+    let is_ours = path.starts_with('/')
+        && !["//", "/sign"].iter().any(|other| path.starts_with(other))
+        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-".contains(&byte));
+    if is_ours && next.len() <= NEXT_MAX_BYTES && next.bytes().all(|byte| byte.is_ascii_graphic()) {
+        next
+    } else {
+        "/"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signing_in_leads_only_to_pages_of_the_portal() {
+        for ours in ["/approvals", "/?q=CORP%5Cuser1", "/keys/655fc934-6a1a?user=a"] {
+            assert_eq!(own_page(ours), ours);
+        }
+        for other in [
+            "",
+            "https://other.example",
+            "//other",
+            r"/\other",
+            "/\t/other",
+            "/./signin/link?t=x",
+            "/signout",
+            "/?\n",
+        ] {
+            assert_eq!(own_page(other), "/", "{other}");
+        }
+    }
+}

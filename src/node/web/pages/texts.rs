@@ -1,0 +1,213 @@
+//! The texts of the portal, in the language that the browser asks for. All of them are in `texts.toml`.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::sync::LazyLock;
+
+use askama::filters::{Html, HtmlSafe, escape};
+use strongroom_domain::ids::{Timestamp, is_plain};
+
+use crate::service::now;
+
+const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];
+
+/// By section, name and language.
+pub(super) static TEXTS: LazyLock<toml::Table> =
+    LazyLock::new(|| include_str!("../texts.toml").parse().expect("a test reads this file"));
+
+/// One of [`LANGUAGES`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Language(pub &'static str);
+
+impl Language {
+    pub const ENGLISH: Self = Self("en");
+
+    /// The language that an `Accept-Language` header likes best; English if it names none of ours.
+    pub fn accepted(header: &str) -> Self {
+        let mut best = (Self::ENGLISH, 0.0);
+        for wish in header.split(',') {
+            let (tag, weight) = wish.split_once(';').unwrap_or((wish, "q=1"));
+            let weight: f32 = weight.trim().trim_start_matches("q=").parse().unwrap_or(0.0);
+            let primary = tag.trim().split('-').next().unwrap_or_default();
+            if let Some(ours) = LANGUAGES.into_iter().find(|ours| ours.eq_ignore_ascii_case(primary))
+                && weight > best.1
+            {
+                best = (Self(ours), weight);
+            }
+        }
+        best.0
+    }
+
+    /// The text with this key, `section.name`.
+    pub fn text(self, key: &'static str) -> Text {
+        let found = key
+            .split_once('.')
+            .and_then(|(section, name)| TEXTS.get(section)?.get(name)?.get(self.0)?.as_str());
+        Text::of(found.unwrap_or(key))
+    }
+}
+
+/// A text with values for its `{names}`. It prints as HTML, with the text and every value escaped.
+#[derive(Debug, Clone)]
+pub(super) struct Text {
+    pub pattern: &'static str,
+    html: BTreeMap<&'static str, String>,
+}
+
+impl HtmlSafe for Text {}
+
+impl Text {
+    fn of(pattern: &'static str) -> Self {
+        Self { pattern, html: BTreeMap::new() }
+    }
+
+    /// Words that somebody has typed.
+    pub fn quote(words: impl Display) -> Self {
+        Self::of("{words}").with("words", words)
+    }
+
+    /// A date with its time.
+    pub fn moment(at: Timestamp) -> Self {
+        Self::of("{date} {time}").date(at).clock("time", at, 11..16)
+    }
+
+    pub fn with(self, name: &'static str, value: impl Display) -> Self {
+        self.markup(name, escaped(&value.to_string()))
+    }
+
+    /// As [`Text::with`], for an id or a name that people compare letter by letter.
+    pub fn code(self, name: &'static str, value: impl Display) -> Self {
+        self.markup(name, format!(r#"<span class="code">{}</span>"#, escaped(&value.to_string())))
+    }
+
+    /// Fills in another text.
+    pub fn nested(self, name: &'static str, text: &Self) -> Self {
+        self.markup(name, text.to_string())
+    }
+
+    /// Fills in `{contact}`, as a link that a phone can dial if it is a number.
+    pub fn contact(self, contact: &str) -> Self {
+        if !contact.chars().all(|letter| letter.is_ascii_digit() || "+-()./ ".contains(letter)) {
+            return self.with("contact", contact);
+        }
+        self.markup("contact", format!(r#"<a href="tel:{}">{contact}</a>"#, contact.replace([' ', '/'], "")))
+    }
+
+    /// Fills in `{date}`.
+    pub fn date(self, at: Timestamp) -> Self {
+        self.clock("date", at, 0..10)
+    }
+
+    /// Fills in `{time}`, with the date unless that is today.
+    pub fn time(self, at: Timestamp) -> Self {
+        let is_today = at.to_string().get(..10) == now().to_string().get(..10);
+        self.clock("time", at, if is_today { 11..16 } else { 0..16 })
+    }
+
+    /// Fills in a part of the RFC 3339 form of `at`.
+    fn clock(self, name: &'static str, at: Timestamp, part: std::ops::Range<usize>) -> Self {
+        let shown = at.to_string().get(part).unwrap_or_default().replace('T', " ");
+        self.markup(name, format!(r#"<time datetime="{at}">{shown}</time>"#))
+    }
+
+    fn markup(mut self, name: &'static str, html: String) -> Self {
+        self.html.insert(name, html);
+        self
+    }
+}
+
+impl Display for Text {
+    /// In one pass, so that braces in a value stay braces.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (place, part) in self.pattern.split(['{', '}']).enumerate() {
+            if place % 2 == 0 {
+                f.write_str(&escaped(part))?;
+            } else {
+                debug_assert!(self.html.contains_key(part), "no value for {part} in {}", self.pattern);
+                f.write_str(self.html.get(part).map_or("", String::as_str))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `text` as HTML. Invisible characters are shown as such: they could turn a reason around before the eyes of the
+/// person who approves it.
+fn escaped(text: &str) -> String {
+    let visible = |letter: char| if is_plain(letter.encode_utf8(&mut [0; 4])) { letter } else { '\u{fffd}' };
+    let Ok(html) = escape(text.chars().map(visible).collect::<String>(), Html);
+    html.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::fs;
+
+    use super::*;
+
+    fn texts() -> BTreeMap<String, &'static toml::Value> {
+        let sections = TEXTS.iter().map(|(section, texts)| (section, texts.as_table().unwrap()));
+        sections
+            .flat_map(|(section, texts)| {
+                texts.iter().map(move |(name, text)| (format!("{section}.{name}"), text))
+            })
+            .collect()
+    }
+
+    #[test]
+    fn every_text_is_there_in_every_language_with_the_same_names() {
+        for (key, text) in texts() {
+            let names = |language: &str| -> BTreeSet<&str> {
+                let pattern = text.get(language).and_then(toml::Value::as_str).unwrap_or_default();
+                assert!(!pattern.is_empty() && is_plain(pattern), "{key} in {language}");
+                pattern.split(['{', '}']).skip(1).step_by(2).collect()
+            };
+            for language in LANGUAGES {
+                assert_eq!(names(language), names("en"), "{key} in {language}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_pages_use_exactly_the_texts_that_exist() {
+        let mut used = BTreeSet::new();
+        for folder in ["web/pages", "web/templates"] {
+            for file in fs::read_dir(format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
+                // The pages in folders of their own are not translated.
+                let Ok(source) = fs::read_to_string(file.unwrap().path()) else { continue };
+                let is_word = |word: &str| {
+                    !word.is_empty()
+                        && word.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_')
+                };
+                let is_key = |text: &&str| {
+                    text.split_once('.')
+                        .is_some_and(|(section, name)| is_word(section) && is_word(name) && name != "html")
+                };
+                used.extend(source.split('"').filter(is_key).map(str::to_owned));
+            }
+        }
+        let known: BTreeSet<String> = texts().into_keys().collect();
+        assert_eq!(used.symmetric_difference(&known).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn the_browser_chooses_the_language() {
+        for (header, language) in [
+            ("", "en"),
+            ("de-CH,de;q=0.9,en;q=0.8", "de"),
+            ("nl, fr;q=0.5, JA ; q=0.7", "ja"),
+            ("es,de", "es"),
+            ("de;q=0, *", "en"),
+            ("fr;q=x", "en"),
+        ] {
+            assert_eq!(Language::accepted(header).0, language, "{header}");
+        }
+    }
+
+    #[test]
+    fn values_stay_text() {
+        let text = Text::of("{one} & {other}").with("one", "<b>{other}\u{202e}").with("other", "\"");
+        assert_eq!(text.to_string(), "&#60;b&#62;{other}\u{fffd} &#38; &#34;");
+    }
+}
