@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use super::{Exit, Failure, Printer};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::OfflineDisk;
+
+use super::{Exit, Failure, Printer};
 
 /// The advice if a disk may have keys that did not come out.
 pub(super) const KEEP_DISK: &str = "keep this disk, and try that of another node";

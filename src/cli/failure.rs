@@ -10,15 +10,15 @@ use strongroom_agent::{AgentError, AgentErrorKind};
 use strongroom_client::ClientError;
 use strongroom_domain::ids::Invalid;
 use strongroom_local_cluster::LocalClusterError;
+use strongroom_node::backup::BackupError;
+use strongroom_node::raft::NodeError;
+use strongroom_node::server::ServerError;
 use strongroom_protocol::tls::TlsError;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 
 use super::output::{OutputFormat, shown_path};
 use crate::install::InstallError;
-use strongroom_node::backup::BackupError;
-use strongroom_node::raft::NodeError;
-use strongroom_node::server::ServerError;
 
 /// The exit code of a failed command. Scripts rely on the numbers, and on the names in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -7,6 +7,7 @@ use std::path::Path;
 use age::secrecy::SecretString;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::text::Utf8;
+use strongroom_node::seal::{OfflineIdentity, SealError};
 use strongroom_util::error::chain;
 use strongroom_util::private_file::PermissionRule;
 
@@ -14,7 +15,6 @@ use super::input::{read, stdin_unbuffered};
 use super::output::shown_path;
 use super::terminal::Terminal;
 use super::{Exit, Failure};
-use strongroom_node::seal::{OfflineIdentity, SealError};
 
 /// Reads the identity in the file at `path`. `-` stands for standard input, and asks for it if that is a terminal.
 pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {

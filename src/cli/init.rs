@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
+use strongroom_node::seal::{SealError, offline_identity};
+use strongroom_node::server::{self, ServerError};
 
 use super::node_config::NodeConfig;
 use super::{Exit, Failure, Printer};
-use strongroom_node::seal::{SealError, offline_identity};
-use strongroom_node::server::{self, ServerError};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("offline").args(["offline_recipient", "offline_identity_out"]).required(true))]

@@ -6,11 +6,11 @@ use clap::Args;
 use serde_json::json;
 use strongroom_config::{Config, ConfigError, Loaded, Overrides};
 use strongroom_domain::ids::Invalid;
-
-use super::{Exit, Failure, Printer};
 use strongroom_node::seal::SealError;
 use strongroom_node::server::identity;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
+
+use super::{Exit, Failure, Printer};
 
 /// A configuration file, with overrides.
 #[derive(Debug, Args)]

@@ -1,9 +1,9 @@
 //! `strongroom portal`: a link that signs a browser in.
 
 use strongroom_local_cluster::LocalCluster;
+use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 
 use super::{Failure, Global, Printer};
-use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 
 pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
     let link = global.client()?.sign_in_link().await?;

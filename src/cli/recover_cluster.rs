@@ -7,15 +7,15 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
 use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
+use strongroom_node::server::ServerError;
+use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
 use strongroom_store::StoreError;
 use uuid::Uuid;
 
 use super::node_config::NodeConfig;
 use super::output::{cell, shell_word, table};
 use super::{Exit, Failure, Printer};
-use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
-use strongroom_node::server::ServerError;
-use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
 
 /// Start a new cluster from one surviving node, after the quorum is lost for good.
 ///
@@ -312,11 +312,11 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::records::LogPosition;
+    use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
+    use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;
 
     use super::*;
-    use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
-    use strongroom_node::raft::types::Member;
 
     /// Scripts rely on the names, formats and `null`s of the JSON.
     #[test]

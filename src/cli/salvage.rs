@@ -8,12 +8,12 @@ use strongroom_client::{Client, Salvaged};
 use strongroom_domain::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
 use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyState};
+use strongroom_node::server::offline::{LostKey, OfflineDisk};
 use strongroom_util::error::chain;
 
 use super::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use super::find::{key_table, minute};
 use super::{Exit, Failure, Global, Printer};
-use strongroom_node::server::offline::{LostKey, OfflineDisk};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
 /// Most keys in the table.

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use strongroom_node::raft::NodeError;
+use strongroom_node::raft::StopReason;
+use strongroom_node::server::{Server, ServerError, StopSignals};
+use strongroom_node::telemetry;
 use strongroom_util::task::spawn;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -11,10 +15,6 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::node_config::NodeConfig;
 use super::{Exit, Failure, Printer};
-use strongroom_node::raft::NodeError;
-use strongroom_node::raft::StopReason;
-use strongroom_node::server::{Server, ServerError, StopSignals};
-use strongroom_node::telemetry;
 
 /// Pause between two checks for the parent process.
 const PARENT_POLL: Duration = Duration::from_millis(500);

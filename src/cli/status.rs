@@ -2,12 +2,12 @@
 
 use serde::Serialize;
 use strongroom_domain::ids::Timestamp;
+use strongroom_node::service::remedy::advice;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::output::{age, cell, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
-use strongroom_node::service::remedy::advice;
 
 /// Digits of a digest in the table: enough to see a difference.
 const DIGEST_SHOWN: usize = 12;

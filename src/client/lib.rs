@@ -42,6 +42,7 @@ pub use strongroom_domain::deposit::{Deposit, ImportedDeposit, Label};
 use strongroom_domain::ids::{KeyId, UserName};
 use strongroom_domain::secret::Secret;
 use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use strongroom_protocol::tls::Tls;

@@ -4,16 +4,20 @@
 use uuid::Uuid;
 
 use crate::apply::{apply, sealed_digest};
+use crate::audit::expiry::AuditExpiry;
 use crate::command::{
-    Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey, Reveal,
+    Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
+    Reveal, SetPolicy,
 };
 use crate::compliance::MachineReport;
 use crate::features::FeatureLevel;
 use crate::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
 use crate::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::lookup;
 use crate::memory::Memory;
 use crate::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
 use crate::secrets::SecretKind;
+use crate::tally::DAY_MS;
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {
@@ -43,10 +47,36 @@ impl TestReplica {
         self.again(&Command { at, ..command(self.index.into(), role, action) })
     }
 
+    pub fn set_policy_on(&mut self, on: u64, policy: String) -> Reply {
+        let replaces = lookup::policy_version(&self.state).unwrap();
+        self.apply_at(Role::Officer, day(on), Action::SetPolicy(SetPolicy { policy, replaces }))
+    }
+
+    /// Sets the period of the audit trail, which leaves a record on that day.
+    pub fn keep_audit_for(&mut self, days: u32, on: u64) {
+        let reply = self.set_policy_on(on, format!(r#"{{"retention": {{"audit_days": {days}}}}}"#));
+        assert!(matches!(reply, Reply::PolicySet { .. }), "{reply:?}");
+    }
+
+    /// Takes one step of the expiry of audit records. Returns the last expired record.
+    pub fn expire_on(&mut self, on: u64) -> u64 {
+        assert_eq!(self.apply_at(Role::Node, day(on), Action::ExpireAudit), Reply::AuditExpired);
+        self.expiry().last.sequence
+    }
+
+    pub fn expiry(&self) -> AuditExpiry {
+        lookup::audit_expiry(&self.state).unwrap()
+    }
+
     /// Applies a command that may have been applied before.
     pub fn again(&mut self, command: &Command) -> Reply {
         apply_to_end(&mut self.state, LogPosition { term: 1, index: self.index }, command)
     }
+}
+
+/// A moment on that day since 1970.
+pub fn day(number: u64) -> Timestamp {
+    Timestamp(number * DAY_MS + 1)
 }
 
 /// Applies a command, and again with the sealings that it asks for, as a node does.

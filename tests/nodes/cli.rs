@@ -191,7 +191,7 @@ fn usage_errors_exit_with_2_and_help_with_0() {
     }
 }
 
-/// See `src/mutation.rs`. A build without the feature `mutations` ignores the variable.
+/// See `src/domain/mutation.rs`. A build without the feature `mutations` ignores the variable.
 #[test]
 fn only_a_build_with_mutations_obeys_the_mutation_variable() {
     for named in Mutation::ALL.map(Mutation::name).into_iter().chain(["nonsense"]) {

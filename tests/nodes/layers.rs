@@ -40,7 +40,7 @@ fn imports(source: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn modules_import_only_rooms_below_them() {
+fn a_module_of_the_node_imports_only_those_below_it() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node");
     let map = map(&source);
     assert!(map.len() > 5, "{map:?}");

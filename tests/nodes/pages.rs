@@ -106,3 +106,13 @@ fn every_setting_of_a_node_is_in_the_reference_with_its_default() {
     let levels = format!("| 1 to {} |", Upgrade::default().feature_level());
     assert!(page.contains(&levels), "the highest feature level has changed: {levels}");
 }
+
+#[test]
+fn the_architecture_page_names_files_that_exist() {
+    let page = read(&root().join("docs/architecture.md"));
+    let quoted = prose(&page).flat_map(|line| line.split('`').skip(1).step_by(2));
+    let paths: Vec<_> = quoted.filter(|text| text.contains('/') && !text.contains(' ')).collect();
+    assert!(paths.len() > 30, "{paths:?}");
+    let missing: Vec<_> = paths.iter().filter(|path| !root().join("src").join(path).exists()).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+}

@@ -31,7 +31,7 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     ...Object.entries(paths).flatMap(([path, methods]) =>
       Object.keys(methods).map((method) => `${method.toUpperCase()} ${path}`),
     ),
-    ...[...source("src/web/pages/mod.rs").matchAll(/^ {4}(GET|POST) "(.+?)"/gm)].map(
+    ...[...source("src/node/web/pages/mod.rs").matchAll(/^ {4}(GET|POST) "(.+?)"/gm)].map(
       ([, method, path]) => `${method} ${path}`,
     ),
   ];

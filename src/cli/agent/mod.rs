@@ -12,12 +12,12 @@ use strongroom_agent::{Agent, AgentErrorKind, AgentState, Asking, RoundOutcome, 
 use strongroom_config::{AGENT_CONFIG_FILE, AgentSettings};
 use strongroom_domain::ids::Invalid;
 use strongroom_domain::secret::Secret;
+use strongroom_node::telemetry;
 use strongroom_util::error::chain;
 use tracing::level_filters::LevelFilter;
 
 use super::output::{OutputFormat, shown_path, wrapped};
 use super::{Endpoints, Exit, Failure, Global, Printer};
-use strongroom_node::telemetry;
 
 /// The longest key file that `cryptsetup` reads.
 const KEY_FILE_MAX_BYTES: usize = 8 * 1024 * 1024;

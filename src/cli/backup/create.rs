@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::future::join_all;
 use strongroom_client::{ATTEMPT_TIMEOUT, BackupDownload, Preference};
+use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_store::snapshot::SnapshotHash;
 use tokio::time::timeout;
@@ -15,7 +16,6 @@ use super::BackupReport;
 use crate::cli::output::facts;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
-use strongroom_node::backup::{Backup, BackupContents};
 
 /// Most attempts at a file, if nodes go away while they send it.
 const ATTEMPTS_MAX: usize = 3;

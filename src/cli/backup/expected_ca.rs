@@ -6,13 +6,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use strongroom_node::backup::{Backup, BackupError};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{CertificateFacts, fingerprint};
 
 use crate::cli::output::{facts, wrapped};
 use crate::cli::terminal::Terminal;
 use crate::cli::{Exit, Failure, Global, Printer};
-use strongroom_node::backup::{Backup, BackupError};
 
 /// Hexadecimal digits of a fingerprint.
 const FINGERPRINT_DIGITS: usize = 64;

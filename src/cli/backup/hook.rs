@@ -8,14 +8,14 @@ use clap::{Args, ValueEnum};
 use serde_json::json;
 use strongroom_client::{Client, ClientOptions};
 use strongroom_config::Config;
+use strongroom_node::backup::FREEZE_MAX;
+use strongroom_node::server::{identity, load_tls};
+use strongroom_node::service::remedy::plain_identity;
 use tokio::net::TcpStream;
 
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::wrapped;
 use crate::cli::{Exit, Failure, Global, Printer};
-use strongroom_node::backup::FREEZE_MAX;
-use strongroom_node::server::{identity, load_tls};
-use strongroom_node::service::remedy::plain_identity;
 
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);

@@ -13,14 +13,14 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 use strongroom_domain::ids::{ClusterId, ClusterName, NodeId};
 use strongroom_domain::state::Table;
+use strongroom_node::backup::BackupContents;
+use strongroom_node::raft::now;
+use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_protocol::signed::{Manifest, Signed};
 
 use super::identity::{load_identity, wrong_identity};
 use super::output::age;
 use super::{Failure, Global, Printer};
-use strongroom_node::backup::BackupContents;
-use strongroom_node::raft::now;
-use strongroom_node::seal::{Keyring, OfflineIdentity};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

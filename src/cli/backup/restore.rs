@@ -7,15 +7,15 @@ use clap::Args;
 use serde::Serialize;
 use strongroom_config::Config;
 use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
+use strongroom_node::backup::BackupContents;
+use strongroom_node::seal::missing_plugins;
+use strongroom_node::server::restore::{self, OldMember, RestorePlan};
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::cli::node_config::NodeConfig;
 use crate::cli::output::{facts, line, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
-use strongroom_node::backup::BackupContents;
-use strongroom_node::seal::missing_plugins;
-use strongroom_node::server::restore::{self, OldMember, RestorePlan};
 
 /// Most machines that the text names.
 const NAMED_MAX: usize = 10;

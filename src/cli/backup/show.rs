@@ -10,15 +10,15 @@ use serde_json::json;
 use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup::{self, FoundKeys, KeyIdPrefix, Query};
 use strongroom_domain::secrets::check_is_none;
+use strongroom_node::backup::{Backup, BackupContents};
+use strongroom_node::raft::{NodeError, now};
+use strongroom_node::seal::OfflineIdentity;
+use strongroom_node::server::offline::open_key;
 use strongroom_protocol::signed::Manifest;
 
 use super::{load_identity, open_keyring};
 use crate::cli::keyring::show_keys;
 use crate::cli::{Exit, Failure, Global, Printer};
-use strongroom_node::backup::{Backup, BackupContents};
-use strongroom_node::raft::{NodeError, now};
-use strongroom_node::seal::OfflineIdentity;
-use strongroom_node::server::offline::open_key;
 
 /// Show the keys of one machine out of a backup, without any node.
 ///

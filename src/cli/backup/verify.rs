@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use strongroom_node::backup::BackupContents;
 
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
-use strongroom_node::backup::BackupContents;
 
 /// Check a backup, without any node.
 ///

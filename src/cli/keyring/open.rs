@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use strongroom_domain::ids::{KeyId, MachineId};
 use strongroom_domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
 use strongroom_domain::records::{KeyRecord, KeyState};
+use strongroom_node::seal::SealError;
+use strongroom_node::server::offline::{OfflineDisk, OpenedKey};
 
 use crate::cli::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
-use strongroom_node::seal::SealError;
-use strongroom_node::server::offline::{OfflineDisk, OpenedKey};
 
 /// Most keys that an error names.
 const NAMED_MAX: usize = 20;

@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 use strongroom_domain::ids::Timestamp;
+use strongroom_node::seal::offline_recipient;
 use strongroom_protocol::proto::{RecipientFacts, RecipientList};
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Global, Printer};
-use strongroom_node::seal::offline_recipient;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RecipientCommand {

@@ -1,5 +1,5 @@
 //! Runs the scripts under `scripts/`: commands against a state in memory, and what they answer. After an intended
-//! change, `UPDATE_GOLDENFILES=1 cargo test --lib tests::golden` writes the answers anew, to be read before they
+//! change, `UPDATE_GOLDENFILES=1 cargo test -p strongroom-domain golden` writes the answers anew, to be read before they
 //! are committed.
 //!
 //! | command | does |

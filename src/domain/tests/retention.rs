@@ -1,11 +1,11 @@
 //! The expiry of audit records.
 
 use crate::audit::check::{Checker, Expectation, Fault, Tampering};
-use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
+use crate::audit::expiry::{DELETED_PER_ENTRY_MAX, GRACE_DAYS};
 use crate::audit::query::{Filter, Window};
 use crate::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
 use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::command::{Action, Command, Refusal, Reply, SetPolicy};
+use crate::command::{Action, Command, Refusal, Reply};
 use crate::features::FeatureLevel;
 use crate::ids::{ClusterId, Role, Timestamp};
 use crate::lookup;
@@ -13,39 +13,14 @@ use crate::records::KeyringRecord;
 use crate::rows::number_key;
 use crate::state::State as _;
 use crate::tally::DAY_MS;
-use crate::testing::{TestReplica, command, keyring, node, reveal};
-
-fn day(number: u64) -> Timestamp {
-    Timestamp(number * DAY_MS + 1)
-}
+use crate::testing::{TestReplica, command, day, keyring, node, reveal};
 
 impl TestReplica {
-    fn set_policy_on(&mut self, on: u64, policy: String) -> Reply {
-        let replaces = lookup::policy_version(&self.state).unwrap();
-        self.apply_at(Role::Officer, day(on), Action::SetPolicy(SetPolicy { policy, replaces }))
-    }
-
-    /// Sets the period, which leaves a record on that day.
-    pub fn keep_audit_for(&mut self, days: u32, on: u64) {
-        let reply = self.set_policy_on(on, format!(r#"{{"retention": {{"audit_days": {days}}}}}"#));
-        assert!(matches!(reply, Reply::PolicySet { .. }), "{reply:?}");
-    }
-
     /// Leaves so many records on that day.
     pub fn record_on(&mut self, on: u64, count: u64) {
         for _ in 0..count {
             self.apply_at(Role::Operator, day(on), Action::Backup(BackupAction::Export));
         }
-    }
-
-    /// One step. Returns the last expired record.
-    pub fn expire_on(&mut self, on: u64) -> u64 {
-        assert_eq!(self.apply_at(Role::Node, day(on), Action::ExpireAudit), Reply::AuditExpired);
-        self.expiry().last.sequence
-    }
-
-    fn expiry(&self) -> AuditExpiry {
-        lookup::audit_expiry(&self.state).unwrap()
     }
 
     fn stored(&self) -> Vec<AuditRecord> {

@@ -311,7 +311,7 @@ impl Server {
         // The peer port first: nodes that start together need each other before they can serve clients.
         let peers = PortLimits::of(PEER_CONNECTIONS_MAX);
         let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&service));
-        let pages = http::admin(AdminView::new(service.clone()));
+        let pages = admin_http::admin(AdminView::new(service.clone()));
         let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));

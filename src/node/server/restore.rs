@@ -61,7 +61,7 @@ pub async fn plan(config: &Config, contents: &BackupContents) -> Result<RestoreP
 }
 
 /// As [`plan`]. If it `is_copy`, other clusters may run.
-pub(crate) async fn plan_as(
+pub async fn plan_as(
     config: &Config,
     contents: &BackupContents,
     is_copy: bool,
@@ -119,7 +119,7 @@ pub async fn restore(
 }
 
 /// As [`restore`]. If it `is_copy`, the new cluster and the old one leave each other alone.
-pub(crate) async fn restore_as(
+pub async fn restore_as(
     config: &Config,
     contents: &BackupContents,
     keyring: &Keyring,

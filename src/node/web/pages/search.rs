@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use strongroom_domain::ids::{Identity, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use strongroom_domain::secrets::{SecretKind, check_is_none};
+use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::{FindRequest, FindResponse, Key};
 use unicode_normalization::UnicodeNormalization as _;
 
