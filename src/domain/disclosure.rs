@@ -338,7 +338,7 @@ fn not_your_machine() -> Refusal {
     Refusal::Denied("there is no key of this id on a machine that you are recorded as a user of".to_owned())
 }
 
-/// Denies a request that must name a user who gets the key, and does not. This must not say which users the machine has.
+/// Denies a request that names no user who gets the key. The refusal must not say which users the machine has.
 fn deny_named_user(level: FeatureLevel, machine: MachineRecord, asked: &RevealRequest<'_>) -> Disclosure {
     let role = asked.by.role;
     let rule = format!("role {role} reveals a key only to a user of its machine, named as DOMAIN\\NAME");

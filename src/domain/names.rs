@@ -10,8 +10,8 @@
 //! | a serial number from an import | the first machine that was imported with it |
 //! | an id from before a merge, or from before a rename if a device uses it | the machine that had it |
 //!
-//! Any other name means a new machine: if it is unclear, two machines are not taken for one. No new machine changes what
-//! another name means.
+//! Any other name means a new machine: if it is unclear, two machines are not taken for one. No new machine changes
+//! what another name means.
 //!
 //! The domain of a machine comes from its id, otherwise from a directory or a certificate, otherwise from its
 //! device. `CORP` and `corp.example` are one domain. The policy of reveals can name others.

@@ -61,11 +61,12 @@ async fn the_last_key_before_a_power_cut_is_exported_and_comes_back_after_raft_h
     test.cluster.wait_settled(&ALL).await.expect("all have the same");
     kept.extend(last.iter().cloned());
     assert_all_held(&test, absent, &kept).await;
-    // It is the key of its user, and its receipt stays true.
+    // Its receipt stays true, and its user gets it once it has been sent again.
     let (deposit, receipt) = &last[0];
     let desk = test.client("helpdesk", &[absent]);
-    let shown = desk.recover(receipt.key_id, "locked out", deposit.user.as_ref()).await.expect("shown");
-    assert!(same(&shown.secret, &deposit.secret));
+    desk.recover(receipt.key_id, "locked out", deposit.user.as_ref()).await.expect_err("withheld");
     let again = test.client("importer", &[absent]).escrow(deposit).await.expect("known");
     assert_eq!(again.position(), receipt.position());
+    let shown = desk.recover(receipt.key_id, "locked out", deposit.user.as_ref()).await.expect("shown");
+    assert!(same(&shown.secret, &deposit.secret));
 }

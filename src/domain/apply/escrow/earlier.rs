@@ -1,5 +1,5 @@
-//! The escrow of feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. Only old logs, and clusters that are being
-//! upgraded, come here.
+//! The escrow of feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. Only old logs come here, and clusters
+//! that are being upgraded.
 
 use super::{
     Offer, adopt, already_escrowed, check, differences, escrowed, has_package, in_words, is_moved,

@@ -102,6 +102,23 @@ fn an_officer_releases_a_returned_key_with_one_audit_record() {
 }
 
 #[test]
+fn an_importer_releases_a_returned_key_by_sending_it_again() {
+    for is_file in [true, false] {
+        let mut fleet = Fleet::new();
+        let backup = fleet.replica.state.clone();
+        fleet.import("PC-1", &[(1, Some(ADA), None)]);
+        let keys = fleet.lose_since(backup, &[1]);
+        fleet.salvage(keys);
+        if is_file {
+            fleet.import("PC-1", &[(1, Some(ADA), None)]);
+        } else {
+            fleet.run(&caller(Role::Importer, "import"), Action::Escrow(fleet.key("PC-1", "", 1, Some(ADA))));
+        }
+        assert_eq!(fleet.gets(ADA), [1]);
+    }
+}
+
+#[test]
 fn restoring_does_not_release_the_key_of_a_device_that_is_not_believed() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
