@@ -5,10 +5,14 @@
 //! answer: role, key, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
 //! key or its machine than the caller may know.
 
+mod denial;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use self::denial::Denial;
+pub use self::denial::DenialCause;
 use super::access::MachineAccess;
 use super::command::Refusal;
 use super::features::FeatureLevel;
@@ -172,36 +176,6 @@ pub fn assigned_since<R: Rows>(
     Ok(access.grants(&names, &key).map(|assignment| assignment.rights_from).min())
 }
 
-/// The rule that denied a reveal, for callers that explain it in words of their own.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DenialCause {
-    /// The role may not reveal keys, or none of this kind.
-    Role,
-    /// The user is not on record for the machine.
-    User,
-    /// The machine has no users on record, so no name can help.
-    NoUsers,
-    /// There were too many reveals or denials. The next request can succeed at this time.
-    Limit(Timestamp),
-}
-
-impl DenialCause {
-    /// The cause of a refusal in this file. Refusals are stored as text, which only a new feature level may
-    /// change.
-    pub fn of(refusal: &str) -> Option<Self> {
-        if refusal.contains("; the next one is ") {
-            return refusal.rsplit(' ').next()?.parse().ok().map(Self::Limit);
-        }
-        if refusal.starts_with("no user is on record") {
-            return Some(Self::NoUsers);
-        }
-        if refusal.contains("a user of") {
-            return Some(Self::User);
-        }
-        refusal.contains(" may not reveal ").then_some(Self::Role)
-    }
-}
-
 /// Decides about a reveal.
 ///
 /// # Errors
@@ -215,7 +189,7 @@ pub fn decide<R: Rows>(
     let denied = |refusal, machine| Ok(Disclosure::Denied { refusal, machine, is_no_fault: false });
     let may = allows(role, Operation::Recover);
     let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
-        let refusal = if may { unknown(asked) } else { may_not_recover(role) };
+        let refusal = if may { unknown(asked) } else { Denial::Role(role).into() };
         return denied(refusal, None);
     };
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
@@ -227,22 +201,19 @@ pub fn decide<R: Rows>(
     }
     // Naming another user does not help an end user.
     let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
-    let refusal = if !may {
-        Some(may_not_recover(role))
+    let denial = if !may {
+        Some(Denial::Role(role))
     } else if role == Role::SelfService && (!is_assigned || names_another) {
-        Some(not_your_machine())
+        Some(Denial::NotYourMachine)
     } else if role == Role::SelfService && is_lost(rows, &key)? {
-        Some(Refusal::Denied(
-            "this machine is reported lost, so role self-service may not reveal its keys: call the help desk"
-                .to_owned(),
-        ))
+        Some(Denial::Lost)
     } else if !grounds.policy.allows_kind(role, key.kind) {
-        Some(Refusal::Denied(format!("role {role} may not reveal secrets of kind {}", key.kind)))
+        Some(Denial::Kind(role, key.kind))
     } else {
         check_limits(grounds, asked.at).err()
     };
-    if let Some(refusal) = refusal {
-        return denied(refusal, Some(key.machine));
+    if let Some(denial) = denial {
+        return denied(denial.into(), Some(key.machine));
     }
     if !grounds.always_approve && !is_guarded_under(rows, (grounds.policy, grounds.level), &key, asked.at)? {
         return Ok(Disclosure::Granted(Box::new(Granted { key, machine, approval: None })));
@@ -322,40 +293,31 @@ pub(super) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
         && approval.reason == asked.reason
 }
 
-fn may_not_recover(role: Role) -> Refusal {
-    Refusal::Denied(format!("role {role} may not reveal keys"))
-}
-
 /// The refusal for a key that does not exist. An end user must not learn whether somebody else's key exists.
 fn unknown(asked: &RevealRequest<'_>) -> Refusal {
     match asked.by.role {
-        Role::SelfService => not_your_machine(),
+        Role::SelfService => Denial::NotYourMachine.into(),
         _ => Refusal::NotFound(format!("no key {} is kept", asked.key_id)),
     }
-}
-
-fn not_your_machine() -> Refusal {
-    Refusal::Denied("there is no key of this id on a machine that you are recorded as a user of".to_owned())
 }
 
 /// Denies a request that names no user who gets the key. The refusal must not say which users the machine has.
 fn deny_named_user(level: FeatureLevel, machine: MachineRecord, asked: &RevealRequest<'_>) -> Disclosure {
     let role = asked.by.role;
-    let rule = format!("role {role} reveals a key only to a user of its machine, named as DOMAIN\\NAME");
-    let (why, is_no_fault) = match asked.user {
-        _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => (rule, false),
-        _ if machine.users.is_empty() => {
-            let why = "no user is on record for this machine yet, so role helpdesk cannot reveal its keys: ask somebody with the \
-                       role helpdesk-advanced, or import the machine's users";
-            (why.to_owned(), true)
-        }
-        None => (format!("no user was named: {rule}"), false),
-        Some(_) => (format!("the user who was named is not on record for this machine: {rule}"), false),
+    let denial = match asked.user {
+        _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
+        _ if machine.users.is_empty() => Denial::NoUsers,
+        None => Denial::NoUserNamed(role),
+        Some(_) => Denial::WrongUser(role),
     };
-    Disclosure::Denied { refusal: Refusal::Denied(why), machine: Some(machine.id), is_no_fault }
+    Disclosure::Denied {
+        refusal: denial.into(),
+        machine: Some(machine.id),
+        is_no_fault: denial == Denial::NoUsers,
+    }
 }
 
-fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Refusal> {
+fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial> {
     let RevealGrounds { policy: Policy { limits, .. }, person, cluster, .. } = grounds;
     let RevealLimits { person_per_hour, person_per_day, cluster_per_hour, cluster_per_day } = limits;
     let rules = [
@@ -368,9 +330,7 @@ fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Refusa
         let Some(limit) = limit else { continue };
         if tally.slots.within(window, at) >= u64::from(limit) {
             let again = tally.slots.free_at(window, at, limit);
-            return Err(Refusal::Denied(format!(
-                "the limit is reached: {who} {limit} keys, as many as policy allows in {span}; the next one is possible at {again}"
-            )));
+            return Err(Denial::Limit { who, limit, span, again });
         }
     }
     Ok(())
@@ -386,7 +346,5 @@ pub fn check_denials(denied: &Slots, at: Timestamp) -> Result<(), Refusal> {
         return Ok(());
     }
     let again = denied.free_at(HOUR_MS, at, DENIALS_PER_HOUR_MAX);
-    Err(Refusal::Denied(format!(
-        "{DENIALS_PER_HOUR_MAX} of your requests came to nothing within an hour: this one was not looked at; the next one is at {again}"
-    )))
+    Err(Denial::TooManyDenials { again }.into())
 }
