@@ -45,7 +45,7 @@ pub mod rpc {
 
     pub mod guard {
         pub use strongroom_node::grpc::CallerConnection;
-        pub use strongroom_node::grpc::peer_authz::PeerCaller;
+        pub use strongroom_node::grpc::authz::PeerCaller;
         pub use strongroom_node::service::authz::Caller;
     }
 
@@ -99,6 +99,10 @@ pub mod server {
 
 pub mod store {
     pub use strongroom_store::*;
+
+    pub mod export {
+        pub use strongroom_store::export::{MEMTABLE_MAX_PERCENT as OVERLAY_MAX_PERCENT, *};
+    }
 
     pub mod machine {
         pub use super::state_store::*;

@@ -12,7 +12,7 @@ use crate::ours::Ours;
 use crate::postgres::{self, Postgres};
 use crate::process::installed;
 use crate::trust::Trust;
-use crate::{Arguments, Part, running};
+use crate::{Arguments, Part};
 
 /// One of the systems.
 pub enum System {

@@ -1,5 +1,5 @@
 //! What several benchmarks use.
-#![allow(missing_docs, reason = "only benchmarks use it")]
+#![allow(missing_docs, clippy::new_without_default, reason = "only benchmarks use it")]
 
 pub mod keys;
 pub mod machines;

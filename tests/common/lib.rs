@@ -42,7 +42,6 @@ pub use self::database::*;
 pub use self::disk::*;
 pub use self::held::*;
 pub use self::load::*;
-pub use self::logs::*;
 pub use self::seeded::*;
 pub use self::terminal::*;
 

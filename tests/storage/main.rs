@@ -11,4 +11,4 @@ mod properties;
 mod replace;
 mod snapshots;
 
-use strongroom_testing::{database, rows, sample, support};
+use strongroom_testing::{database, sample, support};

@@ -1,7 +1,7 @@
 //! The expiry of audit records.
 
 use crate::audit::check::{Checker, Expectation, Fault, Tampering};
-use crate::audit::expiry::{DELETED_PER_ENTRY_MAX, GRACE_DAYS};
+use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
 use crate::audit::query::{Filter, Window};
 use crate::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
 use crate::backup::{BackupAction, BackupPoint, RestoreCluster};

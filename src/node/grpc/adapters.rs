@@ -234,6 +234,10 @@ adapter! {
 /// The caller and the message of a request.
 fn split<T>(service: &Service, request: Request<T>) -> Result<(Caller, T), ServiceError> {
     let (_, mut extensions, message) = request.into_parts();
+    // A program that embeds the node may name the caller. Nothing on the wire can set an extension.
+    if let Some(caller) = extensions.remove() {
+        return Ok((caller, message));
+    }
     let CallerConnection { certificate, address } = extensions.remove().ok_or_else(no_certificate)?;
     Ok((service.caller_with(certificate, address), message))
 }

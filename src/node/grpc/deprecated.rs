@@ -4,8 +4,8 @@ use strongroom_domain::ids::NodeId;
 use strongroom_domain::policy::Operation;
 use tonic::{Request, Status};
 
+use super::authz::PeerCaller;
 use super::connection;
-use super::peer_authz::PeerCaller;
 use crate::service::Service;
 use crate::service::authz::Caller;
 

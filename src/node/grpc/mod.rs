@@ -6,13 +6,13 @@
 //! | [`status`] | errors as gRPC statuses |
 //! | `audit_reader` | recognises old programs that read the audit trail |
 //! | [`peer`] | the service for other nodes |
-//! | [`peer_authz`] | which node calls, and whether it may |
+//! | [`authz`] | which node calls, and whether it may |
 
 mod adapters;
 mod audit_reader;
+pub mod authz;
 mod deprecated;
 pub mod peer;
-pub mod peer_authz;
 pub mod status;
 
 use std::net::SocketAddr;

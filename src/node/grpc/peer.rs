@@ -21,7 +21,7 @@ use strongroom_store::format;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
-use super::peer_authz::PeerCaller;
+use super::authz::PeerCaller;
 use super::{StatusStream, streamed};
 use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
@@ -158,7 +158,7 @@ impl PeerService for Service {
         let change =
             wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
         let source = Source { node: request.source_node, address: request.source_address };
-        let caller = Caller::new(request.by.parse().map_err(ServiceError::from)?, source);
+        let caller = Caller::verified(request.by.parse().map_err(ServiceError::from)?, source);
         Ok(streamed(self.change_membership_here(change, caller)))
     }
 

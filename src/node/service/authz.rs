@@ -32,8 +32,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A caller whose credential was checked for this very request.
-    pub fn new(identity: Identity, source: Source) -> Self {
+    /// A caller whose credential was checked for this very request. The service checks its role, but no certificate.
+    pub fn verified(identity: Identity, source: Source) -> Self {
         Self { identity, source, certificate: None }
     }
 

@@ -183,7 +183,7 @@ impl Service {
                     ServiceError::permission_denied("this cluster does not know the enrolment key")
                 })?;
             }
-            let holder = Caller::new(id.holder(identity.cluster.clone()), source);
+            let holder = Caller::verified(id.holder(identity.cluster.clone()), source);
             self.change_enrolment(
                 &holder,
                 EnrolmentAction::Enrol { enrolment_key: id, machine, public_key: key.hash },

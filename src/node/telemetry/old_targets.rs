@@ -15,7 +15,7 @@ const MOVED: [(&str, &str); 27] = [
     ("raft::upkeep", "strongroom_node::raft::maintenance"),
     ("rpc", "strongroom_node::grpc"),
     ("rpc", "strongroom_node::service"),
-    ("rpc::guard", "strongroom_node::grpc::peer_authz"),
+    ("rpc::guard", "strongroom_node::grpc::authz"),
     ("rpc::guard", "strongroom_node::service::authz"),
     ("rpc::status", "strongroom_node::service::error"),
     ("seal", "strongroom_node::seal"),

@@ -132,7 +132,7 @@ impl HttpRequest {
             Some(subject) => self.source().with_subject(subject),
             None => service.with_device(self.source(), certificate.and_then(|own| own.device)),
         };
-        Caller::new(identity.clone(), source)
+        Caller::verified(identity.clone(), source)
     }
 
     /// This node, and the address of the client.
