@@ -62,7 +62,7 @@ struct Bed {
 impl Bed {
     fn new(machines: u64) -> Self {
         // In the working directory, because the temporary one is often in memory.
-        let dir = tempfile::tempdir_in(".").expect("the working directory can be written");
+        let dir = tempfile::tempdir().expect("a directory");
         let log = Log::open(&dir.path().join("log"), &LogOptions::default()).expect("a log");
         let snapshots = Snapshots::open(&dir.path().join("snapshots")).expect("snapshots");
         let state_store =

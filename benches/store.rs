@@ -32,7 +32,7 @@ fn runtime() -> Runtime {
 
 /// In the working directory, because the temporary one is often in memory.
 fn directory() -> TempDir {
-    tempfile::tempdir_in(".").expect("the working directory can be written")
+    tempfile::tempdir().expect("a directory")
 }
 
 /// Appends `count` entries, with at most `in_flight` waiting for the disk.

@@ -39,7 +39,9 @@
 //! | [`lineage`] | the clusters that this one has replaced |
 //! | [`recipients`] | the offline recipients of the keyring |
 //! | [`tally`] | counts of recent events, for limits |
-//! | [`memory`] | a state in memory, for tests |
+//! | [`secret`], [`deposit`] | plaintext that is wiped after use, and a key before it is sealed |
+//! | [`times`], `text` | times and text files as people and other systems write them |
+//! | [`memory`], `testing`, `mutation` | for tests: a state in memory, a replica on it, and rules that are broken on purpose |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -65,6 +67,7 @@ mod legacy;
 pub mod lineage;
 pub mod lookup;
 pub mod memory;
+#[doc(hidden)]
 pub mod mutation;
 mod named;
 pub mod names;
@@ -82,6 +85,7 @@ pub mod state;
 pub mod tally;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+#[doc(hidden)]
 pub mod text;
 pub mod times;
 pub mod typed;

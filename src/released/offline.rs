@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use strongroom_domain::ids::KeyId;
 use strongroom_domain::lookup::{FoundKeys, Query};
@@ -13,6 +13,7 @@ use strongroom_node::raft::NodeError;
 use strongroom_node::seal::{NodeKey, SealError};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk, OpenedKey};
+use strongroom_util::mutex::lock;
 
 /// Keys in one page.
 const PAGE: usize = 256;
@@ -27,13 +28,14 @@ pub struct OfflineCopy {
 #[deprecated(note = "use `OfflineDisk`")]
 #[derive(Clone)]
 pub struct OfflineState {
-    disk: Arc<OfflineDisk>,
+    /// Behind a lock, because the released types could be shared between threads.
+    disk: Arc<Mutex<OfflineDisk>>,
     keys: Arc<BTreeMap<KeyId, KeyRecord>>,
 }
 
 impl OfflineCopy {
     pub async fn open(data_dir: &Path, identity: &Path) -> Result<Self, ServerError> {
-        let disk = Arc::new(OfflineDisk::open(data_dir, NodeKey::load(identity)?.into())?);
+        let disk = OfflineDisk::open(data_dir, NodeKey::load(identity)?.into())?;
         let cluster = disk.cluster().ok_or(NodeError::NoCluster)?.clone();
         let mut states = vec![BTreeMap::new()];
         for page in disk.pages() {
@@ -44,6 +46,7 @@ impl OfflineCopy {
                 }
             }
         }
+        let disk = Arc::new(Mutex::new(disk));
         let states = states.into_iter().map(|keys| OfflineState { disk: disk.clone(), keys: keys.into() });
         Ok(Self { cluster, states: states.collect() })
     }
@@ -80,14 +83,14 @@ impl OfflineCopy {
         Ok(())
     }
 
-    fn disk(&self) -> &OfflineDisk {
-        &self.states[0].disk
+    fn disk(&self) -> MutexGuard<'_, OfflineDisk> {
+        lock(&self.states[0].disk)
     }
 }
 
 impl OfflineState {
     pub fn mark(&self) -> [u8; 32] {
-        self.disk.mark()
+        lock(&self.disk).mark()
     }
 
     pub fn page(&self, after: Option<KeyId>) -> Result<Vec<KeyRecord>, NodeError> {
@@ -96,6 +99,6 @@ impl OfflineState {
     }
 
     pub fn lost_key(&self, key: KeyRecord) -> Result<LostKey, ServerError> {
-        self.disk.lost_key(key)
+        lock(&self.disk).lost_key(key)
     }
 }

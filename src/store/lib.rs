@@ -1,4 +1,4 @@
-//! Storage: the only module that names sled and raft-log.
+//! Storage: the only crate that names sled and raft-log.
 //!
 //! # Writes
 //!
@@ -83,6 +83,7 @@
 //! | [`policy`] | when a snapshot is due |
 //! | [`export`] | whole tables at one index, from one scan |
 //! | [`spool`] | temporary files of reports, and sorting in them |
+//! | [`metrics`] | counters and timers |
 //! | [`note`] | notes that must outlive a restart |
 //! | [`quarantine`] | why this node has taken itself out of service |
 //! | [`watermark`] | how far the log went, and that it came back shorter |

@@ -14,7 +14,9 @@
 mod earlier;
 
 use super::access::AccessEdit;
-use super::{ApplyContext, ApplyError, denials, disputes, imports, life, machine, requests, room, rotation};
+use super::{
+    ApplyContext, ApplyError, capacity, denials, disputes, imports, life, machine, requests, rotation,
+};
 use crate::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::digest::Canonical;
 use crate::filing::RowNotes;
@@ -144,7 +146,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
         }
         return conflict(context, &stored, offer);
     }
-    if !room::make(context, &mut keys)? {
+    if !capacity::make_place(context, &mut keys)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
@@ -191,7 +193,7 @@ pub(super) fn add<S: State>(
         lookup::machine(context.state, id)?,
         context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)?,
     );
-    if !room::make(context, &mut keys)? {
+    if !capacity::make_place(context, &mut keys)? {
         return Ok(None);
     }
     let edit = AccessEdit::begin(context, id, machine.as_ref())?;

@@ -2,7 +2,7 @@
 //! secret.
 
 use super::access::{AccessEdit, edit_id};
-use super::{APPROVALS_MAX, ApplyContext, ApplyError, copies, machine, reseal, room, rotation};
+use super::{APPROVALS_MAX, ApplyContext, ApplyError, capacity, copies, machine, reseal, rotation};
 use crate::filing::{KeyPlace, SealingRequest};
 use crate::ids::{KeyId, MachineId};
 use crate::lookup::{self, FIND_ROWS_MAX};
@@ -126,8 +126,8 @@ pub(super) fn store<S: State>(
     let was_set_aside = unlist(context, old)?;
     let mut listed: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(&new.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if was_set_aside || !room::make(context, &mut listed)? {
-        room::set_aside(context, &new.machine, new.id)?;
+    if was_set_aside || !capacity::make_place(context, &mut listed)? {
+        capacity::set_aside(context, &new.machine, new.id)?;
     } else {
         context.state.put(&MachineKey {
             machine: new.machine.clone(),

@@ -9,7 +9,7 @@
 //! stop anywhere and begin again.
 
 use super::access::AccessEdit;
-use super::{ApplyContext, ApplyError, compliance, labels, machine, reseal, room};
+use super::{ApplyContext, ApplyError, capacity, compliance, labels, machine, reseal};
 use crate::access::MachineAccess;
 use crate::command::{Reply, ResealedKey, ReviewedMachine};
 use crate::compliance::Exemption;
@@ -111,8 +111,8 @@ fn join<S: State>(
         for row in older.iter().filter(|row| row.key_id == key.id) {
             context.state.delete::<OlderKey>(&row.key());
         }
-        if older.iter().any(|row| row.key_id == key.id) || !room::make(context, &mut own)? {
-            room::set_aside(context, into, key.id)?;
+        if older.iter().any(|row| row.key_id == key.id) || !capacity::make_place(context, &mut own)? {
+            capacity::set_aside(context, into, key.id)?;
         } else {
             let row = MachineKey { machine: into.clone(), key_id: key.id, fingerprint: key.fingerprint };
             context.state.put_new(&row);

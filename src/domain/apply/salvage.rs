@@ -12,7 +12,7 @@
 //! several nodes may offer the same ones, and repeat it.
 
 use super::access::AccessEdit;
-use super::{ApplyContext, ApplyError, check_count, copies, escrow, machine, room, rotation};
+use super::{ApplyContext, ApplyError, capacity, check_count, copies, escrow, machine, rotation};
 use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
@@ -179,7 +179,7 @@ fn keep<S: State>(
     }
     let mut keys: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if !room::make(context, &mut keys)? {
+    if !capacity::make_place(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
     // Clocks differ, and no stored key may be from the future.

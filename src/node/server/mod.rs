@@ -1,6 +1,7 @@
 //! A node as a process: started from its configuration, served on its ports, drained when it stops.
 
 mod admin;
+#[doc(hidden)]
 pub mod admin_http;
 mod api;
 mod grpc;

@@ -1,6 +1,6 @@
-//! Log filters that were written for 0.1.0, when the program was one crate.
+//! Log filters that were written for release 5651a1f, when the program was one crate.
 
-/// Modules of 0.1.0, without `strongroom::`, and where their code is now. A module may have several places.
+/// Modules of release 5651a1f, without `strongroom::`, and where their code is now. A module may have several places.
 const MOVED: [(&str, &str); 27] = [
     ("agent", "strongroom_agent"),
     ("backup", "strongroom_node::backup"),

@@ -6,7 +6,7 @@ use super::{
     is_replaced, keep, keys_with_secret, listed_keys, machine_is_full, record_conflict, retire_derived_ids,
     same_key, sealed_for_another_name, sealed_with_old_key,
 };
-use crate::apply::{ApplyContext, ApplyError, requests, room, rotation};
+use crate::apply::{ApplyContext, ApplyError, capacity, requests, rotation};
 use crate::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::features::FeatureLevel;
 use crate::mutation::Mutation;
@@ -55,7 +55,7 @@ pub(super) fn apply<S: State>(
         }
         return conflict(context, &stored, escrow, level);
     }
-    if !room::make(context, &mut keys)? {
+    if !capacity::make_place(context, &mut keys)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if !legacy::ANY_DATA_KEY.holds_at(level)

@@ -1,7 +1,7 @@
 //! All keyrings on a disk. The newest may be in one file only, and may lack data keys that older keys need.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
-use std::sync::OnceLock;
 
 use strongroom_domain::records::{KeyRecord, KeyringRecord};
 
@@ -12,7 +12,7 @@ use crate::seal::{Keyring, OfflineIdentity, SealError};
 pub(super) struct Keyrings {
     /// The first that opens.
     first: Keyring,
-    others: Vec<(KeyringRecord, OnceLock<Option<Keyring>>)>,
+    others: Vec<(KeyringRecord, OnceCell<Option<Keyring>>)>,
     identity: OfflineIdentity,
 }
 
@@ -34,7 +34,7 @@ impl Keyrings {
         while let Some(record) = records.next() {
             match Keyring::open(&record.age_file, &identity) {
                 Ok(first) => {
-                    let others = records.map(|record| (record, OnceLock::new())).collect();
+                    let others = records.map(|record| (record, OnceCell::new())).collect();
                     return Ok(Some(Self { first, others, identity }));
                 }
                 Err(error) if is_final => return Err(error),

@@ -25,7 +25,7 @@ const KEYS_PER_LOOK: usize = 32;
 const SET_ASIDE_PER_DAY_MAX: u64 = 4_096;
 
 /// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
-pub(super) fn make<S: State>(
+pub(super) fn make_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {
