@@ -3,6 +3,9 @@
 //!
 //! Each rule is one value, which says up to which level it holds. Other files test it at the place where they leave
 //! today's rule. To read today's rule, take every such test as false.
+//!
+//! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` notices
+//! if the results of a released level change.
 
 use super::features::FeatureLevel;
 use super::ids::MachineId;

@@ -146,12 +146,17 @@ impl MachineAccess {
         self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
     }
 
-    /// Lets a withheld key go to all users, and returns whether that changed anything. A key that a listed device has
-    /// sent stays withheld: it follows the standing of that device.
-    pub(crate) fn release_key(&mut self, key: KeyId) -> bool {
-        let is_of_device = self.devices.iter().any(|device| device.proved.contains(&key));
-        let place = self.withheld.iter().position(|withheld| *withheld == key && !is_of_device);
-        place.map(|place| self.withheld.remove(place)).is_some()
+    /// Whether `key` is withheld although no listed device has sent it, as a salvaged key is. Other withheld keys follow
+    /// the standing of their device.
+    pub(crate) fn is_returned(&self, key: KeyId) -> bool {
+        self.withheld.contains(&key) && !self.devices.iter().any(|device| device.proved.contains(&key))
+    }
+
+    /// Whether only a device can release `key`: it has come back, and an import knows nothing of the users and disks that
+    /// devices have reported.
+    pub(crate) fn waits_for_device(&self, key: &KeyRecord) -> bool {
+        let has_reports = self.reporter.is_some() || self.system_volume.is_some();
+        self.is_returned(key.id) && (has_reports || key.escrowed_by.role != Role::Importer)
     }
 
     pub(super) fn standing(&self, device: Option<DeviceId>) -> Standing {
@@ -179,7 +184,9 @@ impl MachineAccess {
             Err(_) => None,
         };
         let enrolled = enrolled.filter(|enrolled| enrolled.id() == id);
-        let proved = earlier_keys(rows, identity, enrolled.as_ref(), keys)?;
+        let mut proved = earlier_keys(rows, identity, enrolled.as_ref(), keys)?;
+        // A key that has come back may be of a later owner.
+        proved.retain(|key| !self.is_returned(*key));
         let is_named = match &enrolled {
             Some(enrolled) => {
                 let key: EnrolmentKeyRecord = rows.required(enrolled.enrolment_key.0.as_bytes())?;

@@ -9,7 +9,7 @@ use crate::access::labels::NAMES_MAX;
 use crate::compliance::MachineReport;
 use crate::compliance::record::in_order;
 use crate::features::FeatureLevel;
-use crate::ids::{DeviceId, MachineId, Timestamp};
+use crate::ids::{DeviceId, MachineId, Role, Timestamp};
 use crate::legacy;
 use crate::lookup;
 use crate::names::{MachineName, reported_names};
@@ -78,7 +78,9 @@ impl AccessEdit {
         machine: &MachineRecord,
         key: &KeyRecord,
     ) -> Result<(), StateError> {
-        if self.access.is_new_proof(self.device, key.id) {
+        let is_import = self.device.is_none() && context.by().role == Role::Importer;
+        if !(is_import && self.access.waits_for_device(key)) && self.access.is_new_proof(self.device, key.id)
+        {
             self.access.sent_again(context.state, self.device, key, &keys_of(context.state, machine)?)?;
         }
         Ok(())

@@ -178,6 +178,12 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
             let KeyRecord { id: key_id, machine, state, .. } = key;
             let reason = "it is no longer withheld".to_owned();
             context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+        } else if disputes::access_of(context, &key.machine)?.withheld.contains(&key.id) {
+            return Err(Refusal::Conflict(format!(
+                "key {} is withheld because a device that is not trusted sent it: see `strongroom machine show {}`, and \
+                 `strongroom machine device accept` if the device is right",
+                key.id, key.machine
+            )).into());
         }
         return Ok(());
     }
@@ -202,7 +208,11 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
 
 /// Gives a salvaged key to the users of its machine. Returns whether it was withheld from them.
 fn release<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, ApplyError> {
-    Ok(edit(context, &known(context, &key.machine)?, |access| access.release_key(key.id))?)
+    Ok(edit(context, &known(context, &key.machine)?, |access| {
+        let is_returned = access.is_returned(key.id);
+        access.withheld.retain(|withheld| !is_returned || *withheld != key.id);
+        is_returned
+    })?)
 }
 
 /// Asks for new keys in the way that every device knows: its keys count as seen.

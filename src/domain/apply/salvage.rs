@@ -24,7 +24,7 @@ use crate::names::domain_by;
 use crate::policy::Operation;
 use crate::records::{
     AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, KeyringRecord,
-    USERS_PER_MACHINE_MAX,
+    MachineRecord, USERS_PER_MACHINE_MAX,
 };
 use crate::rows::{MachineKey, ONLY_ROW};
 use crate::sources::SecretRecord;
@@ -182,6 +182,8 @@ fn keep<S: State>(
     if !capacity::make_place(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
+    let known = lookup::machine(context.state, &key.machine)?;
+    let edit = AccessEdit::begin(context, &key.machine, known.as_ref())?;
     // Clocks differ, and no stored key may be from the future.
     let escrowed_at = key.escrowed_at.min(context.at);
     context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
@@ -190,7 +192,7 @@ fn keep<S: State>(
     if let Some(history) = history {
         context.state.put(&KeyHistory { key_id, ..history.clone() });
     }
-    keep_machine(context, key, seen)?;
+    keep_machine(context, key, seen, known, edit)?;
     if !legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
         copies::note(context, key_id, fingerprint)?;
         if let Some(id) = *instead_of {
@@ -215,9 +217,9 @@ fn keep_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     seen: &[(UserName, Timestamp)],
+    known: Option<MachineRecord>,
+    edit: Option<AccessEdit>,
 ) -> Result<(), StateError> {
-    let known = lookup::machine(context.state, &key.machine)?;
-    let edit = AccessEdit::begin(context, &key.machine, known.as_ref())?;
     let is_new = known.is_none();
     let mut machine = machine::known_or_new(context, known, &key.machine, key.escrowed_at.min(context.at))?;
     let now = context.at;

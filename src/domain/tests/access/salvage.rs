@@ -119,11 +119,43 @@ fn an_importer_releases_a_returned_key_by_sending_it_again() {
 }
 
 #[test]
+fn an_import_does_not_release_a_returned_key_to_a_user_whom_a_device_named() {
+    let mut fleet = restored(&named("PC-1"), false);
+    fleet.import("PC-1", &[(2, None, None)]);
+    assert_eq!(fleet.gets(ADA), [1]);
+    fleet.report(&named("PC-1"), &[BEN], &[2]);
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+}
+
+#[test]
+fn a_returned_key_is_withheld_after_a_backup_of_an_older_level() {
+    for first_user in [Some(ADA), None] {
+        let mut fleet = Fleet::at_level(FeatureLevel::REVOKED_USERS);
+        let laptop = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 1).unwrap();
+        fleet.escrow(&laptop, 1, first_user);
+        let backup = fleet.replica.state.clone();
+        fleet.wait(1);
+        fleet.escrow(&laptop, 2, Some(BEN));
+        let mut keys = fleet.lose_since(backup, &[2]);
+        keys[0].seen.clear();
+        fleet.wait(1);
+        fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
+        fleet.salvage(keys);
+        fleet.escrow(&laptop, 1, Some(ADA));
+        assert_eq!(fleet.gets(ADA), [1]);
+        fleet.report(&laptop, &[BEN], &[2]);
+        assert_eq!(fleet.gets(BEN), [2]);
+    }
+}
+
+#[test]
 fn restoring_does_not_release_the_key_of_a_device_that_is_not_believed() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
     fleet.escrow(&self_named("PC-1", 1), 2, Some(BEN));
-    fleet.restore_key(2);
+    let restore = Action::Filing(Filing::Correct(Correction::RestoreKey { key_id: key_id(2) }), Vec::new());
+    let reply = fleet.try_to(&caller(Role::Officer, "olga"), restore);
+    assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("device accept")), "{reply:?}");
     assert_eq!(fleet.gets(ADA), [1]);
 }
 
@@ -163,6 +195,7 @@ fn a_key_that_was_cut_off_the_log_does_not_go_to_a_later_user() {
     fleet.wait(2);
     fleet.escrow(&laptop, 2, Some(BEN));
     fleet.salvage(Vec::from_iter(cut_off.keys[0].judged(&fleet.replica.state).unwrap()));
+    assert_eq!(fleet.gets(BEN), [2]);
     fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(BEN), fleet.advanced_desk_gets(1)), (vec![2], true));
 }
