@@ -1,4 +1,4 @@
-//! What the cluster records about its backups. The files themselves belong to [`backup`](crate::backup).
+//! What the cluster records about its backups. The files themselves belong to the node's module `backup`.
 
 use serde::{Deserialize, Serialize};
 

@@ -42,7 +42,7 @@ pub struct Source {
     pub address: String,
 }
 
-/// A secret sealed under a data key of the keyring (AES-256-GCM; see [`seal`](crate::seal)). Opaque here.
+/// A secret sealed under a data key of the keyring (AES-256-GCM; see the node's module `seal`). Opaque here.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed {
     /// The version of the data key.

@@ -3,7 +3,7 @@
 //! Applied entries are committed, and keys are never deleted. So if a new state lacks a key that the old one
 //! has, the cluster lost that key. The old state stays beside the database (`base/replaced-<n>`) until the
 //! `raft` module has restored the lost keys (see
-//! [`raft::disk_loss::salvage`](crate::raft::disk_loss::salvage)). It takes as much disk as it did in use.
+//! `raft::disk_loss::salvage` in the node). It takes as much disk as it did in use.
 
 use std::fs;
 use std::io;
