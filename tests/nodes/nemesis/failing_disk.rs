@@ -83,7 +83,8 @@ async fn nothing_acknowledged_rests_on_a_log_that_could_not_be_synced() {
     });
     let load = Load::of(clients);
     load.progress(50).await;
-    trial.shims[&fails].fail(Fails::Syncs, &trial.data(fails).join("log"), Times::Always);
+    // Not only those of the log: a database that is synced as the node ends would hide what the log has lost.
+    trial.shims[&fails].fail(Fails::Syncs, &trial.data(fails), Times::Always);
     ends(&mut trial, fails).await;
     trial.cut_power(&[fails]).await;
     let (kept, _) = load.finish().await;
