@@ -20,8 +20,9 @@ use std::path::{Path, PathBuf};
 pub use self::files::ProgramFiles;
 pub use self::step::InstallStep;
 
-/// dpkg's list of the files of the package.
-const PACKAGE_LIST: &str = "/var/lib/dpkg/info/strongroom.list";
+/// dpkg's lists of the files of both packages.
+const PACKAGE_LISTS: [&str; 2] =
+    ["/var/lib/dpkg/info/strongroom.list", "/var/lib/dpkg/info/strongroom-agent.list"];
 
 /// Why the installer failed. Each message is one line.
 #[derive(Debug, thiserror::Error)]
@@ -72,8 +73,8 @@ impl Installer {
             TryLockError::WouldBlock => InstallError::Busy,
             TryLockError::Error(error) => InstallError::Root(error),
         })?;
-        let packaged = fs::read_to_string(under(&root, PACKAGE_LIST)).unwrap_or_default();
-        if packaged.lines().any(|path| path == files::PROGRAM) {
+        let lists = PACKAGE_LISTS.map(|list| fs::read_to_string(under(&root, list)).unwrap_or_default());
+        if lists.iter().flat_map(|list| list.lines()).any(|path| path == files::PROGRAM) {
             let reason = "the Debian package manages this installation: use apt or dpkg";
             return Err(InstallError::Refused(reason.to_owned()));
         }
