@@ -1,0 +1,64 @@
+"""`strongroom dev` on the host's loopback, and the people who work with it."""
+
+import json
+import subprocess
+import tomllib
+
+from claims import wait_for
+
+ORGANISATION = "Acme Works"
+HELP_CONTACT = "4400"
+
+
+class Cluster:
+    def __init__(self, program, folder):
+        self.program, self.folder = program, folder
+        self.enrolment_key = folder / "rollout.key"
+        self.ports = []
+        self.process = None
+
+    def create(self):
+        self.start()
+        self.stop()
+        for path in sorted(self.folder.glob("node-*/node.toml")):
+            settings = path.read_text()
+            self.ports.append(int(tomllib.loads(settings)["listen"]["api"].split(":")[1]))
+            path.write_text(settings.replace("[web]\n", f'[web]\nhelp_contact = "{HELP_CONTACT}"\n'))
+        self.start()
+        policy = self.folder / "compliance.json"
+        policy.write_text(json.dumps({"organisation": ORGANISATION}))
+        self.ask("officer", "compliance", "policy", "set", policy)
+        self.ask("officer", "enrolment", "create", "--devices", "10", "--out", self.enrolment_key)
+
+    def start(self):
+        with open(self.folder.parent / "cluster.log", "a") as log:
+            self.process = subprocess.Popen([self.program, "dev", "--dir", self.folder], stdout=log, stderr=log)
+        wait_for("the cluster", lambda: (self.folder / "cluster.json").exists() or self.process.poll() is not None)
+        if self.process.poll() is not None:
+            raise RuntimeError("the cluster has not started; see cluster.log")
+
+    def stop(self):
+        if self.process:
+            self.process.terminate()
+            self.process.wait()
+
+    def ask(self, role, *words):
+        endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
+        connection = ["--endpoints", endpoints, "--profile", self.folder / "profiles" / role, "--timeout", "120"]
+        return json.loads(subprocess.check_output([self.program, *words, "--output", "json", *connection]))
+
+    def key_ids(self, *search):
+        found = self.ask("helpdesk-advanced", "find", *search, "--consistency", "quorum")
+        return [key["key_id"] for key in found["keys"]]
+
+    def reveal(self, key_id):
+        return self.ask("helpdesk-advanced", "recover", key_id, "--reason", "locked out")["secret"]
+
+    def error_code(self, machine):
+        """The code of the error in the machine's last report, if it has one."""
+        known = self.ask("officer", "compliance", "get", machine, "--consistency", "quorum")
+        return (known["report"].get("error") or {}).get("code")
+
+    def findings(self, machine):
+        rows = self.ask("officer", "report", "findings", "--consistency", "quorum")["rows"]
+        return [row["finding"] for row in rows if row["machine"].lower() == machine]
