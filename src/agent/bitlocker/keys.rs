@@ -41,7 +41,7 @@ impl<C: Cluster> Work<'_, C> {
 
     /// Notes the passwords that are to be replaced. One that another manager has made beside them stays.
     pub fn note_need_of_rotation(&mut self) {
-        let (Ok(told), now) = (self.told(), self.round.windows.now()) else { return };
+        let now = self.round.windows.now();
         let Some(AgentKey { made_at, receipt: Some(receipt), opens: true, .. }) = self.entry().key.clone()
         else {
             return;
@@ -49,10 +49,8 @@ impl<C: Cluster> Work<'_, C> {
         // A retired password is back from an old image. If it is the only one, its confirmation decides: copies of one
         // disk would otherwise replace each other's passwords for ever.
         let has_several = self.receipts.len() > 1;
-        for known in self
-            .known_passwords()
-            .filter(|known| known.seen_at.is_some() || (known.is_retired && has_several))
-        {
+        let is_spent = |known: &&KnownKey| known.seen_at.is_some() || (known.is_retired && has_several);
+        for known in Vec::from_iter(self.known_passwords().filter(is_spent).cloned()) {
             if !self.own().replaces.contains(&known.id) {
                 // What an import says was seen may be years ago.
                 let is_recent = known.seen_at.is_some_and(|at| now.0.abs_diff(at.0) < RECOVERY_RECENT_MS);
@@ -67,7 +65,7 @@ impl<C: Cluster> Work<'_, C> {
         // In both directions: a key that was made under a clock far ahead must not last for years.
         let days = self.round.setup.agent.settings.rotate_days;
         let is_old = days.is_some_and(|days| now.0.abs_diff(made_at.0) >= days * DAY_MS);
-        if self.own().replaces.is_empty() && (is_old || told.keys.iter().any(is_owed)) {
+        if self.own().replaces.is_empty() && (is_old || self.known.iter().any(is_owed)) {
             self.entry().must_rotate = true;
         }
         self.choose_key();

@@ -1,14 +1,25 @@
 //! Whether a volume belongs to this computer. One that may be visiting is never changed, and its password is escrowed
 //! under a name that gives this computer's users no right to it.
 
+use strongroom_domain::compliance::facts::RECOVERY_KEYS_MAX;
 use strongroom_domain::compliance::words::{Conversion, VolumeKind};
 
 use super::round::data_name;
 use super::volume::WITH_TPM;
-use super::work::Work;
+use super::work::{Stop, Work};
 use super::{Cluster, KnownKey, Order};
 
-impl<'a, C: Cluster> Work<'a, C> {
+impl<C: Cluster> Work<'_, C> {
+    /// Asked for each volume, because the escrow of an earlier one may have joined an imported record to this machine.
+    pub async fn ask_for_known_keys(&mut self) -> Result<(), Stop> {
+        let mut passwords = self.facts.passwords();
+        passwords.truncate(RECOVERY_KEYS_MAX);
+        if !passwords.is_empty() {
+            self.known = self.round.cluster.known_keys(&passwords).await?;
+        }
+        Ok(())
+    }
+
     /// Why the volume is that of another installation of Windows, if it is.
     pub fn why_foreign(&mut self) -> Option<&'static str> {
         let is_of_windows =
@@ -66,9 +77,9 @@ impl<'a, C: Cluster> Work<'a, C> {
             || self.entry().must_rotate
     }
 
-    /// The passwords of the volume that the cluster had for this machine when the round began.
-    pub fn known_passwords(&self) -> impl Iterator<Item = &'a KnownKey> + use<'a, C> {
-        let (known, passwords) = (self.round.told.iter().flat_map(|told| &told.keys), self.facts.passwords());
-        known.filter(move |known| passwords.contains(&known.id))
+    /// The passwords of the volume that the cluster had for this machine before this work.
+    pub fn known_passwords(&self) -> impl Iterator<Item = &KnownKey> {
+        let passwords = self.facts.passwords();
+        self.known.iter().filter(move |known| passwords.contains(&known.id))
     }
 }

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 
 use strongroom_domain::compliance::Requirements;
-use strongroom_domain::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use strongroom_domain::compliance::words::{Conversion, Protection, VolumeKind};
 use strongroom_domain::ids::{MachineId, VolumeId};
 use uuid::Uuid;
@@ -13,7 +12,7 @@ use super::desk::{Asked, Given};
 use super::policy::{Policies, why_escrow_only};
 use super::volume::Volume;
 use super::work::{Stop, Work};
-use super::{BitLockerVolume, Cluster, Desk, Drive, KnownKey, Setup, Windows};
+use super::{BitLockerVolume, Cluster, Desk, Drive, Setup, Windows};
 use crate::AgentErrorKind::{Away, Invalid};
 use crate::report::Description;
 use crate::round::Driver;
@@ -54,7 +53,6 @@ pub(super) struct Round<'a, C> {
 pub(super) struct Told {
     pub machine: MachineId,
     pub requirements: Requirements,
-    pub keys: Vec<KnownKey>,
 }
 
 /// What the work on the volumes leaves for the report and the user.
@@ -125,7 +123,7 @@ pub async fn round_with(
         windows,
         cluster,
         dir,
-        told: Box::pin(ask(cluster, windows, &drives)).await,
+        told: Box::pin(ask(cluster)).await,
         drives,
         is_first: state
             .volumes
@@ -146,12 +144,8 @@ pub async fn round_with(
     Ok(outcome)
 }
 
-async fn ask(cluster: &impl Cluster, windows: &dyn Windows, drives: &[Drive]) -> Result<Told, AgentError> {
-    let (machine, requirements) = (cluster.machine().await?, cluster.requirements().await?);
-    let passwords =
-        |drive| Volume { windows, drive }.passwords().unwrap_or_default().into_iter().take(RECOVERY_KEYS_MAX);
-    let named = Vec::from_iter(drives.iter().take(VOLUMES_MAX).flat_map(passwords));
-    Ok(Told { machine, requirements, keys: cluster.known_keys(&named).await? })
+async fn ask(cluster: &impl Cluster) -> Result<Told, AgentError> {
+    Ok(Told { machine: cluster.machine().await?, requirements: cluster.requirements().await? })
 }
 
 impl<C: Cluster> Round<'_, C> {

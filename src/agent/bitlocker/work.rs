@@ -9,7 +9,7 @@ use super::desk::Asked;
 use super::policy::why_escrow_only;
 use super::round::{Round, Told};
 use super::volume::{Facts, Volume, WITH_PIN};
-use super::{BitLockerVolume, Cluster, Drive, Order};
+use super::{BitLockerVolume, Cluster, Drive, KnownKey, Order};
 use crate::AgentErrorKind::NeedsPerson;
 use crate::{AgentError, AgentState, ManagedVolume};
 
@@ -21,6 +21,8 @@ pub(super) struct Work<'a, C> {
     pub volume: Volume<'a>,
     /// Read again after each change.
     pub facts: Facts,
+    /// The machine's keys that are to be replaced, and the volume's passwords that were in escrow before this work.
+    pub known: Vec<KnownKey>,
     /// The receipts of this round, for passwords that are on the volume.
     pub receipts: Vec<Receipt>,
     /// No earlier round has found a password of it in escrow and reported that.
@@ -55,6 +57,7 @@ impl<'a, C: Cluster> Work<'a, C> {
             index,
             volume: round.volume(drive),
             facts: Facts::UNKNOWN,
+            known: Vec::new(),
             receipts: Vec::new(),
             is_first,
         }
@@ -80,6 +83,7 @@ impl<'a, C: Cluster> Work<'a, C> {
             return self.note(why);
         }
         self.told()?;
+        self.ask_for_known_keys().await?;
         self.choose_name();
         self.escrow_all().await?;
         if let Some(why) = escrow_only.or(self.why_visiting()) {

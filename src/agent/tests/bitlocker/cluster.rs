@@ -49,6 +49,8 @@ pub struct FakeCluster {
     pub keys: RefCell<Vec<Stored>>,
     pub reports: RefCell<Vec<ComplianceDocument>>,
     pub refusals: Cell<u32>,
+    /// Imported keys are under another record of the machine, until an escrow joins the two.
+    pub is_split: Cell<bool>,
     /// The keys for which a receipt went out in this round.
     pub receipts: RefCell<Vec<KeyId>>,
     /// Runs when the next round has begun.
@@ -124,6 +126,7 @@ impl Cluster for FakeCluster {
                 self.refusals.set(self.refusals.get() + 1);
                 return Err("it belongs to another machine".to_owned());
             }
+            self.is_split.set(false);
             key.has_package |= deposit.package.is_some();
             let statement = EscrowStatement {
                 cluster: ClusterId(Uuid::nil()),
@@ -170,7 +173,8 @@ impl Cluster for FakeCluster {
                 KnownKey { id, volume: key.volume.clone(), escrowed_at: Timestamp(at), seen_at, is_retired };
             (!key.is_of_another && (is_owed || named.contains(&id))).then_some(known)
         };
-        Ok(self.keys.borrow().iter().zip(0..).filter_map(known).collect())
+        self.answers(&[Health::Up, Health::NoQuorum])?;
+        Ok(self.keys.borrow().iter().zip(0..).filter_map(known).filter(|_| !self.is_split.get()).collect())
     }
 
     async fn submit(&self, document: &ComplianceDocument) -> Result<(), AgentError> {

@@ -151,6 +151,17 @@ fn a_drive_with_a_password_is_this_computers_if_the_cluster_says_so_or_by_order(
 }
 
 #[test]
+fn an_imported_drive_is_this_computers_also_if_only_this_round_joins_the_records() {
+    let disks = vec![Disk::encrypted('C', &[TPM, RECOVERY]), Disk::encrypted('D', &[PASSPHRASE, RECOVERY])];
+    let pc = Pc::with(disks);
+    store(&pc, &pc.windows.disk('C'), "4711", false);
+    store(&pc, &pc.windows.disk('D'), "4712", false);
+    pc.cluster.is_split.set(true);
+    assert_eq!((pc.round(), pc.note(1)), (String::new(), String::new()));
+    assert!(!pc.report().volumes[1].volume.is_removable());
+}
+
+#[test]
 fn neither_a_withdrawn_order_nor_the_past_makes_a_drive_this_computers() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
     pc.windows.disks.borrow_mut().push(Disk { is_locked: true, ..Disk::encrypted('D', &[PASSPHRASE]) });
