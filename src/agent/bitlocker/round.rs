@@ -225,13 +225,13 @@ fn take_in(state: &mut AgentState, drives: &[Drive], problems: &mut Vec<AgentErr
     state.volumes.retain(|known| !known.is_absent || is_own(known));
     for drive in drives {
         let device = drive.letter.clone().unwrap_or_else(|| name_of(drive).to_string()).into();
+        let bitlocker = Some(BitLockerVolume::new(name_of(drive)));
+        let new = ManagedVolume { volume: drive.id, device, bitlocker, ..ManagedVolume::default() };
         match state.volumes.iter_mut().find(|known| known.volume == drive.id) {
-            Some(known) => known.device = device,
-            None => {
-                let bitlocker = Some(BitLockerVolume::new(name_of(drive)));
-                let new = ManagedVolume { volume: drive.id, device, bitlocker, ..ManagedVolume::default() };
-                problems.extend(state.add(new).err());
-            }
+            // Windows was copied from it to another disk, with this state. It must not count as a second system volume.
+            Some(known) if drive.kind != VolumeKind::Os && known.id().data_guid().is_none() => *known = new,
+            Some(known) => known.device = new.device,
+            None => problems.extend(state.add(new).err()),
         }
     }
     drives

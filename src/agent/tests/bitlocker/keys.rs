@@ -268,6 +268,18 @@ fn a_visiting_disk_is_never_changed() {
 }
 
 #[test]
+fn a_former_system_disk_is_a_visitor() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    let mut former = std::mem::replace(&mut *pc.windows.disk('C'), Disk::encrypted('C', &[TPM, RECOVERY]));
+    (former.drive.kind, former.drive.letter) = (VolumeKind::Fixed, Some("D:".to_owned()));
+    pc.windows.disks.borrow_mut().push(former.clone());
+    pc.cluster.reveal();
+    assert_eq!([pc.round(), pc.round()], [""; 2]);
+    assert_eq!(pc.report().volumes[1].volume.data_guid(), Some(former.drive.id));
+    assert!(pc.note(0).contains("another Windows"));
+}
+
+#[test]
 fn a_cloned_system_disk_gets_its_own_password_and_loses_the_other_by_order() {
     let pc = Pc::with(vec![Disk::encrypted('C', &[TPM, RECOVERY])]);
     store(&pc, &pc.windows.disk('C'), "C:", true);
