@@ -35,6 +35,7 @@ impl<C: Cluster> Work<'_, C> {
                 self.escrow(id).await?.ok();
             }
         }
+        self.own().is_getting_password = false;
         self.choose_key();
         Ok(())
     }
@@ -122,17 +123,17 @@ impl<C: Cluster> Work<'_, C> {
             return Err(NeedsPerson.because(why).into());
         }
         let is_bare = self.facts.protectors.is_empty();
-        self.own().is_own = true;
-        self.save_progress()?;
+        (self.own().is_own, self.own().is_getting_password) = (true, true);
+        self.save_progress().inspect_err(|_| self.own().is_getting_password = false)?;
         if is_bare && self.facts.conversion == Conversion::Decrypted {
             // Any cause but an earlier preparation shows in the next call.
             let _ = self.volume.prepare();
         }
-        let id = self.volume.add_password()?;
+        let id = self.volume.add_password().inspect_err(|_| self.own().is_getting_password = false)?;
         self.entry().next = Some(self.key(id, None));
         self.read()?;
         self.escrow(id).await?.map_err(|refusal| NeedsPerson.because(refusal))?;
-        self.entry().must_rotate = false;
+        (self.entry().must_rotate, self.own().is_getting_password) = (false, false);
         self.choose_key();
         Ok(())
     }

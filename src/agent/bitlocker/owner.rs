@@ -20,6 +20,25 @@ impl<C: Cluster> Work<'_, C> {
         Ok(())
     }
 
+    /// Gives up a data volume that has only passwords of others: it may have been encrypted again elsewhere.
+    pub fn check_is_still_own(&mut self) -> Result<(), Stop> {
+        let passwords = self.facts.passwords();
+        let is_known = self.known_passwords().next().is_some();
+        let entry = self.entry();
+        let has_key = entry.key.iter().chain(&entry.next).any(|key| passwords.contains(&key.id));
+        let is_tied = is_known || has_key || self.facts.auto_unlock || self.own().is_getting_password;
+        if is_tied || passwords.is_empty() || self.kind() == VolumeKind::Os || !self.own().is_own {
+            return Ok(());
+        }
+        self.own().is_own = false;
+        // Any other rotation was meant for the volume as it was.
+        let is_ordered = matches!(self.round.order, Some(Order::Rotate(Some(_))));
+        let entry = self.entry();
+        (entry.key, entry.proved_at, entry.must_rotate) = (None, None, is_ordered);
+        // Before the escrow, or the round after a crash would find a known password on it.
+        Ok(self.save()?)
+    }
+
     /// Why the volume is that of another installation of Windows, if it is.
     pub fn why_foreign(&mut self) -> Option<&'static str> {
         let is_of_windows =
@@ -47,7 +66,7 @@ impl<C: Cluster> Work<'_, C> {
     /// Why the volume may belong to another computer, once the cluster has answered about its passwords.
     pub fn why_visiting(&mut self) -> Option<&'static str> {
         let is_system = self.kind() == VolumeKind::Os;
-        // Also a drive that was this computer's, and that another has encrypted anew.
+        // Also a drive that was this computer's, and whose keys an officer has moved.
         if !is_system && self.receipts.is_empty() && !self.entry().other_keys.is_empty() && !self.is_named() {
             self.own().is_own = false;
             return Some("its recovery password belongs to another machine, so the agent leaves it alone");

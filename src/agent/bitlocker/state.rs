@@ -21,6 +21,8 @@ pub struct BitLockerVolume {
     pub(super) is_reported: bool,
     /// It belongs to this computer: it has unlocked automatically here, or the agent has given it a password.
     pub(super) is_own: bool,
+    /// The agent is adding a password. After a crash, one that nobody knows is therefore its own.
+    pub(super) is_getting_password: bool,
     /// A change has begun or was agreed to, so nothing is waited for.
     pub(super) is_starting: bool,
     /// Protection has been on. If it is off now, somebody has suspended it.
@@ -53,6 +55,7 @@ impl BitLockerVolume {
             is_ordered: false,
             is_reported: false,
             is_own: false,
+            is_getting_password: false,
             is_starting: false,
             was_protected: false,
             was_recovered: false,

@@ -78,12 +78,15 @@ impl<'a, C: Cluster> Work<'a, C> {
     }
 
     async fn work(&mut self, escrow_only: Option<&str>) -> Result<(), Stop> {
+        if self.round.told.is_ok() {
+            self.ask_for_known_keys().await?;
+            self.check_is_still_own()?;
+        }
         if let Some(why) = self.why_foreign() {
             // Not even escrowed: that is for the agent of the other system, which a key under this machine would hinder.
             return self.note(why);
         }
         self.told()?;
-        self.ask_for_known_keys().await?;
         self.choose_name();
         self.escrow_all().await?;
         if let Some(why) = escrow_only.or(self.why_visiting()) {

@@ -23,6 +23,14 @@ fn store(pc: &Pc, disk: &Disk, volume: &str, is_of_another: bool) {
     ));
 }
 
+/// A computer whose D: is unlocked by its user, and has got its password from the agent.
+fn with_own_drive() -> Pc {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.windows.disks.borrow_mut().push(Disk::encrypted('D', &[PASSPHRASE]));
+    assert_eq!(pc.order(|drive| Order::Rotate(Some(drive)), "D:"), "+NumericalPassword");
+    pc
+}
+
 /// The keys of this machine that are not retired are exactly the passwords of C:, and nobody has seen them.
 #[track_caller]
 fn assert_settled(pc: &Pc) {
@@ -177,6 +185,44 @@ fn neither_a_withdrawn_order_nor_the_past_makes_a_drive_this_computers() {
     pc.windows.disk('D').protectors[1] = Protector::new(RECOVERY);
     store(&pc, &pc.windows.disk('D'), "data-1", true);
     assert_eq!([pc.round(), pc.round()], [""; 2]);
+}
+
+#[test]
+fn a_drive_that_was_encrypted_again_elsewhere_is_no_longer_this_computers() {
+    for (kind, order) in [(TPM, None), (PASSPHRASE, None), (PASSPHRASE, Some(Order::Rotate(None)))] {
+        let pc = with_own_drive();
+        pc.windows.disk('D').protectors = vec![Protector::new(kind), Protector::new(RECOVERY)];
+        let visitor = pc.windows.disk('D').clone();
+        pc.ordered(order);
+        pc.cluster.reveal();
+        pc.round();
+        assert_eq!((&*pc.windows.disk('D'), pc.report().error), (&visitor, None));
+        let stored = pc.cluster.key(visitor.of(RECOVERY)[0].id);
+        assert_eq!(stored.map(|key| key.volume.is_removable()), (kind == PASSPHRASE).then_some(true));
+    }
+}
+
+#[test]
+fn a_kill_does_not_make_a_visitor_of_a_drive_that_is_getting_a_password() {
+    for step in 0..4 {
+        let mut pc = with_own_drive();
+        pc.windows.disk('D').protectors.pop();
+        pc.cluster.mishap.set(Some((Mishap::Kill, step)));
+        pc.surviving(|pc| panic!("not killed: {}", pc.round()));
+        pc.round();
+        assert!(pc.note(1).is_empty() && !pc.report().volumes[1].volume.is_removable(), "step {step}");
+    }
+}
+
+#[test]
+fn a_kill_does_not_give_back_a_drive_that_was_encrypted_again_elsewhere() {
+    let mut pc = with_own_drive();
+    pc.windows.disk('D').protectors[1] = Protector::new(RECOVERY);
+    // After the escrow of that password.
+    pc.cluster.mishap.set(Some((Mishap::Kill, 1)));
+    pc.surviving(|pc| panic!("not killed: {}", pc.round()));
+    pc.round();
+    assert!(pc.note(1).contains("another computer"));
 }
 
 #[test]
