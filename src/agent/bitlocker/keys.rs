@@ -77,10 +77,17 @@ impl<C: Cluster> Work<'_, C> {
         let may_delete =
             !self.is_first || matches!(self.round.order, Some(Order::Rotate(_) | Order::RemoveOtherKeys(_)));
         if self.entry().must_rotate && may_delete && !self.receipts.is_empty() {
-            self.own().replaces = self.receipts.iter().map(|receipt| receipt.key_id).collect();
+            let all = self.receipts.iter().map(|receipt| receipt.key_id).collect();
+            let spent = std::mem::replace(&mut self.own().replaces, all);
             self.entry().must_rotate = false;
             // Or the round after a crash would take the new password for one more to replace.
-            self.save()?;
+            match self.save() {
+                // The rest of the rotation waits for disk space.
+                Err(_) if self.has_seen_password() => {
+                    (self.own().replaces, self.entry().must_rotate) = (spent, true)
+                }
+                saved => saved?,
+            }
         }
         let replaces = if may_delete { self.own().replaces.clone() } else { Vec::new() };
         if self.receipts.iter().all(|receipt| replaces.contains(&receipt.key_id)) {
@@ -217,6 +224,10 @@ impl<C: Cluster> Work<'_, C> {
             );
         }
         self.read()
+    }
+
+    pub fn has_seen_password(&self) -> bool {
+        self.known_passwords().any(|known| known.seen_at.is_some())
     }
 
     fn has_receipt(&self, id: KeyId) -> bool {

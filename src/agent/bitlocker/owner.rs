@@ -30,7 +30,7 @@ impl<C: Cluster> Work<'_, C> {
         if is_tied || passwords.is_empty() || self.kind() == VolumeKind::Os || !self.own().is_own {
             return Ok(());
         }
-        self.own().is_own = false;
+        (self.own().is_own, self.was_own) = (false, false);
         // Any other rotation was meant for the volume as it was.
         let is_ordered = matches!(self.round.order, Some(Order::Rotate(Some(_))));
         let entry = self.entry();

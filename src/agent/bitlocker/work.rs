@@ -27,6 +27,8 @@ pub(super) struct Work<'a, C> {
     pub receipts: Vec<Receipt>,
     /// No earlier round has found a password of it in escrow and reported that.
     pub is_first: bool,
+    /// The state file said that it belongs to this computer when the work began.
+    pub was_own: bool,
 }
 
 /// Why the work on a volume has ended early.
@@ -51,6 +53,7 @@ impl From<AgentError> for Stop {
 impl<'a, C: Cluster> Work<'a, C> {
     pub fn new(round: &'a Round<'a, C>, state: &'a mut AgentState, index: usize, drive: &'a Drive) -> Self {
         let is_first = round.is_first || state.volumes[index].proved_at.is_none();
+        let was_own = state.volumes[index].bitlocker.as_ref().is_some_and(|own| own.is_own);
         Self {
             round,
             state,
@@ -60,6 +63,7 @@ impl<'a, C: Cluster> Work<'a, C> {
             known: Vec::new(),
             receipts: Vec::new(),
             is_first,
+            was_own,
         }
     }
 
@@ -189,10 +193,11 @@ impl<'a, C: Cluster> Work<'a, C> {
         self.round.dir.save(self.state)
     }
 
-    /// Stores the state before a change. The round after a crash could not tell a data volume from a visiting one without
-    /// it. A system volume needs no such note, so a user who fills the disk does not keep a revealed password valid.
+    /// Stores the state before a change. Without it, the round after a crash could not tell a new data volume from a visiting
+    /// one. Other changes go on after a failure, so a user who fills the disk does not keep a revealed password valid.
     pub fn save_progress(&self) -> Result<(), AgentError> {
-        self.save().or_else(|error| if self.kind() == VolumeKind::Os { Ok(()) } else { Err(error) })
+        let goes_on = self.kind() == VolumeKind::Os || self.was_own || self.has_seen_password();
+        self.save().or_else(|error| if goes_on { Ok(()) } else { Err(error) })
     }
 
     pub fn kind(&self) -> VolumeKind {

@@ -113,20 +113,55 @@ fn only_the_password_that_was_seen_or_retired_goes_if_there_are_several() {
     assert_settled(&pc);
 }
 
+/// Runs a round in which the state cannot be written, and returns its changes.
+#[track_caller]
+fn round_on_full_disk(pc: &Pc) -> String {
+    let dir = pc.setup.agent.settings.state_dir().to_owned();
+    // Without its directory, the state cannot be written either.
+    let (from, aside) = (dir.clone(), dir.with_extension("aside"));
+    pc.cluster.meanwhile.set(Some(Box::new(|| std::fs::rename(from, aside).expect("moved"))));
+    let told = pc.round();
+    std::fs::rename(dir.with_extension("aside"), &dir).expect("moved");
+    let (changes, problems) = told.split_once('!').expect("a problem");
+    assert!(problems.contains("agent-state.json"), "{told}");
+    changes.trim().to_owned()
+}
+
 #[test]
 fn a_full_disk_does_not_keep_a_revealed_password_valid() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
-    let dir = pc.setup.agent.settings.state_dir().to_owned();
     pc.cluster.reveal();
-    for changes in [format!("{ROTATION} ! "), "! ".to_owned()] {
-        // Without its directory, the state cannot be written either.
-        let (from, aside) = (dir.clone(), dir.with_extension("aside"));
-        pc.cluster.meanwhile.set(Some(Box::new(|| std::fs::rename(from, aside).expect("moved"))));
-        let told = pc.round();
-        std::fs::rename(dir.with_extension("aside"), &dir).expect("moved");
-        assert!(told.starts_with(&changes) && told.contains("agent-state.json"), "{told}");
-    }
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], [ROTATION, ""]);
     assert_settled(&pc);
+
+    let pc = with_own_drive();
+    pc.cluster.keys.borrow_mut()[1].is_seen = true;
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], [ROTATION, ""]);
+    assert_eq!((pc.round(), pc.note(1)), (String::new(), String::new()));
+}
+
+#[test]
+fn on_a_full_disk_an_order_waits_but_a_revealed_password_does_not() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.cluster.health.set(Health::Down);
+    pc.ordered(Some(Order::Rotate(None)));
+    pc.cluster.health.set(Health::Up);
+    assert_eq!(round_on_full_disk(&pc), "");
+    pc.cluster.reveal();
+    // The second round must not take the new password for one more to replace.
+    pc.windows.failing.set(Some(("DeleteKeyProtector", 0x8000_4005)));
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], ["+NumericalPassword", ""]);
+    pc.windows.failing.set(None);
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], ["DeleteKeyProtector", ""]);
+    assert_eq!([pc.round(), pc.round()], [ROTATION, ""]);
+    assert_settled(&pc);
+}
+
+#[test]
+fn on_a_full_disk_no_new_drive_is_taken_over() {
+    let pc = Pc::settled(&[TPM, RECOVERY]).enforcing(|_| {});
+    pc.windows.disks.borrow_mut().push(Disk::plain('D'));
+    assert_eq!(round_on_full_disk(&pc), "");
 }
 
 #[test]
