@@ -22,7 +22,7 @@ const PASSWORDS_MAX: usize = 12;
 /// How long a refused password is not sent again. Each refusal is an audit record.
 const REFUSED_PAUSE_MS: u64 = DAY_MS;
 /// For how long after a reveal the user is taken to have been locked out.
-const RECOVERY_RECENT_MS: u64 = 14 * DAY_MS;
+pub(super) const RECOVERY_RECENT_MS: u64 = 14 * DAY_MS;
 
 impl<C: Cluster> Work<'_, C> {
     /// Escrows every password of the volume, and chooses the one that counts as its key.
@@ -54,8 +54,10 @@ impl<C: Cluster> Work<'_, C> {
         for known in Vec::from_iter(self.known_passwords().filter(is_spent).cloned()) {
             if !self.own().replaces.contains(&known.id) {
                 // What an import says was seen may be years ago.
-                let is_recent = known.seen_at.is_some_and(|at| now.0.abs_diff(at.0) < RECOVERY_RECENT_MS);
-                self.own().was_recovered |= is_recent && self.kind() == VolumeKind::Os && !self.is_first;
+                let recent = known.seen_at.filter(|at| now.0.abs_diff(at.0) < RECOVERY_RECENT_MS);
+                if self.kind() == VolumeKind::Os && !self.is_first {
+                    self.own().recovered_at = self.own().recovered_at.max(recent);
+                }
                 self.own().replaces.push(known.id);
             }
         }

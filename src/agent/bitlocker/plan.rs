@@ -52,7 +52,7 @@ impl<C: Cluster> Work<'_, C> {
         let has_pin = self.facts.has(&WITH_PIN);
         let is_encrypting = self.facts.conversion == Conversion::Encrypting;
         let own = self.own();
-        own.was_recovered &= has_pin || !has_way_in;
+        own.recovered_at.take_if(|_| has_way_in && !has_pin);
         if is_protected && has_way_in {
             (own.is_ordered, own.is_starting) = (false, false);
         }
@@ -159,7 +159,7 @@ impl<C: Cluster> Work<'_, C> {
             && !own.was_protected
             && (conversion == Conversion::Encrypting || !has_way_in || !has_password);
         own.is_starting |= is_new;
-        let needs_no_patience = is_plain || own.is_starting || (is_protected && own.was_recovered);
+        let needs_no_patience = is_plain || own.is_starting || (is_protected && own.recovered_at.is_some());
         if let Some(why) = self.why_restart_comes_first().filter(|_| !is_protected) {
             return Some(why);
         }

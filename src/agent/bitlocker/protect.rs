@@ -39,7 +39,7 @@ impl<C: Cluster> Work<'_, C> {
             );
             self.answered(&[Topic::ChoosePin, Topic::ChoosePassword]);
         }
-        self.own().was_recovered &= matches!(unlock, Unlock::Kept);
+        self.own().recovered_at.take_if(|_| !matches!(unlock, Unlock::Kept));
         if turns_on {
             if self.facts.conversion != Conversion::Encrypted {
                 self.encrypt()?;

@@ -132,7 +132,7 @@ async fn act_on(setup: &Setup, windows: &impl Windows, given: &Given) -> Result<
     };
     match (&given.typed, given.topic) {
         (None, Topic::ChangePin) => {}
-        (None, Topic::NewPin) => own.was_recovered = false,
+        (None, Topic::NewPin) => own.recovered_at = None,
         (None, _) => {
             own.postponed_at = Some(windows.now());
             tracing::info!(event = events::POSTPONED, "{}: the user has postponed", device.display());
@@ -151,7 +151,7 @@ async fn act_on(setup: &Setup, windows: &impl Windows, given: &Given) -> Result<
                 changed => changed?,
             }
             tracing::info!(event = events::SECRET_SET, "{}: the user has changed the PIN", device.display());
-            own.was_recovered = false;
+            own.recovered_at = None;
             // The user must hear that the PIN has changed, also if the disk is full.
             let _ = dir.save(&state);
             return Ok(Outcome::Done);

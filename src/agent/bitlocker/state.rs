@@ -27,8 +27,8 @@ pub struct BitLockerVolume {
     pub(super) is_starting: bool,
     /// Protection has been on. If it is off now, somebody has suspended it.
     pub(super) was_protected: bool,
-    /// A person has seen its password, and its user may have lost the usual way to start.
-    pub(super) was_recovered: bool,
+    /// When a person saw its password, while its user may still lack the usual way to start.
+    pub(super) recovered_at: Option<Timestamp>,
     /// The start of the grace period.
     pub(super) due_since: Option<Timestamp>,
     /// When its user last postponed, or Windows refused the answer.
@@ -58,7 +58,7 @@ impl BitLockerVolume {
             is_getting_password: false,
             is_starting: false,
             was_protected: false,
-            was_recovered: false,
+            recovered_at: None,
             due_since: None,
             postponed_at: None,
             unprotected_since: None,

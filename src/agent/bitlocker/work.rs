@@ -6,8 +6,10 @@ use strongroom_protocol::signed::receipt::Receipt;
 
 use super::codes::Refusal;
 use super::desk::Asked;
+use super::keys::RECOVERY_RECENT_MS;
 use super::policy::why_escrow_only;
 use super::round::{Round, Told};
+use super::state::elapsed;
 use super::volume::{Facts, Volume, WITH_PIN};
 use super::{BitLockerVolume, Cluster, Drive, KnownKey, Order};
 use crate::AgentErrorKind::NeedsPerson;
@@ -127,7 +129,10 @@ impl<'a, C: Cluster> Work<'a, C> {
             (entry.key, entry.proved_at, entry.must_rotate) = (None, None, false);
         }
         let is_in_order = protection == Protection::On && self.has_way_in();
-        let own = self.own();
+        let (now, own) = (self.round.windows.now(), self.own());
+        if own.recovered_at.is_some() && elapsed(&mut own.recovered_at, now) >= RECOVERY_RECENT_MS {
+            own.recovered_at = None;
+        }
         own.unprotected_since.take_if(|_| is_in_order);
         own.replaces.retain(|id| passwords.contains(id));
         own.packaged.retain(|id| passwords.contains(id));
@@ -162,7 +167,7 @@ impl<'a, C: Cluster> Work<'a, C> {
         }
         let rule = Some(policies.pin_rule());
         let (change, renewal) = (self.question(Topic::ChangePin, rule), self.question(Topic::NewPin, rule));
-        let was_recovered = self.own().was_recovered;
+        let was_recovered = self.own().recovered_at.is_some();
         let mut notes = self.round.notes.borrow_mut();
         notes.change_of_pin = Some(change);
         notes.questions.extend(was_recovered.then_some(renewal));

@@ -169,6 +169,17 @@ fn after_a_recovery_the_user_sets_a_new_pin_or_keeps_it() {
 }
 
 #[test]
+fn a_new_pin_is_offered_for_two_weeks_after_the_reveal() {
+    let pc = Pc::settled(&[PIN, RECOVERY]);
+    pc.cluster.reveal();
+    for (days, topic) in [(10, Some(Topic::NewPin)), (3, Some(Topic::NewPin)), (1, None)] {
+        pc.windows.wait(days * 24);
+        pc.round();
+        assert_eq!(pc.topic(), topic);
+    }
+}
+
+#[test]
 fn an_answer_to_no_question_does_nothing() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
     for topic in [Topic::Encrypt, Topic::ChoosePin, Topic::ChangePin, Topic::NewPin, Topic::ChoosePassword] {
