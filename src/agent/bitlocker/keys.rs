@@ -62,8 +62,11 @@ impl<C: Cluster> Work<'_, C> {
             }
         }
         // Only a newer key settles one that has left the volume.
+        let guid = receipt.volume.data_guid();
         let is_owed = |known: &KnownKey| {
-            known.seen_at.is_some() && known.volume.is_same(&receipt.volume) && known.escrowed_at > receipt.at
+            let is_of_volume =
+                known.volume.is_same(&receipt.volume) || (guid.is_some() && known.volume.data_guid() == guid);
+            known.seen_at.is_some() && is_of_volume && known.escrowed_at > receipt.at
         };
         // In both directions: a key that was made under a clock far ahead must not last for years.
         let days = self.round.setup.agent.settings.rotate_days;

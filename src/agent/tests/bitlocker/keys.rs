@@ -385,6 +385,16 @@ fn a_data_volume_keeps_the_name_that_its_password_is_stored_under() {
 }
 
 #[test]
+fn a_seen_key_that_has_left_a_drive_is_settled_under_either_name_of_the_drive() {
+    let pc = with_own_drive();
+    let name = format!("removable-{}", pc.windows.disk('D').drive.id);
+    store(&pc, &Disk::encrypted('D', &[RECOVERY]), &name, false);
+    pc.cluster.keys.borrow_mut()[2].is_seen = true;
+    assert_eq!([pc.round(), pc.round()], [ROTATION, ""]);
+    assert!(pc.cluster.keys.borrow()[2].is_retired);
+}
+
+#[test]
 fn the_self_test_prints_each_call_and_no_secret_and_takes_only_a_scratch_disk() {
     let mut scratch = Disk::plain('D');
     let windows = FakeWindows::with(vec![Disk::encrypted('C', &[TPM]), scratch.clone()]);
