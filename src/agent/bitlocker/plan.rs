@@ -51,7 +51,7 @@ impl<C: Cluster> Work<'_, C> {
         let (is_protected, has_way_in) = (self.facts.protection == Protection::On, self.has_way_in());
         let has_pin = self.facts.has(&WITH_PIN);
         let is_encrypting = self.facts.conversion == Conversion::Encrypting;
-        let own = self.own();
+        let (now, own) = (self.round.windows.now(), self.own());
         own.recovered_at.take_if(|_| has_way_in && !has_pin);
         if is_protected && has_way_in {
             (own.is_ordered, own.is_starting) = (false, false);
@@ -59,13 +59,16 @@ impl<C: Cluster> Work<'_, C> {
         // What has begun is finished, or the key would stay in the clear.
         if !(is_required || own.is_ordered || (own.is_starting && !is_plain)) {
             (own.due_since, own.unprotected_since, own.is_starting) = (None, None, false);
+            own.restart_pending_since = None;
             return Ok(None);
         }
         // A clear key cannot be seen while the encryption runs.
         let is_under_way = is_encrypting && own.was_protected && !own.is_starting;
         let is_done = has_way_in && (is_protected || is_under_way);
+        // No wait puts off the end of the grace period.
+        own.due_since.get_or_insert(now);
         if is_done {
-            own.unprotected_since = None;
+            (own.unprotected_since, own.restart_pending_since) = (None, None);
         } else if let Some(why) = self.why_patient(has_way_in) {
             return self.note(why);
         }
@@ -153,22 +156,18 @@ impl<C: Cluster> Work<'_, C> {
         let (conversion, is_protected) = (self.facts.conversion, self.facts.protection == Protection::On);
         let (is_plain, has_password) =
             (conversion == Conversion::Decrypted, !self.facts.passwords().is_empty());
-        let own = self.own();
+        let (now, own) = (self.round.windows.now(), self.own());
         // Windows encrypts a new computer with a clear key, and so does a task sequence.
         let is_new = !is_plain
             && !own.was_protected
             && (conversion == Conversion::Encrypting || !has_way_in || !has_password);
         own.is_starting |= is_new;
         let needs_no_patience = is_plain || own.is_starting || (is_protected && own.recovered_at.is_some());
-        if let Some(why) = self.why_restart_comes_first().filter(|_| !is_protected) {
-            return Some(why);
-        }
-        if needs_no_patience {
-            return None;
-        }
-        let now = self.round.windows.now();
-        let has_waited = elapsed(&mut self.own().unprotected_since, now) >= PATIENCE_MS;
-        (!has_waited).then_some("somebody has changed its protection; the agent restores it after four hours")
+        // Both waits run at the same time.
+        let is_patient = !needs_no_patience && elapsed(&mut own.unprotected_since, now) < PATIENCE_MS;
+        let restart = if is_protected { None } else { self.why_restart_comes_first() };
+        restart.or(is_patient
+            .then_some("somebody has changed its protection; the agent restores it after four hours"))
     }
 
     /// An update of the firmware may be waiting, after which a TPM that is sealed now would not open the volume. An
@@ -182,11 +181,10 @@ impl<C: Cluster> Work<'_, C> {
         let now = self.round.windows.now();
         if !(is_counted || is_pending) {
             // The next pending restart gets its own time.
-            let is_plain = self.facts.conversion == Conversion::Decrypted;
-            self.own().unprotected_since.take_if(|_| is_plain);
+            self.own().restart_pending_since = None;
             return None;
         }
-        if elapsed(&mut self.own().unprotected_since, now) >= RESTART_PATIENCE_MS {
+        if elapsed(&mut self.own().restart_pending_since, now) >= RESTART_PATIENCE_MS {
             return None;
         }
         Some(match is_counted {

@@ -53,6 +53,7 @@ impl<C: Cluster> Work<'_, C> {
         let is_protected = self.facts.protection == Protection::On;
         let own = self.own();
         (own.is_starting, own.was_protected, own.unprotected_since) = (false, true, None);
+        own.restart_pending_since = None;
         own.is_ordered &= !is_protected;
         Ok(())
     }

@@ -35,6 +35,8 @@ pub struct BitLockerVolume {
     pub(super) postponed_at: Option<Timestamp>,
     /// Since when it is in a state that an administrator may have wanted for a while.
     pub(super) unprotected_since: Option<Timestamp>,
+    /// Since when its protection waits for a restart.
+    pub(super) restart_pending_since: Option<Timestamp>,
     /// When the cluster last refused its other keys.
     pub(super) refused_at: Option<Timestamp>,
     /// The passwords that a rotation is to remove. Stored before their successor is made.
@@ -62,6 +64,7 @@ impl BitLockerVolume {
             due_since: None,
             postponed_at: None,
             unprotected_since: None,
+            restart_pending_since: None,
             refused_at: None,
             replaces: Vec::new(),
             packaged: Vec::new(),

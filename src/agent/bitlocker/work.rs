@@ -134,6 +134,7 @@ impl<'a, C: Cluster> Work<'a, C> {
             own.recovered_at = None;
         }
         own.unprotected_since.take_if(|_| is_in_order);
+        own.restart_pending_since.take_if(|_| protection == Protection::On);
         own.replaces.retain(|id| passwords.contains(id));
         own.packaged.retain(|id| passwords.contains(id));
         own.was_protected =

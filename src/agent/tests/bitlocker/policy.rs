@@ -155,6 +155,35 @@ fn the_tpm_is_not_sealed_before_a_restart_unless_that_never_comes() {
 }
 
 #[test]
+fn the_grace_period_runs_while_a_restart_is_pending() {
+    let pc = plain().enforcing(|wanted| wanted.grace_days = 3);
+    pc.windows.is_restart_pending.set(true);
+    pc.round();
+    pc.windows.wait(48);
+    pc.windows.is_restart_pending.set(false);
+    pc.round();
+    assert_eq!(pc.desk.open().and_then(|question| question.days_left), Some(1));
+}
+
+#[test]
+fn each_pending_restart_gets_its_own_time() {
+    let pc = Pc::settled(&[TPM, RECOVERY]).enforcing(|_| {});
+    pc.windows.disk('C').has_clear_key = true;
+    for _ in 0..2 {
+        // The suspension outlasts the patience, because the TPM is off.
+        pc.windows.is_restart_pending.set(false);
+        pc.windows.tpm.set(TpmState::Off);
+        pc.round();
+        pc.windows.wait(8 * 24);
+        pc.windows.is_restart_pending.set(true);
+        pc.windows.tpm.set(TpmState::Ready);
+        assert!(pc.round().is_empty() && pc.note(0).contains("pending restart"));
+    }
+    pc.windows.wait(7 * 24);
+    assert_eq!(pc.round(), "EnableKeyProtectors");
+}
+
+#[test]
 fn each_suspension_gets_its_own_time() {
     let pc = Pc::settled(&[TPM, RECOVERY]).enforcing(|_| {});
     for (is_suspended, health) in [(true, Health::Up), (false, Health::Down), (true, Health::Up)] {
