@@ -16,11 +16,15 @@ mod reminder;
 mod service;
 #[cfg(any(windows, test))]
 mod texts;
+#[cfg(unix)]
+mod unix;
 #[cfg(windows)]
 mod windows;
 #[cfg(any(windows, test))]
 mod wrap;
 
 pub use self::question::{Answer, Outcome, Question, Questions, SecretRule, Topic, Typed};
+#[cfg(unix)]
+pub use self::unix::{SOCKET, answer_on_terminal, notice, serve, watch};
 #[cfg(windows)]
 pub use self::windows::{change_pin, serve, watch};

@@ -20,7 +20,7 @@ impl Page {
             Topic::ChoosePin => texts::CHOOSE_PIN,
             Topic::ChangePin => texts::CHANGE_PIN,
             Topic::NewPin => texts::NEW_PIN,
-            Topic::ChoosePassword => texts::CHOOSE_PASSWORD,
+            _ => texts::CHOOSE_PASSWORD,
         })
     }
 
@@ -31,7 +31,7 @@ impl Page {
             Topic::ChoosePin => texts::WHY_CHOOSE_PIN,
             Topic::ChangePin => texts::WHY_CHANGE_PIN,
             Topic::NewPin => texts::WHY_NEW_PIN,
-            Topic::ChoosePassword => texts::WHY_CHOOSE_PASSWORD,
+            _ => texts::WHY_CHOOSE_PASSWORD,
         };
         let has_letters = self.is_pin() && self.question.rule.is_some_and(|rule| !rule.digits_only);
         let paragraphs =
@@ -60,7 +60,7 @@ impl Page {
         self.say(match self.question.topic {
             Topic::Encrypt => texts::ENCRYPT_NOW,
             Topic::ChoosePin | Topic::ChangePin | Topic::NewPin => texts::SET_PIN,
-            Topic::ChoosePassword => texts::SET_PASSWORD,
+            _ => texts::SET_PASSWORD,
         })
     }
 
@@ -97,7 +97,8 @@ impl Page {
     /// The words for an outcome, or for the lack of one.
     pub fn outcome(&self, outcome: Option<Outcome>) -> String {
         self.say(match (outcome, self.question.topic) {
-            (Some(Outcome::Failed), _) | (Some(Outcome::Unfit), Topic::Encrypt) => texts::FAILED,
+            (Some(Outcome::Failed | Outcome::Wrong | Outcome::Incomplete), _)
+            | (Some(Outcome::Unfit), Topic::Encrypt) => texts::FAILED,
             (Some(Outcome::Unfit), _) => texts::UNFIT,
             (Some(Outcome::Done), Topic::Encrypt) => texts::ENCRYPTING,
             (Some(Outcome::Noted) | None, Topic::Encrypt) => texts::ENCRYPTING_SOON,
@@ -130,7 +131,7 @@ impl Page {
     }
 
     fn answer(&self, typed: Option<Typed>) -> Answer {
-        Answer { topic: self.question.topic, drive: self.question.drive.clone(), typed }
+        Answer { topic: self.question.topic, drive: self.question.drive.clone(), typed, proof: None }
     }
 }
 

@@ -3,7 +3,7 @@
 //! The service speaks first, with an [`Offer`], so a dialog that is refused never sends a PIN. The dialog then hangs
 //! up, or sends one [`Answer`] and gets its [`Outcome`]. No message says who is asking.
 //!
-//! A message is its length in two bytes, and then JSON. The typed text follows its answer as a message of its own,
+//! A message is its length in two bytes, and then JSON. Each typed text follows its answer as a message of its own,
 //! without JSON, whose buffers cannot be wiped.
 
 use std::io;
@@ -49,17 +49,19 @@ pub async fn submit(stream: &mut impl Stream, answer: &Answer) -> Option<Outcome
 }
 
 async fn send_answer(stream: &mut impl Stream, answer: &Answer) -> io::Result<()> {
-    let blank = answer.typed.as_ref().map(|_| Typed(String::new()));
-    send(stream, &Answer { topic: answer.topic, drive: answer.drive.clone(), typed: blank }).await?;
-    match &answer.typed {
-        Some(typed) => send_bytes(stream, typed.0.as_bytes()).await,
-        None => Ok(()),
+    let blank = |text: &Option<Typed>| text.as_ref().map(|_| Typed(String::new()));
+    let Answer { topic, drive, typed, proof } = answer;
+    send(stream, &Answer { topic: *topic, drive: drive.clone(), typed: blank(typed), proof: blank(proof) })
+        .await?;
+    for text in [typed, proof].into_iter().flatten() {
+        send_bytes(stream, text.0.as_bytes()).await?;
     }
+    Ok(())
 }
 
 pub async fn receive_answer(stream: &mut impl Stream) -> io::Result<Answer> {
     let mut answer: Answer = receive(stream).await?;
-    if let Some(typed) = &mut answer.typed {
+    for typed in [&mut answer.typed, &mut answer.proof].into_iter().flatten() {
         let bytes = receive_bytes(stream).await?;
         *typed = Typed(str::from_utf8(&bytes).map_err(|_| malformed())?.to_owned());
     }

@@ -7,10 +7,17 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 
 /// The agent, as the user at the screen meets it. The caller has made sure that this user is asking.
 pub trait Questions: Send + Sync + 'static {
+    /// Runs before each offer of the two questions below. A user waits for it, so it must end within three seconds.
+    fn prepare(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// The question that is to be shown now.
     fn open(&self) -> Option<Question>;
 
     /// The question for a user who asks to change the PIN. `None` if there is no PIN that may be changed.
+    ///
+    /// On Linux it is a [`Topic::NewPassphrase`], for which only a recovery key is accepted as the proof.
     fn change_of_pin(&self) -> Option<Question>;
 
     /// Acts on an answer. That can take as long as a round.
@@ -24,11 +31,11 @@ pub struct Question {
     pub organisation: String,
     /// What it is about.
     pub topic: Topic,
-    /// The drive as its user knows it: `C:`.
+    /// The drive as its user knows it: `C:`, or `/dev/nvme0n1p3`.
     pub drive: String,
     /// Whether the user may postpone, or decline.
     pub may_postpone: bool,
-    /// The whole days that are left of the grace period, if there is one.
+    /// The whole days that are left of the grace period, or on Linux until a revealed key stops working.
     pub days_left: Option<u32>,
     /// What is to be typed, if anything.
     pub rule: Option<SecretRule>,
@@ -48,6 +55,14 @@ pub enum Topic {
     NewPin,
     /// A data drive is to be encrypted, and to ask for a password.
     ChoosePassword,
+    /// Linux: the agent needs the disk's passphrase, to keep a recovery key for it.
+    Authorise,
+    /// Linux: somebody got the recovery key, so the user may have forgotten the passphrase.
+    NewPassphrase,
+    /// Linux: the TPM no longer opens the disk.
+    EnrolTpm,
+    /// Linux: somebody got the recovery key of a disk that opens with the TPM and a PIN.
+    EnrolTpmWithPin,
 }
 
 /// What a PIN or a password must look like.
@@ -77,11 +92,14 @@ pub struct Answer {
     pub topic: Topic,
     /// The drive of the question.
     pub drive: String,
-    /// `None` postpones. A question without a rule is accepted with an empty text.
+    /// The new secret. On Windows, `None` postpones, and a question without a rule is accepted with an empty text.
     pub typed: Option<Typed>,
+    /// On Linux, what opens the disk now: a passphrase or a recovery key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Typed>,
 }
 
-/// A PIN or a password. It is wiped after use, and never printed.
+/// A PIN, a password or a recovery key. It is wiped after use, and never printed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 pub struct Typed(pub String);
 
@@ -103,4 +121,8 @@ pub enum Outcome {
     Unfit,
     /// Nothing has changed, and the help desk can see why.
     Failed,
+    /// The proof does not open the disk. The question stays open.
+    Wrong,
+    /// The proof is a recovery key, so a new secret is needed. The answer must come again, with both.
+    Incomplete,
 }

@@ -64,6 +64,7 @@ async fn converse(
     turn: Arc<Mutex<()>>,
     timeout: Duration,
 ) -> io::Result<()> {
+    questions.prepare().await;
     let offer = Offer { open: questions.open(), change_of_pin: questions.change_of_pin() };
     let exchange = async {
         protocol::send(&mut stream, &offer).await?;

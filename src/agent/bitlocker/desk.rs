@@ -79,7 +79,10 @@ impl Desk {
     }
 
     /// Leaves an answer for the service. The dialog's own checks count for nothing here.
-    fn leave(&self, Answer { topic, drive, typed }: Answer) -> Result<oneshot::Receiver<Outcome>, Outcome> {
+    fn leave(
+        &self,
+        Answer { topic, drive, typed, .. }: Answer,
+    ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
         let mut papers = lock(&self.papers);
         let mut asked = papers.asked.iter().chain(&papers.change_of_pin);
         let asked = asked.find(|asked| asked.question.topic == topic && asked.question.drive == drive);
@@ -139,7 +142,7 @@ impl Desk {
             Outcome::Done => drop(papers.asked.take_if(|asked| given.is_for(asked))),
             // Until the next round: a question that cannot be acted on must not come back at once.
             Outcome::Failed => papers.is_shown &= given.topic == Topic::ChangePin,
-            Outcome::Unfit => {}
+            Outcome::Unfit | Outcome::Wrong | Outcome::Incomplete => {}
         }
         // The window may have closed.
         sender.map(|sender| sender.send(outcome));

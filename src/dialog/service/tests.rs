@@ -47,7 +47,12 @@ fn connect(service: &mut Service<Agent>, sessions: Sessions) -> DuplexStream {
 }
 
 fn answer(typed: Option<&str>) -> Answer {
-    Answer { topic: Topic::ChoosePin, drive: "C:".into(), typed: typed.map(|text| Typed(text.into())) }
+    Answer {
+        topic: Topic::ChoosePin,
+        drive: "C:".into(),
+        typed: typed.map(|text| Typed(text.into())),
+        proof: None,
+    }
 }
 
 async fn ending(service: &mut Service<Agent>) -> io::Error {

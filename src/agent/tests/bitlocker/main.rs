@@ -96,7 +96,7 @@ impl Pc {
     fn answer(&self, topic: Topic, typed: Option<&str>) -> (Outcome, String) {
         let open = self.desk.open().filter(|question| question.topic == topic);
         let drive = open.map_or("C:".to_owned(), |question| question.drive);
-        let answer = Answer { topic, drive, typed: typed.map(|text| Typed(text.to_owned())) };
+        let answer = Answer { topic, drive, typed: typed.map(|text| Typed(text.to_owned())), proof: None };
         let (outcome, problems) =
             self.runtime.block_on(async { tokio::join!(biased; self.desk.answer(answer), self.work(None)) });
         (outcome, self.told(problems))
