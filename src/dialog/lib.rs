@@ -1,26 +1,23 @@
 //! What the agent asks the user of a device, and the window that asks it.
 //!
 //! The window runs as the user, and the agent as the system. This crate is all that they share.
-//! Only the module `windows` calls Windows. The rest is also built for the tests on other systems.
+//! Only the modules `unix` and `windows` call the system. The rest is built for the tests on both.
 
-#![cfg_attr(all(test, not(windows)), allow(dead_code))]
-
-#[cfg(any(windows, test))]
+// Linux uses a part of these two. The build for Windows finds what is unused.
+#[cfg_attr(unix, allow(dead_code))]
 mod page;
-#[cfg(any(windows, test))]
+#[cfg_attr(unix, allow(dead_code))]
+mod texts;
+
 mod protocol;
 mod question;
 #[cfg(any(windows, test))]
 mod reminder;
-#[cfg(any(windows, test))]
 mod service;
-#[cfg(any(windows, test))]
-mod texts;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
 mod windows;
-#[cfg(any(windows, test))]
 mod wrap;
 
 pub use self::question::{Answer, Outcome, Question, Questions, SecretRule, Topic, Typed};

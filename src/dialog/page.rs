@@ -1,6 +1,6 @@
 //! What the window says about a question, and what it makes of the user's input.
 
-use crate::texts::{self, Language, Text};
+use crate::texts::{self, Language, Text, linux};
 use crate::{Answer, Outcome, Question, SecretRule, Topic, Typed};
 
 /// A longer name is cut, so that the window fits on the screen.
@@ -20,22 +20,33 @@ impl Page {
             Topic::ChoosePin => texts::CHOOSE_PIN,
             Topic::ChangePin => texts::CHANGE_PIN,
             Topic::NewPin => texts::NEW_PIN,
-            _ => texts::CHOOSE_PASSWORD,
+            Topic::ChoosePassword => texts::CHOOSE_PASSWORD,
+            Topic::Authorise => linux::AUTHORISE,
+            Topic::NewPassphrase => linux::NEW_PASSPHRASE,
+            Topic::EnrolTpm => linux::ENROL_TPM,
+            Topic::EnrolTpmWithPin => texts::NEW_PIN,
+        })
+    }
+
+    /// Who asks, and why.
+    pub fn reason(&self) -> String {
+        self.say(match self.question.topic {
+            Topic::Encrypt => texts::WHY_ENCRYPT,
+            Topic::ChoosePin => texts::WHY_CHOOSE_PIN,
+            Topic::ChangePin => texts::WHY_CHANGE_PIN,
+            Topic::NewPin => texts::WHY_NEW_PIN,
+            Topic::ChoosePassword => texts::WHY_CHOOSE_PASSWORD,
+            Topic::Authorise => linux::WHY_AUTHORISE,
+            Topic::NewPassphrase | Topic::EnrolTpmWithPin => linux::WHY_RECOVERY,
+            Topic::EnrolTpm => linux::WHY_ENROL_TPM,
         })
     }
 
     /// The paragraphs above the fields.
     pub fn explanation(&self) -> String {
-        let why = match self.question.topic {
-            Topic::Encrypt => texts::WHY_ENCRYPT,
-            Topic::ChoosePin => texts::WHY_CHOOSE_PIN,
-            Topic::ChangePin => texts::WHY_CHANGE_PIN,
-            Topic::NewPin => texts::WHY_NEW_PIN,
-            _ => texts::WHY_CHOOSE_PASSWORD,
-        };
         let has_letters = self.is_pin() && self.question.rule.is_some_and(|rule| !rule.digits_only);
         let paragraphs =
-            [Some(self.say(why)), self.rule(), has_letters.then(|| self.say(texts::US_KEYBOARD))];
+            [Some(self.reason()), self.rule(), has_letters.then(|| self.say(texts::US_KEYBOARD))];
         paragraphs.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
     }
 
@@ -60,7 +71,10 @@ impl Page {
         self.say(match self.question.topic {
             Topic::Encrypt => texts::ENCRYPT_NOW,
             Topic::ChoosePin | Topic::ChangePin | Topic::NewPin => texts::SET_PIN,
-            _ => texts::SET_PASSWORD,
+            Topic::ChoosePassword => texts::SET_PASSWORD,
+            Topic::Authorise | Topic::NewPassphrase | Topic::EnrolTpm | Topic::EnrolTpmWithPin => {
+                linux::CONTINUE
+            }
         })
     }
 
@@ -120,7 +134,8 @@ impl Page {
         text.replace("{organisation}", &organisation)
     }
 
-    fn rule(&self) -> Option<String> {
+    /// What a new secret must look like.
+    pub fn rule(&self) -> Option<String> {
         let SecretRule { shortest, longest, digits_only } = self.question.rule?;
         let text = self.say(if digits_only { texts::DIGITS } else { texts::CHARACTERS });
         Some(text.replace("{shortest}", &shortest.to_string()).replace("{longest}", &longest.to_string()))

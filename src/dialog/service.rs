@@ -14,10 +14,15 @@ use crate::protocol::{self, MESSAGE_TIMEOUT, Offer, Stream, within};
 const MAX_CONNECTIONS: usize = 8;
 /// An answer can start a round, so a program must not send them at full speed.
 const PAUSE_AFTER_ANSWER: Duration = Duration::from_secs(1);
-/// Services and scheduled tasks run in this session. Nobody signs in to it.
-const SERVICES_SESSION: u32 = 0;
+
+/// What the system says about the other end of a new connection.
+pub trait Caller {
+    /// Whether it may see the questions and answer them.
+    fn may_answer(&self) -> bool;
+}
 
 /// What Windows says about a new connection. `None` means that it did not say.
+#[cfg(any(windows, test))]
 #[derive(Debug, Clone, Copy)]
 pub struct Sessions {
     /// The session of the process that has connected.
@@ -26,8 +31,11 @@ pub struct Sessions {
     pub console: Option<u32>,
 }
 
-impl Sessions {
-    fn is_caller_at_console(self) -> bool {
+#[cfg(any(windows, test))]
+impl Caller for Sessions {
+    fn may_answer(&self) -> bool {
+        /// Services and scheduled tasks run in this session. Nobody signs in to it.
+        const SERVICES_SESSION: u32 = 0;
         self.caller.is_some_and(|caller| caller != SERVICES_SESSION) && self.caller == self.console
     }
 }
@@ -50,9 +58,9 @@ impl<Q: Questions> Service<Q> {
     ///
     /// A caller who is refused occupies nothing. Refusals and bad messages are not logged, because any user could fill
     /// the log with them.
-    pub fn admit(&mut self, stream: impl Stream + Send + 'static, sessions: Sessions) {
+    pub fn admit(&mut self, stream: impl Stream + Send + 'static, caller: impl Caller) {
         while self.connections.try_join_next().is_some() {}
-        if sessions.is_caller_at_console() && self.connections.len() < MAX_CONNECTIONS {
+        if caller.may_answer() && self.connections.len() < MAX_CONNECTIONS {
             self.connections.spawn(converse(stream, self.questions.clone(), self.turn.clone(), self.timeout));
         }
     }

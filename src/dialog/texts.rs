@@ -18,19 +18,30 @@ impl Language {
         tags.into_iter().find_map(|tag| place(tag.as_ref())).map(Self).unwrap_or_default()
     }
 
+    /// The best language for the user who runs this process.
+    pub fn of_user() -> Self {
+        Self::best(sys_locale::get_locales())
+    }
+
     pub fn of(self, text: Text) -> &'static str {
         text[self.0]
     }
 }
 
-/// Defines the constants, and a list of them for the tests.
+/// Defines the constants, and a test of them.
 macro_rules! texts {
     ($($name:ident = $text:expr;)*) => {
         $(pub const $name: Text = $text;)*
-        #[cfg(test)]
-        const ALL: &[Text] = &[$($name),*];
+
+        #[test]
+        fn every_text_is_translated_and_has_the_same_names() {
+            $($crate::texts::tests::check($name);)*
+        }
     };
 }
+
+#[cfg_attr(windows, allow(dead_code))]
+pub mod linux;
 
 texts! {
     TITLE = ["Drive encryption", "Laufwerkverschlüsselung", "Chiffrement de lecteur", "Cifrado de unidad", "ドライブの暗号化"];
@@ -259,13 +270,10 @@ mod tests {
         text.split(['{', '}']).skip(1).step_by(2).collect()
     }
 
-    #[test]
-    fn every_text_is_translated_and_has_the_same_names() {
-        for [english, others @ ..] in ALL {
-            for other in others {
-                assert!(!other.is_empty() && other != english, "{english}");
-                assert_eq!(names(other), names(english), "{other}");
-            }
+    pub fn check([english, others @ ..]: Text) {
+        for other in others {
+            assert!(!other.is_empty() && other != english, "{english}");
+            assert_eq!(names(other), names(english), "{other}");
         }
     }
 

@@ -1,13 +1,30 @@
-//! Both ends of the dialog, with an agent that follows files in a directory. `tests/wine/dialog` drives it.
+//! Both ends of the dialog, with an agent that follows files in a directory. `tests/wine/dialog` drives it
+//! on Windows, and `tests/laptop/dialog` on Linux.
 //!
 //! - `agent dialog` and `agent change-pin` do what the real program does.
 //! - `serve DIRECTORY` offers the questions in the files `open` and `change-of-pin`, and appends each answer to
 //!   `answers`. It then waits for the file `outcome`. It makes `listening` once the pipe is there, counts its
 //!   offers in `offers`, and ends when `stop` appears.
 //! - `/t SECONDS /nobreak` stands in for timeout.exe, which Wine lacks. It waits three seconds.
+//!
+//! On Linux it takes `serve`, `dialog`, `notice` or `answer`. The directory is the current one, and holds the socket.
 
-#[cfg(not(windows))]
-fn main() {}
+#[cfg(unix)]
+const SOCKET: &str = "socket";
+
+#[cfg(unix)]
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> std::io::Result<()> {
+    let socket = SOCKET.as_ref();
+    match std::env::args().nth(1).as_deref() {
+        Some("serve") => script::serve(".".into()).await?,
+        Some("dialog") => strongroom_dialog::watch(socket).await?,
+        Some("notice") => println!("{}", strongroom_dialog::notice(socket).await.unwrap_or_default()),
+        Some("answer") => println!("{:?}", strongroom_dialog::answer_on_terminal(socket).await?),
+        _ => return Err(std::io::Error::other("unknown arguments")),
+    }
+    Ok(())
+}
 
 /// Like the real program, it calls the dialog from within a runtime.
 #[cfg(windows)]
@@ -26,7 +43,6 @@ async fn main() -> std::io::Result<()> {
     }
 }
 
-#[cfg(windows)]
 mod script {
     use std::fs::{self, OpenOptions};
     use std::io::{self, Write};
@@ -45,10 +61,14 @@ mod script {
             script.append("listening", "");
             script.take::<bool>("stop").await
         };
+        #[cfg(unix)]
+        let served = strongroom_dialog::serve(script.clone(), super::SOCKET.as_ref());
+        #[cfg(windows)]
+        let served = strongroom_dialog::serve(script.clone());
         tokio::select! {
             // The pipe is made first.
             biased;
-            result = strongroom_dialog::serve(script.clone()) => result.map(drop),
+            result = served => result.map(drop),
             _ = stop => Ok(()),
         }
     }
@@ -88,7 +108,7 @@ mod script {
         async fn answer(&self, answer: Answer) -> Outcome {
             let _ = fs::remove_file(self.0.join("open"));
             self.append("answers", &serde_json::to_string(&answer).expect("an answer is plain data"));
-            if answer.typed.is_none() { Outcome::Done } else { self.take("outcome").await }
+            if answer.typed.or(answer.proof).is_none() { Outcome::Done } else { self.take("outcome").await }
         }
     }
 }

@@ -94,17 +94,13 @@ fn claim_session(name: &str) -> io::Result<Option<CloseHandleGuard<HEVENT>>> {
 }
 
 fn show(question: Question) -> JoinHandle<io::Result<()>> {
-    thread::spawn(|| window::ask(Page { question, language: language() }).map_err(io::Error::other))
+    thread::spawn(|| window::ask(Page { question, language: Language::of_user() }).map_err(io::Error::other))
 }
 
 fn tell(text: texts::Text) -> io::Result<()> {
-    let language = language();
+    let language = Language::of_user();
     let shown = HWND::NULL.MessageBox(language.of(text), language.of(texts::TITLE), co::MB::ICONINFORMATION);
     shown.map(drop).map_err(io::Error::other)
-}
-
-fn language() -> Language {
-    Language::best(sys_locale::get_locales())
 }
 
 fn must_end(offer: &io::Result<Offer>) -> bool {

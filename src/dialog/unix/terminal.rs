@@ -1,0 +1,123 @@
+//! The questions for a user without a desktop.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+use zeroize::Zeroizing;
+
+use super::conversation::{Conversation, Ending, MAX_TYPED_BYTES, Prompt, Screen, in_columns};
+use super::socket;
+use crate::page::Page;
+use crate::protocol::within;
+use crate::texts::{self, Language, linux};
+use crate::{Outcome, Topic, Typed};
+
+/// A login waits for the notice.
+const NOTICE_TIMEOUT: Duration = Duration::from_millis(3500);
+const COLUMNS: usize = 78;
+const CTRL_C: u8 = 3;
+
+/// Two lines about the open question, without a final newline. `None` if there is none, or on any failure.
+pub async fn notice(socket: &Path) -> Option<String> {
+    let question = within(NOTICE_TIMEOUT, socket::offer(socket)).await.ok()?.open?;
+    let reason = match question.topic {
+        Topic::Authorise => linux::NOTICE_AUTHORISE,
+        Topic::EnrolTpm => linux::NOTICE_TPM,
+        _ => linux::NOTICE_RECOVERY,
+    };
+    let page = Page { question, language: Language::of_user() };
+    Some(format!("{}\n{}", page.say(reason), page.say(linux::COMMAND)))
+}
+
+/// Asks the open question on the terminal, or else offers a new passphrase. It blocks its thread while the user types.
+///
+/// The user has been told the result. `None` means that there was nothing to answer. It is an error if the user leaves
+/// an open question, or if the outcome is unknown.
+pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
+    let file = File::options().read(true).write(true).open("/dev/tty").map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("an answer must be typed at a terminal, and there is none: {error}"),
+        )
+    })?;
+    let language = Language::of_user();
+    let terminal = Terminal { file, language, explained: String::new() };
+    let offer = socket::offer(socket).await?;
+    let is_on_demand = offer.open.is_none();
+    if is_on_demand {
+        terminal.say(language.of(linux::NOTHING))?;
+    }
+    let Some(question) = offer.open.or(offer.change_of_pin) else { return Ok(None) };
+    let page = &Page { question, language };
+    let mut conversation = Conversation { screen: terminal, page, is_on_demand };
+    match conversation.hold(async |answer| socket::submit(socket, answer).await).await? {
+        Ending::Told(Some(outcome)) => Ok(Some(outcome)),
+        Ending::Told(None) => Err(io::Error::other("the agent's service has not confirmed the answer")),
+        Ending::Postponed if is_on_demand => Ok(None),
+        Ending::Postponed => Err(io::Error::other("the question was not answered, and stays open")),
+    }
+}
+
+struct Terminal {
+    file: File,
+    language: Language,
+    /// The explanation that is on the screen already.
+    explained: String,
+}
+
+impl Screen for Terminal {
+    async fn ask(&mut self, prompt: &Prompt<'_>) -> io::Result<Option<Typed>> {
+        if self.explained != prompt.explanation {
+            self.say(&format!("\n{}\n\n", prompt.explanation))?;
+            if self.explained.is_empty() {
+                self.say(self.language.of(linux::HIDDEN))?;
+            }
+            prompt.explanation.clone_into(&mut self.explained);
+        }
+        if let Some(mistake) = prompt.mistake {
+            self.say(self.language.of(mistake))?;
+        }
+        let before = tcgetattr(&self.file)?;
+        let mut hidden = before.clone();
+        // Ctrl-C ends the line instead of the process, which would leave the terminal without echo.
+        hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+        hidden.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
+        tcsetattr(&self.file, OptionalActions::Now, &hidden)?;
+        let typed =
+            self.file.write_all(self.language.of(prompt.label).as_bytes()).and_then(|()| self.read_line());
+        // The rest of a paste is dropped. The shell would run it, and keep it in its history.
+        tcsetattr(&self.file, OptionalActions::Flush, &before)?;
+        self.say("").and(typed)
+    }
+
+    async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let _ = self.say(self.language.of(texts::WAIT));
+        work.await
+    }
+
+    async fn tell(&mut self, text: &str, _: bool) -> io::Result<()> {
+        self.say(text)
+    }
+}
+
+impl Terminal {
+    fn say(&self, text: &str) -> io::Result<()> {
+        writeln!(&self.file, "{}", in_columns(text, COLUMNS))
+    }
+
+    /// Byte by byte, so that no buffer keeps a copy. `None` after Ctrl-C or Ctrl-D.
+    fn read_line(&self) -> io::Result<Option<Typed>> {
+        let (mut line, mut byte) = (Zeroizing::new(Vec::with_capacity(MAX_TYPED_BYTES)), [0]);
+        while line.len() < MAX_TYPED_BYTES {
+            match ((&self.file).read(&mut byte)?, byte) {
+                (0, _) | (_, [CTRL_C]) => return Ok(None),
+                (_, [b'\n']) => return Ok(Some(Typed(String::from_utf8_lossy(&line).into_owned()))),
+                (_, [byte]) => line.push(byte),
+            }
+        }
+        Err(io::Error::other(format!("the line has more than {MAX_TYPED_BYTES} bytes")))
+    }
+}
