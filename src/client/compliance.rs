@@ -148,6 +148,7 @@ fn read_requirements(answer: proto::MachineRequirements) -> Requirements {
         grace_days: answer.grace_days,
         is_exempt: answer.exempt,
         organisation: answer.organisation,
+        help_contact: answer.help_contact,
     }
 }
 

@@ -69,7 +69,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("ListLapsedResponse", &[("next", TEXT_OR_NULL)]),
     ("ListRefusalsResponse", &[]),
     ("MachineFacts", &[("serial", TEXT_OR_NULL), ("tpm", TEXT_OR_NULL)]),
-    ("MachineRequirements", &[("group", TEXT_OR_NULL)]),
+    ("MachineRequirements", &[("group", TEXT_OR_NULL), ("help_contact", TEXT_OR_NULL)]),
     ("Members", &[]),
     ("NameFacts", &[("source", TEXT_OR_NULL)]),
     ("PersonFacts", &[("acts_as", TEXT_OR_NULL), ("subject", TEXT_OR_NULL)]),

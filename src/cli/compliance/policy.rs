@@ -141,6 +141,7 @@ fn requirements_text(shown: &proto::MachineRequirements) -> String {
         ("its agent enforces it", yes_or_no(shown.enforce)),
         ("exempt", yes_or_no(shown.exempt)),
         ("organisation", shown.organisation.clone()),
+        ("help contact", known(&shown.help_contact).unwrap_or("none").to_owned()),
     ])
 }
 

@@ -239,8 +239,8 @@ fn denial<S: State>(
     let mut advice = format!("it needs an enrolment key that was made with --machine {machine}");
     if !legacy::SHORT_ENROLMENT_ADVICE.holds(context.state)? {
         advice = format!(
-            "if this is that computer, reinstalled, {advice}; if it is another computer, give it a name of its own, \
-             because such a key would revoke the first one"
+            "if this is that computer, reinstalled, {advice}; if it is another computer, give it a name of its own \
+             (`machine = \"NAME\"` in the agent's settings), because such a key would revoke the first one"
         );
     }
     Ok(match &key.scope {

@@ -139,6 +139,15 @@ impl DeviceError {
     pub const NEEDS_PERSON: u32 = 0xA053_0002;
     /// Any other failure.
     pub const AGENT_FAILED: u32 = 0xA053_0003;
+    /// The TPM no longer opens a volume that it is enrolled for.
+    pub const TPM_DOES_NOT_OPEN: u32 = 0xA053_0005;
+    /// The agent's state was made on other hardware: this is a cloned image, or the mainboard is new.
+    pub const OTHER_HARDWARE: u32 = 0xA053_0006;
+
+    /// A code as manuals print it: an HRESULT of a failure in hexadecimal, and an exit code in decimal.
+    pub fn code_text(code: u32) -> String {
+        if code >= 0x8000_0000 { format!("{code:#010X}") } else { code.to_string() }
+    }
 }
 
 /// The report on one volume.

@@ -30,7 +30,8 @@ pub struct Finding {
 pub fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let volumes = evidence.state().map_or(&[][..], |state| &state.volumes);
-    let failed_test = evidence.state().and_then(|state| state.error) == Some(DeviceError::KEY_DOES_NOT_OPEN);
+    let error = evidence.state().and_then(|state| state.error);
+    let failed_test = error == Some(DeviceError::KEY_DOES_NOT_OPEN);
     for volume in volumes.iter().filter(|volume| volume.is_encrypted()) {
         let about = |kind, key_id| Finding { kind, volume: Some(volume.volume.clone()), key_id, since: None };
         if !evidence.is_recoverable(volume) {
@@ -48,14 +49,19 @@ pub fn findings(evidence: &Evidence<'_>) -> Vec<Finding> {
             }
         }
     }
-    let machine = |kind, since| Finding { kind, volume: None, key_id: None, since: Some(since) };
+    let machine = |kind, since| Finding { kind, volume: None, key_id: None, since };
+    match error {
+        Some(DeviceError::TPM_DOES_NOT_OPEN) => findings.push(machine(FindingKind::TpmDoesNotOpen, None)),
+        Some(DeviceError::OTHER_HARDWARE) => findings.push(machine(FindingKind::OtherHardware, None)),
+        _ => {}
+    }
     if let Some(since) = evidence.rotation_owed_since
         && is_longer_than(evidence.policy.rotation_days, since, evidence.at)
     {
-        findings.push(machine(FindingKind::RotationOverdue, since));
+        findings.push(machine(FindingKind::RotationOverdue, Some(since)));
     }
     if let Some(since) = evidence.silent_since() {
-        findings.push(machine(FindingKind::MachineSilent, since));
+        findings.push(machine(FindingKind::MachineSilent, Some(since)));
     }
     findings.sort();
     findings

@@ -23,6 +23,8 @@ pub struct Requirements {
     pub is_exempt: bool,
     /// The name that dialogs show. Empty only if the cluster has not answered.
     pub organisation: String,
+    /// How users reach the help desk; may be empty. It is a setting of the answering node, not of the policy.
+    pub help_contact: String,
 }
 
 impl Requirements {
@@ -58,7 +60,16 @@ impl Requirements {
             organisation,
             ..
         } = policy;
-        Self { enforce, required, minimum_cipher, os_protectors, grace_days, is_exempt: false, organisation }
+        Self {
+            enforce,
+            required,
+            minimum_cipher,
+            os_protectors,
+            grace_days,
+            is_exempt: false,
+            organisation,
+            help_contact: String::new(),
+        }
     }
 }
 

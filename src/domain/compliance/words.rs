@@ -396,6 +396,10 @@ words! {
     MachineCloned = "machine-cloned",
     /// Only a recovery key opens the protected system volume, so the next start asks for it.
     RecoveryAtNextStart = "recovery-at-next-start",
+    /// The TPM no longer opens a disk, so each start needs a passphrase or the recovery key.
+    TpmDoesNotOpen = "tpm-does-not-open",
+    /// The agent was set up on other hardware: the machine is a cloned image, or has a new mainboard.
+    OtherHardware = "other-hardware",
 }
 
 #[cfg(test)]

@@ -21,10 +21,12 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
     FindingKind::RecoveryKeyDoesNotOpen,
     FindingKind::RecoveryKeyMismatch,
     FindingKind::RecoveryAtNextStart,
+    FindingKind::TpmDoesNotOpen,
     FindingKind::KeyDisputed,
     FindingKind::KeyNotProved,
     FindingKind::MachineCloned,
     FindingKind::KeyShared,
+    FindingKind::OtherHardware,
     FindingKind::RotationOverdue,
     FindingKind::MachineSilent,
 ];

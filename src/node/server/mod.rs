@@ -296,6 +296,7 @@ impl Server {
         let (node, tls, own) = assemble(config).await?;
         drop(starting);
         let service = Service {
+            help_contact: config.web.as_ref().and_then(|web| web.help_contact.clone()).unwrap_or_default(),
             group_signer: Default::default(),
             backups: BackupKeeper::new(&node, &tls, config),
             censuses: Censuses::default(),

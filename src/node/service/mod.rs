@@ -83,6 +83,8 @@ pub struct Service {
     pub group_signer: GroupSigner,
     /// Longest a reveal waits for a quorum.
     pub reveal_timeout: Duration,
+    /// The setting `web.help_contact`, which agents pass on to users. Empty if it is not set.
+    pub help_contact: String,
     /// Cancelled when the node is stopping: new requests are then refused, so that clients try other nodes.
     pub draining: CancellationToken,
     /// Limits how often a person may test whether a secret is the stored one.

@@ -5,7 +5,7 @@ use crate::access::labels::MachineLabel;
 use crate::compliance::words::{
     Cipher, Conversion, Enforcement, Protection, Protector, TpmState, VolumeKind,
 };
-use crate::compliance::{CompliancePolicy, FindingKind, Requirements, Status};
+use crate::compliance::{CompliancePolicy, DeviceError, FindingKind, Requirements, Status};
 use crate::reports::census::{Census, MachineLine};
 use crate::reports::{Bundle, MachineQuery};
 
@@ -221,6 +221,23 @@ fn a_protected_system_volume_with_only_recovery_keys_is_a_finding() {
             is_found,
             "{kind} {protectors:?}"
         );
+    }
+}
+
+#[test]
+fn a_failed_tpm_and_other_hardware_are_findings_while_the_last_report_has_their_code() {
+    let mut fleet = Fleet::new();
+    for (code, expected) in [
+        (Some(DeviceError::TPM_DOES_NOT_OPEN), &[FindingKind::TpmDoesNotOpen][..]),
+        (Some(DeviceError::OTHER_HARDWARE), &[FindingKind::OtherHardware]),
+        (Some(DeviceError::NEEDS_PERSON), &[]),
+        (None, &[]),
+    ] {
+        fleet.report_plain("PC-1", |report| {
+            report.error = code.map(|code| DeviceError { code, text: String::new() });
+        });
+        let found: Vec<_> = fleet.judged("PC-1").findings.iter().map(|finding| finding.kind).collect();
+        assert_eq!(found, expected, "{code:?}");
     }
 }
 

@@ -27,6 +27,7 @@ impl Service {
         self.check_speaks_for(caller, operation, &named)?;
         // A node that has not joined yet would answer with the default policy.
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
+        let help_contact = self.help_contact.clone();
         let read = self.node.read_briefly(move |node| {
             let view = &node.view()?;
             // A person means the machine that `report computer` shows for this name.
@@ -36,7 +37,7 @@ impl Service {
             Ok(MachineRequirements {
                 group: group.filter(|_| is_reader).unwrap_or_default(),
                 policy_version: lookup::compliance_policy_record(view)?.map_or(0, |record| record.version),
-                ..message(machine, requirements)
+                ..message(machine, Requirements { help_contact, ..requirements })
             })
         });
         Ok(read.await?)
@@ -52,6 +53,7 @@ fn message(machine: MachineId, requirements: Requirements) -> MachineRequirement
         grace_days,
         is_exempt,
         organisation,
+        help_contact,
     } = requirements;
     let drive = |kind| DriveRequirements {
         required: required.of(kind),
@@ -67,6 +69,7 @@ fn message(machine: MachineId, requirements: Requirements) -> MachineRequirement
         grace_days,
         exempt: is_exempt,
         organisation,
+        help_contact,
         ..Default::default()
     }
 }

@@ -36,6 +36,14 @@ pub fn finding(kind: impl Borrow<FindingKind>) -> (&'static str, &'static str) {
             "Will ask for recovery at the next start",
             "Only a recovery key opens the system disk. Add a protector, such as the TPM, before it restarts.",
         ),
+        FindingKind::TpmDoesNotOpen => (
+            "The TPM no longer opens the disk",
+            "Each start needs a passphrase or the recovery key, until the TPM is set up again.",
+        ),
+        FindingKind::OtherHardware => (
+            "The hardware has changed",
+            "The computer has a new mainboard, or it is a copy of another one. A copy needs its own name.",
+        ),
         FindingKind::KeyNotProved => (
             "A device has not proved that it is this computer",
             "It may be a new installation, or a stranger. An officer accepts or rejects it.",

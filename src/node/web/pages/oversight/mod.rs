@@ -77,6 +77,7 @@ impl PageRequest {
             FindingKind::KeyNotProved
             | FindingKind::KeyShared
             | FindingKind::MachineCloned
+            | FindingKind::OtherHardware
             | FindingKind::RotationOverdue => "warn",
             FindingKind::MachineSilent => "none",
             _ => "bad",
