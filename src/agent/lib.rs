@@ -43,7 +43,9 @@ use self::luks::host_name;
 #[cfg(unix)]
 pub use self::luks::{Asking, UsersKey, has_cryptsetup};
 pub use self::round::RoundOutcome;
-pub use self::state::{AgentKey, AgentState, EncryptOrder, KeyStep, ManagedVolume, OtherKey};
+pub use self::state::{
+    AgentKey, AgentState, EncryptOrder, KeyStep, LuksVolume, ManagedVolume, OtherKey, Recovery,
+};
 pub use self::uplink::{ENROLMENT_KEY_FILE, KeyStanding, Uplink};
 #[cfg(windows)]
 use self::windows::host_name;

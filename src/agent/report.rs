@@ -92,10 +92,10 @@ fn error(state: &AgentState, problem: Option<&AgentError>, code: Option<u32>) ->
             problem.map(|problem| (code.unwrap_or(DeviceError::AGENT_FAILED), problem.to_string()))
         }
     };
-    let error = match (error, state.other_keys_warning()) {
-        (Some((code, text)), Some(warning)) => Some((code, format!("{text}; {warning}"))),
-        (error, warning) => error.or(warning.map(|warning| (OTHER_KEYS, warning))),
-    };
+    let hardware =
+        state.other_hardware_warning().map(|warning| (DeviceError::OTHER_HARDWARE, warning.to_owned()));
+    let all = [error, hardware, state.other_keys_warning().map(|warning| (OTHER_KEYS, warning))];
+    let error = all.into_iter().flatten().reduce(|(code, text), (_, more)| (code, format!("{text}; {more}")));
     error.map(|(code, text)| DeviceError { code, text: reportable(&text, ERROR_TEXT_MAX_BYTES) })
 }
 

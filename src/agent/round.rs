@@ -1,5 +1,6 @@
 //! One round: work on each volume, and report. A problem with one volume does not hold up the others.
 
+use super::AgentErrorKind::{Away, NeedsPerson};
 use super::report::{self, Description};
 use super::state::{AgentState, ManagedVolume, StateDir};
 use super::uplink::Cluster;
@@ -49,6 +50,10 @@ pub(crate) async fn run(
         }
         Err(error) if problems.iter().any(|known| known.message.ends_with(&error.message)) => {}
         Err(error) => problems.push(error),
+    }
+    // Nobody is sent for while a server is away.
+    if problems.iter().any(|problem| problem.kind == Away) {
+        problems.sort_by_key(|problem| problem.kind == NeedsPerson);
     }
     if let Some(members) = Box::pin(cluster.members()).await {
         state.members = members;

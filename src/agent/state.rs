@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
+use strongroom_dialog::Topic;
 use strongroom_domain::compliance::facts::VOLUMES_MAX;
 use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_protocol::signed::receipt::Receipt;
@@ -41,6 +42,18 @@ pub struct AgentState {
     /// Neither a configured endpoint nor a member answered in the last round.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cut_off: bool,
+    /// The organisation, as a node last named it to the Linux agent.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub organisation: String,
+    /// How its help desk is reached.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub help_contact: String,
+    /// A digest of the hardware on which the Linux agent made this state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hardware: Option<String>,
+    /// The last round ran on other hardware.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_on_other_hardware: bool,
 }
 
 /// A volume in the agent's care.
@@ -62,7 +75,7 @@ pub struct ManagedVolume {
     pub new_key_file: Option<PathBuf>,
     /// The confirmed key must be replaced.
     pub must_rotate: bool,
-    /// The service has asked a person to authorise the next key, and does not ask again.
+    /// `agent run --once` has asked a person to authorise the next key, and does not ask again.
     pub has_asked: bool,
     /// When a key in escrow last opened it.
     pub proved_at: Option<Timestamp>,
@@ -74,6 +87,57 @@ pub struct ManagedVolume {
     /// What only a volume of Windows has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bitlocker: Option<BitLockerVolume>,
+    /// What only a volume of Linux has.
+    #[serde(default, skip_serializing_if = "LuksVolume::is_empty")]
+    pub luks: LuksVolume,
+}
+
+/// What only a volume of Linux has.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LuksVolume {
+    /// The system is on it.
+    pub is_system: bool,
+    /// The id of the agent's own key, which is kept inside the volume.
+    pub own_key: Option<KeyId>,
+    /// What a person must answer.
+    pub question: Option<Topic>,
+    /// The reveal of its key.
+    pub recovery: Option<Recovery>,
+    /// It has a slot of the TPM, which no longer opens.
+    pub tpm_refuses: bool,
+    /// A user has tried in vain to enrol the TPM again.
+    pub cannot_enrol_tpm: bool,
+}
+
+/// The time between the reveal of a key and its removal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovery {
+    /// The revealed key.
+    pub key_id: KeyId,
+    /// When the agent learned of it.
+    pub since: Timestamp,
+    /// The user can boot without that key.
+    pub is_over: bool,
+}
+
+impl LuksVolume {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    #[cfg(unix)]
+    pub(super) fn end_recovery(&mut self) {
+        self.recovery.iter_mut().for_each(|recovery| recovery.is_over = true);
+    }
+}
+
+#[cfg(unix)]
+impl Recovery {
+    /// What is left of a limit of so many `days`.
+    pub(super) fn time_left_ms(&self, days: u64) -> u64 {
+        (days * strongroom_domain::tally::DAY_MS).saturating_sub(crate::now().0.saturating_sub(self.since.0))
+    }
 }
 
 /// A recovery key that the agent of another machine put on a volume.
@@ -152,6 +216,10 @@ impl AgentState {
                     volumes: Vec::new(),
                     members: Vec::new(),
                     is_cut_off: false,
+                    organisation: String::new(),
+                    help_contact: String::new(),
+                    hardware: None,
+                    is_on_other_hardware: false,
                 });
             }
             text => text.map_err(at(&path))?,
@@ -162,6 +230,35 @@ impl AgentState {
                 path.display()
             ))
         })
+    }
+
+    /// The warning about a state that was made on other hardware, with the remedies.
+    pub fn other_hardware_warning(&self) -> Option<&'static str> {
+        self.is_on_other_hardware.then_some(
+            "the agent's state is from other hardware; after a repair run `sudo strongroom agent rotate \
+             --new-hardware`, but on a cloned image empty the agent's folder, and enrol under a new name",
+        )
+    }
+
+    /// Notes the hardware of this round, if the firmware tells it.
+    #[cfg(unix)]
+    pub(super) fn note_hardware(&mut self, hardware: Option<String>) {
+        if let Some(hardware) = hardware {
+            self.is_on_other_hardware = *self.hardware.get_or_insert_with(|| hardware.clone()) != hardware;
+        }
+    }
+
+    /// The line for the boot prompt. A script reads it from JSON, so it needs no escapes.
+    #[cfg(unix)]
+    pub(super) fn whom_to_call(&self) -> Option<String> {
+        const MAX_BYTES: usize = 200;
+        let parts = [&self.organisation, &self.help_contact].map(|part| part.replace(['"', '\\'], " "));
+        let contact = crate::report::reportable(&parts[1], MAX_BYTES);
+        let organisation = crate::report::reportable(&parts[0], MAX_BYTES.saturating_sub(contact.len() + 2));
+        [organisation, contact]
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .reduce(|one, two| format!("{one}: {two}"))
     }
 
     /// The warning about the first volume that has a key of another machine, with the remedy.

@@ -39,6 +39,8 @@ pub struct AgentSettings {
     pub unlock_key_files: Vec<PathBuf>,
     /// The age at which a key is replaced although nobody saw it.
     pub rotate_days: Option<u64>,
+    /// How long a revealed key waits for a user who may know no other.
+    pub recovery_days: u64,
     /// The longest time between two rounds.
     pub interval: Duration,
     /// The longest random delay before the first round.
@@ -78,6 +80,7 @@ impl AgentSettings {
             devices: paths(reader.texts("devices")),
             unlock_key_files: paths(reader.texts("unlock_key_files")),
             rotate_days: reader.optional_number("rotate_days", 1..=3_650),
+            recovery_days: reader.number("recovery_days", 0..=30, 3),
             interval: Duration::from_secs(60 * reader.number("interval_minutes", 1..=1_440, 90)),
             start_delay: Duration::from_secs(reader.number("start_delay_seconds", 0..=3_600, 120)),
         };

@@ -7,8 +7,9 @@ use strongroom_domain::ids::KeyId;
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::header::{LuksHeader, iterations_of};
-use super::key_files::KeyFile;
+use super::header::{LuksHeader, LuksToken, iterations_of};
+use super::key_files::{KeyFile, KeyFiles};
+use super::luks1::Luks1;
 use super::plain::{RESERVED_BYTES, is_in_use};
 use super::program::{self, checked, run, run_within, stdout};
 use crate::error::AgentErrorKind::Failed;
@@ -22,6 +23,7 @@ const WRONG_KEY: i32 = 2;
 pub(super) struct Cryptsetup<'a> {
     pub device: PathBuf,
     pub dir: &'a StateDir,
+    pub keys: &'a KeyFiles,
 }
 
 /// Something that opens a volume, and so authorises a new key.
@@ -42,6 +44,9 @@ pub async fn has_cryptsetup() -> bool {
 
 impl Cryptsetup<'_> {
     pub async fn header(&self) -> Result<LuksHeader, AgentError> {
+        if let Some(luks1) = self.luks1()? {
+            return luks1.header();
+        }
         let json = stdout(&mut self.command("luksDump --dump-json-metadata")?).await?;
         serde_json::from_slice(&json)
             .map_err(|error| Failed.because(format!("the LUKS header is not understood: {error}")))
@@ -67,15 +72,20 @@ impl Cryptsetup<'_> {
             .success())
     }
 
-    /// Adds `key`: one of ours in the given slot, or else a user's, with the usual slow hash.
+    /// Adds `key`: one of ours in the given slot, or else a user's, with a slow hash that works where their
+    /// passphrase does.
     pub async fn add_key(
         &self,
         by: &Unlocker,
         key: &KeyFile,
         ours: Option<(KeyId, u8)>,
     ) -> Result<(), AgentError> {
-        let mut command =
-            self.command(&format!("luksAddKey {}", ours.map(slot_flags).unwrap_or_default()))?;
+        let flags = match ours {
+            Some(ours) => slot_flags(ours),
+            None if self.header().await?.has_pbkdf2_passphrase() => "--pbkdf=pbkdf2 --hash=sha256".to_owned(),
+            None => String::new(),
+        };
+        let mut command = self.command(&format!("luksAddKey {flags}"))?;
         match by {
             Unlocker::Key(old) => command.arg("--key-file").arg(&old.path),
             Unlocker::Token(token) => command.arg(format!("--token-id={token}")),
@@ -93,12 +103,29 @@ impl Cryptsetup<'_> {
         stdout(command.arg(slot.to_string())).await.map(drop)
     }
 
-    pub async fn add_token(&self, json: &KeyFile) -> Result<(), AgentError> {
-        stdout(self.command("token import")?.arg("--json-file").arg(&json.path)).await.map(drop)
+    /// Writes the token of one of our keys, in the place of any other for that key.
+    pub async fn put_token(&self, token: LuksToken) -> Result<(), AgentError> {
+        let header = self.header().await?;
+        let known = header.tokens.iter().find(|(_, known)| known.key_id == token.key_id);
+        if known.is_some_and(|(_, known)| *known == token) {
+            return Ok(());
+        }
+        let number = known.map(|(number, _)| *number);
+        if let Some(luks1) = self.luks1()? {
+            return luks1.set_token(number, Some(token));
+        }
+        let json = self.keys.temporary(&serde_json::to_vec(&token).expect("names and numbers"))?;
+        let place = number.map(|number| format!("--token-replace --token-id={number}")).unwrap_or_default();
+        stdout(self.command(&format!("token import {place}"))?.arg("--json-file").arg(&json.path))
+            .await
+            .map(drop)
     }
 
     pub async fn remove_token(&self, token: u8) -> Result<(), AgentError> {
-        stdout(&mut self.command(&format!("token remove --token-id={token}"))?).await.map(drop)
+        match self.luks1()? {
+            Some(luks1) => luks1.set_token(Some(token), None),
+            None => stdout(&mut self.command(&format!("token remove --token-id={token}"))?).await.map(drop),
+        }
     }
 
     /// Makes the header in the [draft](Self::draft_header), moves the first data to the end of the device, and
@@ -138,18 +165,28 @@ impl Cryptsetup<'_> {
         checked(run_within(Duration::MAX, &mut command).await?, &command).map(drop)
     }
 
-    fn command(&self, words: &str) -> Result<Command, AgentError> {
-        let mut command = program::command("cryptsetup");
-        // With the lock as its input, a `cryptsetup` that outlives a killed agent keeps the next agent waiting.
+    /// A program that may change the header. With the lock as its input, one that outlives a killed agent keeps the
+    /// next agent waiting.
+    pub fn locked(&self, program: &str) -> Result<Command, AgentError> {
+        let mut command = program::command(program);
         command.stdin(self.dir.lock.try_clone().map_err(at(&self.dir.path))?).current_dir(&self.dir.path);
+        Ok(command)
+    }
+
+    fn command(&self, words: &str) -> Result<Command, AgentError> {
+        let mut command = self.locked("cryptsetup")?;
         command.args(words.split_whitespace()).arg("--batch-mode").arg(&self.device);
         Ok(command)
+    }
+
+    fn luks1(&self) -> Result<Option<Luks1>, AgentError> {
+        Luks1::on(&self.device, &self.dir.path)
     }
 }
 
 fn slot_flags((key_id, slot): (KeyId, u8)) -> String {
     format!(
-        "--key-slot={slot} --pbkdf=pbkdf2 --hash=sha512 --pbkdf-force-iterations={}",
+        "--key-slot={slot} --pbkdf=pbkdf2 --hash=sha256 --pbkdf-force-iterations={}",
         iterations_of(key_id)
     )
 }

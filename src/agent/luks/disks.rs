@@ -1,6 +1,6 @@
 //! The volumes that this machine uses, from `lsblk`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use strongroom_domain::compliance::words::VolumeKind;
@@ -16,6 +16,27 @@ pub(super) struct UsedVolume {
     pub uuid: Option<String>,
     pub kind: VolumeKind,
     pub is_luks: bool,
+    /// The UUID and a mount point of each file system in it that has no part on a plain disk.
+    pub inside: Vec<(String, PathBuf)>,
+}
+
+impl UsedVolume {
+    /// Whether `path` is inside this volume.
+    pub async fn holds(&self, path: &Path) -> bool {
+        if self.inside.is_empty() {
+            return false;
+        }
+        let mut findmnt = program::command("findmnt");
+        findmnt.args(["--noheadings", "--output=UUID", "--target"]).arg(path);
+        let listed = program::stdout(&mut findmnt).await.unwrap_or_default();
+        // The last mount hides the others.
+        let listed = String::from_utf8_lossy(&listed);
+        self.inside.iter().any(|(uuid, _)| listed.lines().last().map(str::trim) == Some(uuid))
+    }
+
+    pub fn has_only_swap(&self) -> bool {
+        !self.inside.is_empty() && self.inside.iter().all(|(_, mount)| mount.as_os_str() == "[SWAP]")
+    }
 }
 
 /// A device with those that are made from it, or the whole output.
@@ -45,6 +66,9 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
         let all: BlockDevice = serde_json::from_slice(json)
             .map_err(|error| Failed.because(format!("lsblk is not understood: {error}")))?;
         all.collect(false, &mut found);
+        // A logical volume or a Btrfs may span an encrypted disk and a plain one.
+        let plain = all.plain_uuids();
+        found.iter_mut().for_each(|used| used.inside.retain(|(uuid, _)| !plain.contains(&uuid.as_str())));
     }
     // A RAID or a logical volume is listed under each of its disks.
     found.sort_by(|one, other| one.device.cmp(&other.device));
@@ -61,7 +85,7 @@ impl BlockDevice {
             return;
         }
         let is_removable = is_removable || self.rm || self.tran.as_deref() == Some("usb");
-        let is_luks = self.fstype.as_deref() == Some("crypto_LUKS");
+        let is_luks = self.is_luks();
         if !is_luks && !self.children.is_empty() {
             return self.children.iter().for_each(|child| child.collect(is_removable, found));
         }
@@ -74,7 +98,24 @@ impl BlockDevice {
             _ if is_removable => VolumeKind::Removable,
             _ => VolumeKind::Fixed,
         };
-        found.push(UsedVolume { device: self.name.clone().into(), uuid: self.uuid.clone(), kind, is_luks });
+        let (device, uuid) = (self.name.clone().into(), self.uuid.clone());
+        found.push(UsedVolume { device, uuid, kind, is_luks, inside: self.file_systems() });
+    }
+
+    fn is_luks(&self) -> bool {
+        self.fstype.as_deref() == Some("crypto_LUKS")
+    }
+
+    fn file_systems(&self) -> Vec<(String, PathBuf)> {
+        let own =
+            self.mountpoints.iter().flatten().filter_map(|mount| Some((self.uuid.clone()?, mount.into())));
+        own.chain(self.children.iter().flat_map(Self::file_systems)).collect()
+    }
+
+    /// The UUIDs of all that is not inside LUKS.
+    fn plain_uuids(&self) -> Vec<&str> {
+        let children = self.children.iter().filter(|child| !child.is_luks());
+        self.uuid.as_deref().into_iter().chain(children.flat_map(Self::plain_uuids)).collect()
     }
 
     fn mounts(&self) -> Vec<&str> {
@@ -117,5 +158,16 @@ mod tests {
             .map(|used| format!("{} {} {}", used.device.display(), used.kind, used.is_luks))
             .collect();
         assert_eq!(found, ["md0 fixed true", "p2 os true", "p4 fixed false", "sdc1 removable false"]);
+    }
+
+    #[test]
+    fn a_file_system_with_a_part_on_a_plain_disk_is_not_inside() {
+        let [root, home] = ["/", "/home"].map(|at| json!({"uuid": at, "mountpoints": [at]}));
+        let listed = json!({"blockdevices": [
+            {"name": "sda", "fstype": "crypto_LUKS", "children": [{"type": "crypt", "children": [root, home]}]},
+            {"name": "sdb", "fstype": "btrfs", "uuid": "/", "mountpoints": [null]},
+        ]});
+        let found = parse(listed.to_string().as_bytes()).unwrap();
+        assert_eq!(found[0].inside, [("/home".to_owned(), "/home".into())]);
     }
 }

@@ -1,4 +1,5 @@
-//! The header of a LUKS2 volume, as the LUKS2 On-Disk Format Specification describes it.
+//! The header of a volume, as the LUKS2 On-Disk Format Specification describes it. [LUKS1](super::luks1) is read
+//! into the same form.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,14 +13,16 @@ use strongroom_domain::compliance::words::{Cipher, Protector};
 use strongroom_domain::ids::KeyId;
 use uuid::Uuid;
 
-use crate::error::AgentErrorKind::Invalid;
+use crate::error::AgentErrorKind::{Failed, Invalid};
 use crate::error::{AgentError, at};
 
-const MAGIC: &[u8] = b"LUKS\xba\xbe";
+pub(super) const MAGIC: &[u8] = b"LUKS\xba\xbe";
 /// The place of the UUID in the binary header.
 const UUID_BYTES: std::ops::Range<usize> = 168..204;
 /// The most that LUKS2 has.
 const SLOTS_MAX: u8 = 32;
+/// The type of the token of the agent's own key.
+const OWN_KEY_TOKEN: &str = "strongroom-agent";
 /// Most bytes of a key slot that are hashed. One of ours has 252 KiB.
 const SLOT_MAX_BYTES: u64 = 4 * 1024 * 1024;
 
@@ -30,34 +33,48 @@ pub(super) struct LuksHeader {
     pub tokens: BTreeMap<u8, LuksToken>,
     segments: BTreeMap<u8, Value>,
     digests: BTreeMap<u8, Value>,
+    #[serde(default)]
+    is_luks1: bool,
 }
 
 /// A note in the header on how some slots are opened.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct LuksToken {
     #[serde(rename = "type")]
     pub kind: String,
     keyslots: Vec<String>,
-    #[serde(rename = "tpm2-pin", default, skip_serializing)]
-    pub needs_pin: bool,
-    /// The id in escrow, if an agent made the key. `cryptsetup token export` shows it to a locked-out user.
+    /// The id of the key, if an agent made it. The boot prompt shows that of a recovery key.
     #[serde(rename = "strongroom-key-id")]
     pub key_id: Option<KeyId>,
     /// The cluster and the machine of that agent.
-    #[serde(rename = "strongroom-owner")]
+    #[serde(rename = "strongroom-owner", skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// Whom a locked-out user calls.
+    #[serde(rename = "strongroom-help", skip_serializing_if = "Option::is_none")]
+    help: Option<String>,
+    /// The fields of other programs.
+    #[serde(flatten)]
+    pub rest: serde_json::Map<String, Value>,
 }
 
 impl LuksToken {
-    /// The token of one of our keys. systemd lists its slot as `recovery`.
-    pub fn recovery(slot: u8, key_id: KeyId, owner: Option<String>) -> Self {
-        Self {
-            kind: "systemd-recovery".to_owned(),
-            keyslots: vec![slot.to_string()],
-            needs_pin: false,
-            key_id: Some(key_id),
-            owner,
-        }
+    /// The token of a key in escrow. systemd lists its slot as `recovery`.
+    pub fn recovery(slot: u8, key_id: KeyId, owner: Option<String>, help: Option<String>) -> Self {
+        Self { kind: "systemd-recovery".to_owned(), owner, help, ..Self::own_key(slot, key_id) }
+    }
+
+    /// The token of the agent's own key. It has no owner: the key is inside the volume, and moves with it.
+    pub fn own_key(slot: u8, key_id: KeyId) -> Self {
+        let (kind, keyslots) = (OWN_KEY_TOKEN.to_owned(), vec![slot.to_string()]);
+        Self { kind, keyslots, key_id: Some(key_id), ..Self::default() }
+    }
+
+    pub fn is_of_own_key(&self) -> bool {
+        self.kind == OWN_KEY_TOKEN
+    }
+
+    pub fn needs_pin(&self) -> bool {
+        self.rest.get("tpm2-pin").is_some_and(|pin| *pin == true)
     }
 
     pub fn slots(&self) -> impl Iterator<Item = u8> {
@@ -65,19 +82,13 @@ impl LuksToken {
     }
 }
 
-/// The UUID of the LUKS2 volume on `device`; `None` if it holds no LUKS.
+/// The UUID of the LUKS volume on `device`; `None` if it holds none.
 pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
     let binary = read_part(device, 0, UUID_BYTES.end as u64).map_err(at(device))?;
-    match binary.strip_prefix(MAGIC) {
-        None => Ok(None),
-        Some([0, 1, ..]) => Err(Invalid.because(format!(
-            "{} has LUKS1: `cryptsetup convert --type luks2` converts it",
-            device.display()
-        ))),
-        Some(_) => match binary.get(UUID_BYTES).map(Uuid::try_parse_ascii) {
-            Some(Ok(uuid)) => Ok(Some(uuid)),
-            _ => Err(Invalid.because(format!("the LUKS header of {} is damaged", device.display()))),
-        },
+    match binary.get(UUID_BYTES).map(Uuid::try_parse_ascii) {
+        _ if !binary.starts_with(MAGIC) => Ok(None),
+        Some(Ok(uuid)) => Ok(Some(uuid)),
+        _ => Err(Invalid.because(format!("the LUKS header of {} is damaged", device.display()))),
     }
 }
 
@@ -91,12 +102,45 @@ pub(super) fn iterations_of(key_id: KeyId) -> u64 {
 impl LuksHeader {
     /// Whether `slot` was made for this key.
     pub fn is_slot_of(&self, slot: u8, key_id: KeyId) -> bool {
-        let kdf = self.keyslots.get(&slot).map(|slot| &slot["kdf"]);
-        kdf.is_some_and(|kdf| kdf["hash"] == "sha512" && kdf["iterations"] == iterations_of(key_id))
+        self.keyslots.get(&slot).is_some_and(|slot| slot["kdf"]["iterations"] == iterations_of(key_id))
     }
 
-    pub fn free_slot(&self) -> Option<u8> {
-        (0..SLOTS_MAX).find(|slot| !self.keyslots.contains_key(slot))
+    /// The slots that bear the mark of this key.
+    pub fn slots_of(&self, key_id: KeyId) -> impl Iterator<Item = u8> {
+        self.keyslots.keys().copied().filter(move |slot| self.is_slot_of(*slot, key_id))
+    }
+
+    /// Whether `slot` needs SHA-512. For LUKS2, `grub-install` gives GRUB only SHA-256.
+    pub fn is_closed_to_grub(&self, slot: u8) -> bool {
+        self.keyslots.get(&slot).is_some_and(|slot| slot["kdf"]["hash"] == "sha512")
+    }
+
+    /// Whether a passphrase has PBKDF2, as it must if GRUB is to take it.
+    pub fn has_pbkdf2_passphrase(&self) -> bool {
+        self.slots_with(Protector::Password).any(|slot| self.keyslots[&slot]["kdf"]["type"] == "pbkdf2")
+    }
+
+    pub fn free_slots(&self) -> impl Iterator<Item = u8> {
+        let slots = if self.is_luks1 { super::luks1::SLOTS } else { SLOTS_MAX };
+        (0..slots).filter(|slot| !self.keyslots.contains_key(slot))
+    }
+
+    /// Why the agent must not change the keys now, if it must not.
+    pub fn check_may_change(&self) -> Result<(), AgentError> {
+        if self.has_token("ubuntu-fde") {
+            return Err(Failed.because("snapd manages the keys of this volume, so the agent leaves it alone"));
+        }
+        if self.is_converting() {
+            return Err(Failed.because("its keys cannot change until `cryptsetup reencrypt` has finished"));
+        }
+        Ok(())
+    }
+
+    /// Whether all data are encrypted. `cipher_null` stores them as they are.
+    pub fn hides_all_data(&self) -> bool {
+        let hides =
+            |segment: &Value| segment["encryption"].as_str().is_some_and(|name| !name.contains("null"));
+        self.segments.values().all(hides)
     }
 
     /// Whether the volume is being encrypted, decrypted or re-encrypted.
@@ -151,25 +195,33 @@ impl LuksHeader {
         }
     }
 
-    /// The kind of each slot.
-    pub fn protectors(&self) -> Vec<Protector> {
+    /// The kind of each slot that can start the machine. That of the agent's own key cannot.
+    pub fn protectors(&self) -> impl Iterator<Item = (u8, Protector)> {
         let protector = |slot: u8| {
-            let token = self.tokens.values().find(|token| token.slots().any(|named| named == slot));
-            match token.map(|token| (token.kind.as_str(), token.needs_pin)) {
-                None => Protector::Password,
-                Some(("systemd-recovery" | "ubuntu-fde-recovery", _)) => Protector::RecoveryPassword,
-                Some(("systemd-tpm2", true)) => Protector::TpmPin,
-                Some(("systemd-tpm2" | "ubuntu-fde", _)) => Protector::Tpm,
-                Some(("systemd-fido2", _)) => Protector::Fido2,
-                Some(("systemd-pkcs11", _)) => Protector::PublicKey,
-                Some(_) => Protector::Other,
-            }
+            // A slot that a user has changed to a passphrase keeps its token.
+            let names = |token: &&LuksToken| {
+                token.slots().any(|named| named == slot)
+                    && token.key_id.is_none_or(|id| self.is_slot_of(slot, id))
+            };
+            Some(
+                match self.tokens.values().find(names).map(|token| (token.kind.as_str(), token.needs_pin())) {
+                    None => Protector::Password,
+                    Some((OWN_KEY_TOKEN, _)) => return None,
+                    Some(("systemd-recovery" | "ubuntu-fde-recovery", _)) => Protector::RecoveryPassword,
+                    Some(("systemd-tpm2", true)) => Protector::TpmPin,
+                    Some(("systemd-tpm2" | "ubuntu-fde", _)) => Protector::Tpm,
+                    Some(("systemd-fido2", _)) => Protector::Fido2,
+                    Some(("systemd-pkcs11", _)) => Protector::PublicKey,
+                    Some(_) => Protector::Other,
+                },
+            )
         };
-        self.keyslots
-            .iter()
-            .filter(|(_, slot)| slot["type"] == "luks2")
-            .map(|(slot, _)| protector(*slot))
-            .collect()
+        let slots = self.keyslots.iter().filter(|(_, slot)| slot["type"] == "luks2");
+        slots.filter_map(move |(slot, _)| Some((*slot, protector(*slot)?)))
+    }
+
+    pub fn slots_with(&self, wanted: Protector) -> impl Iterator<Item = u8> {
+        self.protectors().filter(move |(_, protector)| *protector == wanted).map(|(slot, _)| slot)
     }
 }
 

@@ -59,14 +59,6 @@ impl KeyFiles {
         Ok(Self(dir))
     }
 
-    /// Makes a recovery key in the format of systemd.
-    pub fn generate(&self, id: KeyId) -> Result<(), AgentError> {
-        let mut bytes = zeroize::Zeroizing::new([0; 32]);
-        aws_lc_rs::rand::fill(&mut *bytes)
-            .map_err(|_| Failed.because("the system gives no random numbers"))?;
-        self.keep(id, &luks::from_bytes(*bytes))
-    }
-
     pub fn keep(&self, id: KeyId, key: &Secret) -> Result<(), AgentError> {
         private_file::write(&self.path(id), key.expose(), 0o600, true).map_err(at(&self.0))
     }
@@ -98,6 +90,13 @@ impl KeyFile {
     pub fn read(&self) -> Result<Secret, AgentError> {
         fs::read(&self.path).map(Secret::new).map_err(at(&self.path))
     }
+}
+
+/// Makes a key in the format of systemd's recovery keys.
+pub(super) fn random_key() -> Result<Secret, AgentError> {
+    let mut bytes = zeroize::Zeroizing::new([0; 32]);
+    aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| Failed.because("the system gives no random numbers"))?;
+    Ok(luks::from_bytes(*bytes))
 }
 
 fn is_in_memory(path: &Path) -> bool {

@@ -1,37 +1,44 @@
-//! The driver for LUKS2 volumes, and the commands of a Linux device.
+//! The driver for LUKS volumes, and the commands of a Linux device.
 //!
 //! | module | what it does |
 //! |---|---|
+//! | `service`, `desk` | rounds for ever, and the questions for the user at the screen |
+//! | `asking` | the questions of a command |
 //! | `round` | finds the volumes |
-//! | `volume` | the steps of a key: take over, encrypt, rotate, prove |
-//! | `key_files` | secrets, on a memory file system |
-//! | `cryptsetup`, `header` | a LUKS2 volume |
+//! | `volume` | the steps of a key: take over, encrypt, rotate, prove, end a recovery |
+//! | `key_files`, `own_keys` | secrets: on a memory file system, and inside the volume |
+//! | `cryptsetup`, `header`, `luks1` | a LUKS volume |
 //! | `plain` | a device that is not encrypted yet |
 //! | `disks`, `report` | the facts of the machine |
 
+mod asking;
 mod cryptsetup;
+mod desk;
 mod disks;
 mod header;
 mod key_files;
+mod luks1;
+mod own_keys;
 mod plain;
 mod program;
 mod report;
 mod round;
+mod service;
 mod volume;
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 
+use strongroom_dialog::{Outcome, Topic};
 use strongroom_domain::secret::Secret;
-use tokio::time::timeout;
+use uuid::Uuid;
 
+pub use self::asking::Asking;
 pub use self::cryptsetup::has_cryptsetup;
 pub(crate) use self::plain::PlainContent;
 pub(crate) use self::report::host_name;
-use self::round::AgentRound;
-pub use self::volume::Asking;
-use self::volume::{VolumeWork, ask_new_passphrase};
-use crate::{Agent, AgentError, AgentErrorKind, KeyStep, RoundOutcome, error, random_up_to};
+use self::round::{AgentRound, Order};
+use self::volume::VolumeWork;
+use crate::{Agent, AgentError, AgentErrorKind, KeyStep, RoundOutcome, error};
 
 /// A key for the daily use of a volume that the agent encrypts.
 #[derive(Debug)]
@@ -43,48 +50,54 @@ pub enum UsersKey {
 }
 
 impl Agent {
-    /// Runs rounds for ever, after a random delay.
-    pub async fn serve(&self) -> Infallible {
-        let (mut pause, mut failures) = (random_up_to(self.settings.start_delay), 0);
-        loop {
-            let _ = timeout(pause, self.state_written()).await;
-            let problems =
-                self.round(Asking::Once).await.map_or_else(|error| vec![error], |outcome| outcome.problems);
-            pause = self.pause_after(&problems, &mut failures);
-            for problem in problems {
-                tracing::warn!(next_try_seconds = pause.as_secs(), "{problem}");
-            }
-        }
-    }
-
     /// Runs one round on all volumes.
     ///
     /// # Errors
     /// Here and below: an error if the work could not begin. Later problems are in the outcome.
     pub async fn round(&self, asking: Asking) -> Result<RoundOutcome, AgentError> {
-        let (round, mut state) = AgentRound::begin(self, asking).await?;
-        let (places, problems) = round.take_in_all(&mut state);
-        Ok(round.work(&mut state, &places, problems).await)
+        self.carry_out(Order::default(), asking).await
     }
 
     /// Replaces the key of `device`, or else of every volume. What is left undone is left to the service.
+    ///
+    /// A recovery that waits for its user is ended on the terminal. Without one, the revealed key goes at once.
     pub async fn rotate(&self, device: Option<&Path>, asking: Asking) -> Result<RoundOutcome, AgentError> {
-        let (round, mut state) = AgentRound::begin(self, asking).await?;
-        let (places, problems) = match device {
-            Some(device) => (vec![round::take_in(&mut state, device)?], Vec::new()),
-            None => round.take_in_all(&mut state),
-        };
-        places.iter().for_each(|index| state.volumes[*index].must_rotate = true);
-        Ok(round.work(&mut state, &places, problems).await)
+        let is_urgent = !matches!(asking, Asking::Terminal);
+        self.carry_out(Order { device, rotates: true, is_urgent, ..Order::default() }, asking).await
     }
 
     /// Removes the keys of other machines from `device`, once its own key is proved and confirmed. The order does not
     /// outlast this call.
     pub async fn remove_other_keys(&self, device: &Path, asking: Asking) -> Result<RoundOutcome, AgentError> {
-        let (mut round, mut state) = AgentRound::begin(self, asking).await?;
-        round.removes_other_keys = true;
-        let index = round::take_in(&mut state, device)?;
-        Ok(round.work(&mut state, &[index], Vec::new()).await)
+        self.carry_out(Order { device: Some(device), removes_other_keys: true, ..Order::default() }, asking)
+            .await
+    }
+
+    /// Adds the agent's own key to `device`, or else to every volume that `key` opens. It needs no node, and no
+    /// later round needs a person.
+    pub async fn take_over(&self, device: Option<&Path>, key: Secret) -> Result<RoundOutcome, AgentError> {
+        let order = Order { device, ..Order::default() };
+        let (round, mut state) = AgentRound::begin(self, order, Asking::Answered(key)).await?;
+        let (places, mut problems) = round.take_in(&mut state)?;
+        for index in &places {
+            let problem = Box::pin(VolumeWork::new(&round, &mut state, *index).take_over()).await.err();
+            let device = state.volumes[*index].device.display();
+            problems.extend(problem.map(|error| error.kind.because(format!("{device}: {error}"))));
+        }
+        // An image may be taken over. Its copies are new machines.
+        state.hardware.take_if(|_| state.reported_at.is_none());
+        round.dir.save(&state)?;
+        Ok(RoundOutcome {
+            volumes: places.iter().map(|index| state.volumes[*index].clone()).collect(),
+            problems,
+        })
+    }
+
+    /// Takes the present hardware for that of this machine, as after a repair.
+    pub async fn accept_hardware(&self) -> Result<(), AgentError> {
+        let (round, mut state) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
+        (state.hardware, state.is_on_other_hardware) = (report::hardware(), false);
+        round.dir.save(&state)
     }
 
     /// Encrypts `device` in place, or takes it over if it is encrypted. During an outage the device stays
@@ -95,40 +108,96 @@ impl Agent {
         users_key: Option<UsersKey>,
         asking: Asking,
     ) -> Result<RoundOutcome, AgentError> {
-        let (round, mut state) = AgentRound::begin(self, asking).await?;
-        let key_file = if let Some(UsersKey::File(path)) = &users_key { Some(path.clone()) } else { None };
-        let index = round.order_encryption(&mut state, device).await?;
-        if users_key.is_some() {
-            state.volumes[index].new_key_file = key_file;
-        }
-        let outcome = round.work(&mut state, &[index], Vec::new()).await;
-        let volume = &state.volumes[index];
-        if volume.encrypt.is_some() {
-            // After any other refusal nobody expects the device to be encrypted days later.
-            if !volume.has_reached(KeyStep::Prepared)
-                && outcome.problems.iter().all(|problem| problem.kind != AgentErrorKind::Away)
-            {
-                let _ = round.cancel_encryption(&mut state, device);
-            }
-            return Ok(outcome);
-        }
-        if matches!(users_key, Some(UsersKey::Passphrase)) {
-            let key = round.keys.temporary(ask_new_passphrase().await?.expose())?;
-            VolumeWork::new(&round, &mut state, index).add_users_key(&key).await?;
+        let outcome = Box::pin(self.begin_encryption(device, users_key.as_ref(), asking.clone())).await?;
+        // The given name may have vanished with the file system.
+        let device = outcome.volumes[0].device.clone();
+        let order = Order { device: Some(&device), ..Order::default() };
+        let outcome = Box::pin(self.follow_up(order, &asking, outcome)).await?;
+        if matches!(users_key, Some(UsersKey::Passphrase)) && outcome.volumes[0].encrypt.is_none() {
+            Box::pin(self.add_passphrase(order, asking)).await?;
         }
         Ok(outcome)
     }
 
     /// Forgets the order to encrypt `device`, if the encryption has not started.
     pub async fn cancel_encryption(&self, device: &Path) -> Result<(), AgentError> {
-        let (round, mut state) = AgentRound::begin(self, Asking::Never).await?;
+        let (round, mut state) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
         round.cancel_encryption(&mut state, device)
     }
 
     /// Whether `key` opens the volume on `device`.
     pub async fn opens(&self, device: &Path, key: &Secret) -> Result<bool, AgentError> {
-        let (round, _) = AgentRound::begin(self, Asking::Never).await?;
+        let (round, _) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
         let device = device.canonicalize().map_err(error::at(device))?;
         round.cryptsetup(&device).opens(&round.keys.temporary(key.expose())?, None).await
+    }
+
+    async fn carry_out(&self, order: Order<'_>, asking: Asking) -> Result<RoundOutcome, AgentError> {
+        let outcome = Box::pin(self.work(order, asking.clone())).await?;
+        Box::pin(self.follow_up(order, &asking, outcome)).await
+    }
+
+    /// One round, which asks nobody.
+    async fn work(&self, order: Order<'_>, asking: Asking) -> Result<RoundOutcome, AgentError> {
+        let (round, mut state) = AgentRound::begin(self, order, asking).await?;
+        let (places, problems) = round.take_in(&mut state)?;
+        places.iter().for_each(|index| state.volumes[*index].must_rotate |= order.rotates);
+        Ok(round.work(&mut state, &places, problems).await)
+    }
+
+    async fn take_answer(
+        &self,
+        volume: Uuid,
+        topic: Topic,
+        proof: &Secret,
+        new: Option<&Secret>,
+    ) -> Result<Outcome, AgentError> {
+        let (round, mut state) =
+            AgentRound::begin(self, Order::default(), Asking::Answered(proof.clone())).await?;
+        let Some(index) = state.volumes.iter().position(|known| known.volume == volume && !known.is_absent)
+        else {
+            return Ok(Outcome::Failed);
+        };
+        Box::pin(VolumeWork::new(&round, &mut state, index).take_answer(topic, proof, new)).await
+    }
+
+    async fn begin_encryption(
+        &self,
+        device: &Path,
+        users_key: Option<&UsersKey>,
+        asking: Asking,
+    ) -> Result<RoundOutcome, AgentError> {
+        let (round, mut state) = AgentRound::begin(self, Order::default(), asking).await?;
+        let index = round.order_encryption(&mut state, device).await?;
+        if let Some(key) = users_key {
+            state.volumes[index].new_key_file =
+                if let UsersKey::File(path) = key { Some(path.clone()) } else { None };
+        }
+        let outcome = round.work(&mut state, &[index], Vec::new()).await;
+        let volume = &state.volumes[index];
+        // After any other refusal nobody expects the device to be encrypted days later.
+        if volume.encrypt.is_some()
+            && !volume.has_reached(KeyStep::Prepared)
+            && outcome.problems.iter().all(|problem| problem.kind != AgentErrorKind::Away)
+        {
+            let _ = round.cancel_encryption(&mut state, device);
+        }
+        Ok(outcome)
+    }
+
+    /// Asks for a passphrase, and adds it to the ordered volume.
+    async fn add_passphrase(&self, order: Order<'_>, asking: Asking) -> Result<(), AgentError> {
+        let new = asking::ask_twice("New passphrase:", true).await?;
+        let add = async |asking| {
+            let (round, mut state) = AgentRound::begin(self, order, asking).await?;
+            let (index, key) = (round.take_in(&mut state)?.0[0], round.keys.temporary(new.expose())?);
+            Box::pin(VolumeWork::new(&round, &mut state, index).add_users_key(&key)).await
+        };
+        match add(asking.clone()).await {
+            Err(error) if error.kind == AgentErrorKind::NeedsPerson && matches!(asking, Asking::Terminal) => {
+                add(Asking::Answered(asking::ask("A key that opens the disk now:", true).await?)).await
+            }
+            result => result,
+        }
     }
 }

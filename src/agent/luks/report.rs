@@ -4,13 +4,15 @@ use std::fs;
 
 use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX};
 use strongroom_domain::compliance::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, TpmState, VolumeKind,
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, TpmState, VolumeKind,
 };
-use strongroom_domain::compliance::{ComplianceDocument, DevicePolicy, MachineReport, VolumeReport};
+use strongroom_domain::compliance::{
+    ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
+};
 use strongroom_domain::ids::{LOCAL_DOMAIN, UserName};
 
 use super::disks::UsedVolume;
-use super::header::volume_on;
+use super::header::{LuksHeader, sha256, volume_on};
 use super::program;
 use super::round::{AgentRound, is_same_device};
 use crate::report::{Description, MachineFacts, reportable};
@@ -42,6 +44,7 @@ impl AgentRound<'_> {
                     uuid: None,
                     kind: VolumeKind::Fixed,
                     is_luks,
+                    inside: Vec::new(),
                 });
             }
         }
@@ -75,7 +78,9 @@ impl AgentRound<'_> {
                 removable: DriveRule::NotConfigured,
             },
             volumes,
-            error_code: None,
+            error_code: present()
+                .any(|volume| volume.luks.tpm_refuses)
+                .then_some(DeviceError::TPM_DOES_NOT_OPEN),
         }
     }
 
@@ -96,6 +101,10 @@ impl AgentRound<'_> {
             None if used.is_luks => (Protection::Unknown, Conversion::Unknown, Cipher::Unknown),
             None => (Protection::Off, Conversion::Decrypted, Cipher::None),
         };
+        let works = |protector: &Protector| {
+            *protector != Protector::Tpm || !managed.is_some_and(|known| known.luks.tpm_refuses)
+        };
+        let protectors = header.iter().flat_map(LuksHeader::protectors).map(|(_, protector)| protector);
         Some(VolumeReport {
             volume: id.as_ref().unwrap_or(&name).parse().ok()?,
             kind: used.kind,
@@ -104,7 +113,7 @@ impl AgentRound<'_> {
             conversion,
             percent: None,
             method,
-            protectors: header.map(|header| header.protectors()).unwrap_or_default(),
+            protectors: protectors.filter(works).collect(),
             auto_unlock: false,
             recovery_keys: managed.map(|managed| managed.opening_keys().map(|key| key.id).collect()),
             reasons: Vec::new(),
@@ -115,6 +124,16 @@ impl AgentRound<'_> {
 
 pub(crate) fn host_name() -> String {
     fact("/proc/sys/kernel/hostname")
+}
+
+/// A digest of the UUID in the firmware, which only root may read. `None` if there is none.
+pub(super) fn hardware() -> Option<String> {
+    let uuid =
+        fs::read_to_string("/sys/class/dmi/id/product_uuid").ok()?.trim().parse::<uuid::Uuid>().ok()?;
+    // Kernels have differed in the order of its first bytes.
+    let mut bytes = uuid.into_bytes();
+    bytes[..8].sort_unstable();
+    Some(sha256(&bytes))
 }
 
 /// Empty if the firmware has none.

@@ -7,19 +7,32 @@ use strongroom_domain::compliance::words::VolumeKind;
 use strongroom_domain::ids::UserName;
 use uuid::Uuid;
 
+use super::asking::Asking;
 use super::cryptsetup::{Cryptsetup, has_cryptsetup};
 use super::disks::{UsedVolume, used_volumes};
 use super::header::volume_on;
 use super::key_files::KeyFiles;
 use super::plain::{PlainContent, check_is_device, check_is_unused};
 use super::report;
-use super::volume::{Asking, VolumeWork};
+use super::volume::VolumeWork;
 use crate::error::AgentErrorKind::Invalid;
 use crate::error::{AgentError, at};
 use crate::report::Description;
 use crate::round::Driver;
 use crate::state::{AgentState, EncryptOrder, ManagedVolume, StateDir};
+use crate::uplink::Cluster as _;
 use crate::{Agent, RoundOutcome, Uplink};
+
+/// What a command wants of a round, beyond its usual work. It does not outlast the command.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Order<'a> {
+    /// The only volume to work on.
+    pub device: Option<&'a Path>,
+    pub rotates: bool,
+    /// A revealed key goes at once, even if its user knows no other.
+    pub is_urgent: bool,
+    pub removes_other_keys: bool,
+}
 
 /// What a round works with. No other agent works on the same state while this exists.
 pub(super) struct AgentRound<'a> {
@@ -29,18 +42,22 @@ pub(super) struct AgentRound<'a> {
     pub keys: KeyFiles,
     pub uplink: Uplink<'a>,
     pub users: Vec<UserName>,
-    /// An administrator has ordered the keys of other machines off the volumes of this round.
-    pub removes_other_keys: bool,
+    pub order: Order<'a>,
     used: Result<Vec<UsedVolume>, AgentError>,
 }
 
 impl<'a> AgentRound<'a> {
-    pub async fn begin(agent: &'a Agent, asking: Asking) -> Result<(Self, AgentState), AgentError> {
+    pub async fn begin(
+        agent: &'a Agent,
+        order: Order<'a>,
+        asking: Asking,
+    ) -> Result<(Self, AgentState), AgentError> {
         let settings = &agent.settings;
         let dir = StateDir::lock(settings.state_dir()).await?;
         let (mut state, keys) =
             (AgentState::read(&dir.path)?, KeyFiles::open(settings.runtime_dir.as_deref())?);
         state.volumes.iter_mut().for_each(locate);
+        state.note_hardware(report::hardware());
         let users =
             if settings.users.is_empty() { report::seated_users().await } else { settings.users.clone() };
         Ok((
@@ -51,27 +68,34 @@ impl<'a> AgentRound<'a> {
                 keys,
                 uplink: Uplink::with_members(agent, &state.members),
                 users,
-                removes_other_keys: false,
+                order,
                 used: used_volumes().await,
             },
             state,
         ))
     }
 
-    /// Takes the configured volumes, or else the built-in ones, into the state. Returns the places of all that
-    /// are present, and the problems.
-    pub fn take_in_all(&self, state: &mut AgentState) -> (Vec<usize>, Vec<AgentError>) {
+    pub fn used(&self) -> impl Iterator<Item = &UsedVolume> {
+        self.used.iter().flatten()
+    }
+
+    /// Takes the ordered volume into the state, or else the configured ones, or else the built-in ones. Returns the
+    /// places of those to work on, and the problems.
+    pub fn take_in(&self, state: &mut AgentState) -> Result<(Vec<usize>, Vec<AgentError>), AgentError> {
+        if let Some(device) = self.order.device {
+            return Ok((vec![take_in(state, device)?], Vec::new()));
+        }
         let mut problems = Vec::from_iter(self.used.clone().err());
         let mut devices: Vec<&PathBuf> = self.settings.devices.iter().collect();
         if devices.is_empty() {
-            let used = self.used.iter().flatten();
+            let used = self.used();
             devices.extend(
                 used.filter(|used| used.is_luks && used.kind != VolumeKind::Removable)
                     .map(|used| &used.device),
             );
         }
         problems.extend(devices.into_iter().filter_map(|device| take_in(state, device).err()));
-        ((0..state.volumes.len()).filter(|index| !state.volumes[*index].is_absent).collect(), problems)
+        Ok(((0..state.volumes.len()).filter(|index| !state.volumes[*index].is_absent).collect(), problems))
     }
 
     /// Works on the volumes at these places of the state, and reports on all.
@@ -81,6 +105,12 @@ impl<'a> AgentRound<'a> {
         places: &[usize],
         problems: Vec<AgentError>,
     ) -> RoundOutcome {
+        // An encryption goes on without waiting for a node. Older nodes lack the call.
+        if places.iter().all(|index| state.volumes[*index].encrypt.is_none())
+            && let Ok(told) = Box::pin(self.uplink.requirements()).await
+        {
+            (state.organisation, state.help_contact) = (told.organisation, told.help_contact);
+        }
         crate::round::run(self, &self.uplink, &self.dir, state, places, problems).await
     }
 
@@ -133,7 +163,7 @@ impl<'a> AgentRound<'a> {
     }
 
     pub fn cryptsetup(&self, device: &Path) -> Cryptsetup<'_> {
-        Cryptsetup { device: device.to_owned(), dir: &self.dir }
+        Cryptsetup { device: device.to_owned(), dir: &self.dir, keys: &self.keys }
     }
 }
 
@@ -148,7 +178,7 @@ impl Driver for AgentRound<'_> {
 }
 
 /// The place in the state of the volume on `device`. A new one is added.
-pub(super) fn take_in(state: &mut AgentState, device: &Path) -> Result<usize, AgentError> {
+fn take_in(state: &mut AgentState, device: &Path) -> Result<usize, AgentError> {
     check_is_device(device)?;
     let (name, device) = (device.display(), std::path::absolute(device).map_err(at(device))?);
     let Some(volume) = volume_on(&device)? else {

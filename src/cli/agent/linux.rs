@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_agent::{Agent, AgentErrorKind, AgentState, Asking, UsersKey};
+use strongroom_agent::{Agent, AgentErrorKind, AgentState, Asking, RoundOutcome, UsersKey};
 use strongroom_config::{AGENT_CONFIG_FILE, AgentSettings};
+use strongroom_dialog::{Outcome, SOCKET};
 use strongroom_domain::ids::Invalid;
 use strongroom_domain::secret::Secret;
 use strongroom_node::telemetry;
@@ -33,6 +34,14 @@ pub(in crate::cli) struct AgentCommand {
 
 #[derive(Debug, Subcommand)]
 enum AgentAction {
+    /// Answer the service's question, or set a new passphrase after a recovery; needs no root.
+    Answer,
+    /// Wait in a graphical session, and show the service's questions.
+    Dialog {
+        /// Only print a line if a question is open, and end.
+        #[arg(long)]
+        notice: bool,
+    },
     /// Encrypt a device in place, once its recovery key is escrowed.
     Encrypt {
         /// A block device or a plain file. It must not be in use.
@@ -51,15 +60,18 @@ enum AgentAction {
     },
     /// Remove the recovery keys of other machines from a moved or copied disk.
     RemoveOtherKeys {
-        /// A LUKS2 volume that no other machine uses.
+        /// A LUKS volume that no other machine uses.
         device: PathBuf,
         #[command(flatten)]
         unlock: UnlockArgs,
     },
     /// Replace the recovery key now; a volume without one gets its first.
     Rotate {
-        /// A LUKS2 volume; by default all in the agent's care.
+        /// A LUKS volume; by default all in the agent's care.
         device: Option<PathBuf>,
+        /// This is the same machine after a repair, and no copy: end the warning about other hardware.
+        #[arg(long)]
+        new_hardware: bool,
         #[command(flatten)]
         unlock: UnlockArgs,
     },
@@ -71,6 +83,14 @@ enum AgentAction {
     },
     /// Show where this device stands; needs neither root nor a node.
     Status,
+    /// Add the agent's own key, so that the service never asks; for installers, and needs no node.
+    TakeOver {
+        /// A LUKS volume; by default all that are built in and in use.
+        device: Option<PathBuf>,
+        /// A passphrase or key that opens the volume; - for standard input.
+        #[arg(long, value_name = "FILE")]
+        unlock_key_file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -82,6 +102,11 @@ struct UnlockArgs {
 
 impl AgentCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        if matches!(self.action, AgentAction::Answer | AgentAction::Dialog { .. }) {
+            // A user may not be allowed to read the configuration.
+            let socket = self.agent(global).map_or_else(|_| SOCKET.into(), |agent| agent.socket());
+            return as_user(&self.action, &socket, printer).await;
+        }
         let agent = self.agent(global)?;
         let is_service = matches!(self.action, AgentAction::Run { .. });
         if is_service || printer.is_watched() {
@@ -94,6 +119,11 @@ impl AgentCommand {
                 let device = device.display().to_string();
                 printer.result(&json!({ "cancelled": device }), || format!("{device} will not be encrypted"))
             }
+            AgentAction::TakeOver { device, unlock_key_file } => {
+                let key = read_key("unlock_key_file", &unlock_key_file)?;
+                finish_with_a_volume(agent.take_over(device.as_deref(), key).await?, printer)
+            }
+            AgentAction::Answer | AgentAction::Dialog { .. } => unreachable!("they have returned above"),
             _ if agent.endpoints.is_empty() => {
                 Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given").with_hint(format!(
                     "give --endpoints HOST:PORT,… or set endpoints in {AGENT_CONFIG_FILE}"
@@ -104,14 +134,12 @@ impl AgentCommand {
             AgentAction::RemoveOtherKeys { device, unlock } => {
                 finish(agent.remove_other_keys(&device, unlock.asking()?).await?, printer)
             }
-            AgentAction::Rotate { device, unlock } => {
-                let outcome = agent.rotate(device.as_deref(), unlock.asking()?).await?;
-                if outcome.volumes.is_empty() && outcome.problems.is_empty() {
-                    return Err(
-                        Failure::new(Exit::NotFound, "no LUKS2 volume is in use").with_hint("name a device")
-                    );
+            AgentAction::Rotate { device, new_hardware, unlock } => {
+                let asking = unlock.asking()?;
+                if new_hardware {
+                    agent.accept_hardware().await?;
                 }
-                finish(outcome, printer)
+                finish_with_a_volume(agent.rotate(device.as_deref(), asking).await?, printer)
             }
             AgentAction::Encrypt { device, new_key_file, new_passphrase, unlock, .. } => {
                 encrypt(&agent, &device, users_key(new_key_file, new_passphrase)?, unlock.asking()?, printer)
@@ -150,6 +178,31 @@ impl UnlockArgs {
             None => Asking::Never,
         })
     }
+}
+
+/// The commands that talk to the service.
+async fn as_user(action: &AgentAction, socket: &Path, printer: Printer) -> Result<(), Failure> {
+    let failed = |error: std::io::Error| Failure::new(Exit::Failed, error.to_string());
+    match action {
+        AgentAction::Dialog { notice: true } => match strongroom_dialog::notice(socket).await {
+            Some(notice) => printer.result(&json!({ "notice": notice }), || notice.clone()),
+            None => Ok(()),
+        },
+        AgentAction::Dialog { notice: false } => strongroom_dialog::watch(socket).await.map_err(failed),
+        _ => match strongroom_dialog::answer_on_terminal(socket).await.map_err(failed)? {
+            None | Some(Outcome::Done | Outcome::Noted) => Ok(()),
+            Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the answer has changed nothing")
+                .with_hint("`strongroom agent status` and `journalctl -u strongroom-agent` say why")),
+            Some(_) => Err(Failure::new(Exit::Denied, "the answer was not accepted")),
+        },
+    }
+}
+
+fn finish_with_a_volume(outcome: RoundOutcome, printer: Printer) -> Result<(), Failure> {
+    if outcome.volumes.is_empty() && outcome.problems.is_empty() {
+        return Err(Failure::new(Exit::NotFound, "no LUKS volume is in use").with_hint("name a device"));
+    }
+    finish(outcome, printer)
 }
 
 async fn encrypt(

@@ -12,9 +12,9 @@ use crate::cli::{Failure, Printer};
 const START_SERVICE: &str = if cfg!(windows) {
     "wait for the service's first round, or run `strongroom agent run --once`"
 } else {
-    "start the service: `sudo systemctl enable --now strongroom-agent`"
+    "wait for the service's first round, which follows `sudo systemctl enable --now strongroom-agent` in minutes"
 };
-const NO_VOLUME: &str = if cfg!(windows) { "BitLocker has no drive" } else { "no LUKS2 volume is in use" };
+const NO_VOLUME: &str = if cfg!(windows) { "BitLocker has no drive" } else { "no LUKS volume is in use" };
 
 /// The state of a volume, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -45,6 +45,12 @@ struct VolumeSummary<'a> {
     /// What the agent waits for, or why it leaves a BitLocker volume alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<&'a str>,
+    /// What a person must answer on Linux.
+    #[cfg(unix)]
+    question: Option<strongroom_dialog::Topic>,
+    /// Whether the Linux agent can replace the key without anybody.
+    #[cfg(unix)]
+    has_own_key: bool,
 }
 
 impl VolumeCondition {
@@ -116,18 +122,22 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             });
             let problem =
                 state.problem.as_deref().or_else(|| volumes.iter().find_map(|volume| volume.problem));
-            let warning = state.other_keys_warning();
+            let warnings = [state.other_hardware_warning().map(str::to_owned), state.other_keys_warning()];
+            let is_asked = present().any(|volume| volume.luks.question.is_some() && volume.encrypt.is_none());
             let to_do = match (state.problem_kind, problem) {
                 (Some(AgentErrorKind::Away), Some(problem)) if state.is_cut_off => &format!(
                     "no known server answers, and the agent keeps trying; if this lasts on your company's network, \
                      tell your help desk: {problem}"
                 ),
                 (Some(AgentErrorKind::Away), _) => "nothing; a server is away, and the agent keeps trying",
+                _ if is_asked => {
+                    "run `strongroom agent answer`, or else `sudo strongroom agent rotate`; it asks you to unlock the disk"
+                }
                 (Some(AgentErrorKind::NeedsPerson), _) if cfg!(unix) => {
                     "run `sudo strongroom agent rotate`; it asks you to unlock the disk"
                 }
                 (_, Some(problem)) => &format!("tell your help desk: {problem}"),
-                _ if warning.is_some() => "tell your help desk about the warning",
+                _ if warnings.iter().any(Option::is_some) => "tell your help desk about the warning",
                 _ if state.reported_at.is_none() && worst.is_none() => START_SERVICE,
                 _ if worst.is_none() => "ask your help desk whether this machine must be encrypted",
                 _ => "nothing",
@@ -146,7 +156,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             let drives = Vec::from_iter(volumes.iter().filter(|_| cfg!(windows)).map(VolumeSummary::line));
             let lines = lines.into_iter().skip(if drives.is_empty() { 0 } else { 2 });
             let lines = drives.iter().map(|drive| ("drive", drive.as_str())).chain(lines);
-            let lines = lines.chain(warning.as_deref().map(|warning| ("warning", warning)));
+            let lines = lines.chain(warnings.iter().flatten().map(|warning| ("warning", warning.as_str())));
             Vec::from_iter(lines.map(|(name, text)| wrapped(&format!("{name:10}"), text))).join("\n")
         },
     )
@@ -182,6 +192,10 @@ fn summary(volume: &ManagedVolume) -> VolumeSummary<'_> {
         problem: volume.problem.as_deref(),
         other_keys: &volume.other_keys,
         note: volume.bitlocker.as_ref().and_then(|bitlocker| bitlocker.note.as_deref()),
+        #[cfg(unix)]
+        question: volume.luks.question,
+        #[cfg(unix)]
+        has_own_key: volume.luks.own_key.is_some(),
     }
 }
 

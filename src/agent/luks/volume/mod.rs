@@ -6,21 +6,27 @@
 
 mod encrypt;
 mod other_keys;
+mod own_key;
+mod recovery;
+mod tpm;
 mod unlock;
 
+use strongroom_dialog::Topic;
+use strongroom_domain::compliance::words::VolumeKind;
 use strongroom_domain::ids::KeyId;
 use strongroom_domain::tally::DAY_MS;
 use uuid::Uuid;
 
-pub use self::unlock::{Asking, ask_new_passphrase};
+pub(super) use self::recovery::rule_of;
 use super::cryptsetup::Cryptsetup;
+use super::disks::UsedVolume;
 use super::header::{LuksHeader, LuksToken};
-use super::key_files::KeyFile;
-use super::round::AgentRound;
+use super::key_files::{KeyFile, random_key};
+use super::round::{AgentRound, is_same_device};
 use crate::error::AgentError;
-use crate::error::AgentErrorKind::Failed;
+use crate::error::AgentErrorKind::{Away, Failed, NeedsPerson};
 use crate::now;
-use crate::state::{AgentKey, AgentState, KeyStep, ManagedVolume};
+use crate::state::{AgentKey, AgentState, KeyStep, LuksVolume, ManagedVolume};
 use crate::uplink::KeyStanding;
 
 /// The work of one round on one volume of the state.
@@ -38,25 +44,65 @@ impl<'a> VolumeWork<'a> {
     }
 
     pub async fn run(&mut self) -> Result<(), AgentError> {
+        let result = Box::pin(self.work()).await;
+        // A question outlasts an outage, because its window may be open.
+        if !matches!(&result, Err(error) if matches!(error.kind, Away | NeedsPerson)) {
+            self.luks().question = None;
+        }
+        result
+    }
+
+    async fn work(&mut self) -> Result<(), AgentError> {
         if self.volume().encrypt.is_some() {
             self.encrypt().await?;
         }
         self.prove().await?;
-        // A missing key file must not hold up the key in escrow.
+        self.luks().is_system = self.is_system();
+        self.test_tpm().await?;
+        // Neither must hold up the key in escrow. The own key comes first, so that an answer outlasts an outage.
         let added = self.add_new_key_file().await;
+        let mut kept = Box::pin(self.keep_own_key()).await;
+        let old = self.volume().key.as_ref().map(|key| key.id);
+        Box::pin(self.replace_key_if_due()).await?;
+        if old != self.volume().key.as_ref().map(|key| key.id) {
+            kept = Box::pin(self.keep_own_key()).await;
+        }
+        if self.round.order.removes_other_keys {
+            self.remove_other_keys().await?;
+        }
+        // The contact for the boot prompt may have changed.
+        let named = self.name_slot(self.volume().key.as_ref().filter(|key| key.opens)).await;
+        added.and(kept).and(named)?;
+        match self.volume().luks {
+            LuksVolume { tpm_refuses: false, .. } => Ok(()),
+            LuksVolume { cannot_enrol_tpm: false, .. } => Err(self.needs_person(Topic::EnrolTpm)),
+            _ => Err(Failed.because(
+                "the TPM no longer opens the disk, and could not be enrolled again; enrol it or wipe its slot with \
+                 systemd-cryptenroll",
+            )),
+        }
+    }
+
+    async fn replace_key_if_due(&mut self) -> Result<(), AgentError> {
         self.drop_unusable_next().await?;
-        if self.volume().next.is_some() {
-            self.replace_key().await?;
-        } else if let Some(key_id) = self.volume().opening_keys().map(|key| key.id).last() {
-            self.volume_mut().must_rotate |= self.is_unfit(key_id).await?;
+        let in_use = self.volume().key.as_ref().filter(|key| key.opens).map(|key| key.id);
+        match (in_use, self.volume().next.is_some()) {
+            (Some(key_id), false) => self.volume_mut().must_rotate |= self.is_unfit(key_id).await?,
+            (None, false) => {}
+            (_, true) => {
+                // The machine may have been started with the old key since this replacement began.
+                if let Some(key_id) = in_use
+                    && self.round.uplink.pending_keys().await?.contains(&key_id)
+                {
+                    self.begin_recovery(key_id);
+                }
+                self.replace_key().await?;
+            }
         }
         if self.is_due() {
             self.replace_key().await?;
         }
-        if self.round.removes_other_keys {
-            self.remove_other_keys().await?;
-        }
-        added
+        Ok(())
     }
 
     /// Finds out which keys in escrow open the volume, and which keys of other machines it has.
@@ -76,6 +122,8 @@ impl<'a> VolumeWork<'a> {
                 volume.proved_at = Some(now());
             }
         }
+        volume.must_rotate |=
+            volume.key.iter().filter_map(|key| key.slot).any(|slot| header.is_closed_to_grub(slot));
         volume.other_keys = other_keys::other_keys(&header, volume);
         if volume.has_failed_proof() {
             tracing::warn!(device = %volume.device.display(), "the key in escrow does not open the disk");
@@ -92,11 +140,11 @@ impl<'a> VolumeWork<'a> {
     }
 
     /// Confirms a key, and returns whether the cluster wants another.
-    async fn is_unfit(&self, key_id: KeyId) -> Result<bool, AgentError> {
+    async fn is_unfit(&mut self, key_id: KeyId) -> Result<bool, AgentError> {
         let standing = self.round.uplink.confirm(key_id).await?;
         match standing {
             KeyStanding::Good => {}
-            KeyStanding::Seen => tracing::info!(%key_id, "a person has seen the key"),
+            KeyStanding::Seen => self.begin_recovery(key_id),
             KeyStanding::Stale => {
                 tracing::warn!(%key_id, "the cluster does not have this key as the one in use")
             }
@@ -116,7 +164,7 @@ impl<'a> VolumeWork<'a> {
         if is_usable && !is_lost {
             return Ok(());
         }
-        self.name_slot().await?;
+        self.name_slot(Some(next)).await?;
         self.round.keys.forget(next.id);
         let volume = self.volume_mut();
         (volume.next, volume.must_rotate) = (None, true);
@@ -125,17 +173,13 @@ impl<'a> VolumeWork<'a> {
 
     async fn replace_key(&mut self) -> Result<(), AgentError> {
         let header = self.cryptsetup.header().await?;
-        if header.has_token("ubuntu-fde") {
-            return Err(Failed.because("snapd manages the keys of this volume, so the agent leaves it alone"));
-        }
-        if header.is_converting() {
-            return Err(Failed.because("its keys cannot change until `cryptsetup reencrypt` has finished"));
-        }
+        header.check_may_change()?;
+        self.wait_for_recovery().await?;
         if self.slot_of_next(&header).is_none() {
             self.add_key(&header).await?;
         }
         if !self.volume().has_reached(KeyStep::Tested) {
-            self.name_slot().await?;
+            self.name_slot(Some(self.next())).await?;
             self.finish(KeyStep::Added)?;
             self.test_key().await?;
             self.finish(KeyStep::Tested)?;
@@ -148,14 +192,9 @@ impl<'a> VolumeWork<'a> {
 
     async fn add_key(&mut self, header: &LuksHeader) -> Result<(), AgentError> {
         // Both come before the escrow: a key that cannot reach the volume would only mislead the help desk.
-        let slot = header.free_slot().ok_or_else(|| Failed.because("all 32 key slots are taken"))?;
-        let unlocker = self.find_unlocker(header).await?;
+        let slot = header.free_slots().next().ok_or_else(|| Failed.because("all key slots are taken"))?;
+        let unlocker = self.unlocker().await?;
         let key = self.escrow_next(slot).await?;
-        // And this comes after it: nobody is asked for a change that an outage would stop.
-        let unlocker = match unlocker {
-            Some(unlocker) => unlocker,
-            None => self.ask_person().await?,
-        };
         self.cryptsetup.add_key(&unlocker, &key, Some((self.next().id, slot))).await
     }
 
@@ -164,7 +203,7 @@ impl<'a> VolumeWork<'a> {
         let AgentRound { keys, uplink, users, .. } = self.round;
         if self.next_file().is_err() {
             let id = KeyId(Uuid::new_v4());
-            keys.generate(id)?;
+            keys.keep(id, &random_key()?)?;
             let step = KeyStep::Made;
             self.volume_mut().next = Some(AgentKey {
                 id,
@@ -185,16 +224,15 @@ impl<'a> VolumeWork<'a> {
         Ok(file)
     }
 
-    /// Gives the slot of the next key its token, if there is such a slot.
-    async fn name_slot(&self) -> Result<(), AgentError> {
-        let (header, id) = (self.cryptsetup.header().await?, self.next().id);
-        let Some(slot) = self.slot_of_next(&header) else { return Ok(()) };
-        if header.tokens.values().any(|token| token.key_id == Some(id) && token.slots().eq([slot])) {
+    /// Gives the slot of `key` its token, if there is such a slot.
+    async fn name_slot(&self, key: Option<&AgentKey>) -> Result<(), AgentError> {
+        let Some((key, slot)) = key.and_then(|key| Some((key, key.slot?))) else { return Ok(()) };
+        let header = self.cryptsetup.header().await?;
+        if !header.is_slot_of(slot, key.id) || header.is_converting() {
             return Ok(());
         }
-        let token = serde_json::to_vec(&LuksToken::recovery(slot, id, self.next().owner()))
-            .expect("names and numbers");
-        self.cryptsetup.add_token(&self.round.keys.temporary(&token)?).await
+        let token = LuksToken::recovery(slot, key.id, key.owner(), self.state.whom_to_call());
+        self.cryptsetup.put_token(token).await
     }
 
     /// Opens the slot of the next key with that key, and notes the digest for later proofs.
@@ -251,15 +289,17 @@ impl<'a> VolumeWork<'a> {
 
     /// Stores that the next key has finished `step`.
     fn finish(&mut self, step: KeyStep) -> Result<(), AgentError> {
-        kill_switch("before", step);
+        kill_switch(&format!("before-{step:?}"));
         self.next_mut().step = step;
         tracing::info!(device = %self.cryptsetup.device.display(), key_id = %self.next().id, ?step, "step finished");
         if step == KeyStep::Confirmed {
             let volume = self.volume_mut();
-            (volume.key, volume.has_asked) = (volume.next.take(), false);
+            (volume.key, volume.has_asked, volume.luks.own_key) = (volume.next.take(), false, None);
+            let key_id = volume.key.as_ref().map(|key| key.id);
+            volume.luks.recovery.take_if(|recovery| Some(recovery.key_id) != key_id);
         }
         self.save()?;
-        kill_switch("after", step);
+        kill_switch(&format!("after-{step:?}"));
         Ok(())
     }
 
@@ -285,6 +325,19 @@ impl<'a> VolumeWork<'a> {
         &mut self.state.volumes[self.index]
     }
 
+    fn luks(&mut self) -> &mut LuksVolume {
+        &mut self.volume_mut().luks
+    }
+
+    /// `None` if nothing in it is mounted.
+    fn used(&self) -> Option<&UsedVolume> {
+        self.round.used().find(|used| used.is_luks && is_same_device(&used.device, &self.cryptsetup.device))
+    }
+
+    fn is_system(&self) -> bool {
+        self.used().is_some_and(|used| used.kind == VolumeKind::Os)
+    }
+
     fn next(&self) -> &AgentKey {
         self.volume().next.as_ref().expect("the first step has made it")
     }
@@ -296,8 +349,8 @@ impl<'a> VolumeWork<'a> {
 
 /// For tests: with `STRONGROOM_AGENT_KILL=before-added`, the agent dies when that step is done but not stored.
 /// Optimised builds have no such switch.
-fn kill_switch(moment: &str, step: KeyStep) {
-    let is_asked = |asked: String| asked.eq_ignore_ascii_case(&format!("{moment}-{step:?}"));
+fn kill_switch(moment: &str) {
+    let is_asked = |asked: String| asked.eq_ignore_ascii_case(moment);
     if cfg!(debug_assertions) && std::env::var("STRONGROOM_AGENT_KILL").is_ok_and(is_asked) {
         let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
     }

@@ -1,10 +1,10 @@
 //! What authorises a new key. LUKS adds a key only for somebody who has another, so the agent tries everything
-//! that needs no person before it asks one.
+//! that needs no person. If that fails it leaves a question in the state: a round never waits for an answer.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
+use strongroom_dialog::Topic;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::{SecretKind, canonical};
 use strongroom_domain::text::Utf8;
@@ -13,125 +13,69 @@ use zeroize::Zeroizing;
 
 use super::VolumeWork;
 use crate::error::AgentError;
-use crate::error::AgentErrorKind::{Away, Invalid, NeedsPerson};
+use crate::error::AgentErrorKind::{Away, NeedsPerson};
+use crate::luks::asking::{Asking, reason};
 use crate::luks::cryptsetup::Unlocker;
 use crate::luks::header::{LuksHeader, volume_on};
 use crate::luks::key_files::KeyFile;
 use crate::luks::program;
 
-/// How often a person may mistype.
-const TRIES_MAX: usize = 3;
-/// How long a question waits for its answer.
-const ANSWER_TIMEOUT_SECONDS: u64 = 300;
-
-/// Whether the agent may ask a person for a passphrase.
-#[derive(Debug, Clone, Default)]
-pub enum Asking {
-    /// Nobody is there.
-    #[default]
-    Never,
-    /// Once for each new key, through the password agents of systemd.
-    Once,
-    /// On the terminal of the person who gave the command.
-    Terminal,
-    /// The command came with this answer.
-    Answered(Secret),
-}
-
 impl VolumeWork<'_> {
-    /// Something that opens the volume, from a person if need be.
+    /// Something that opens the volume.
     pub(super) async fn unlocker(&mut self) -> Result<Unlocker, AgentError> {
-        match self.find_unlocker(&self.cryptsetup.header().await?).await? {
-            Some(unlocker) => Ok(unlocker),
-            None => {
-                // During an outage the help desk has no key to give, so the service saves its one question.
-                if matches!(self.round.asking, Asking::Once) {
-                    self.round.uplink.pending_keys().await?;
-                }
-                self.ask_person().await
-            }
+        let header = self.cryptsetup.header().await?;
+        if let Some(unlocker) = self.silent_unlocker(&header).await? {
+            return Ok(unlocker);
+        }
+        // Past its limit too: the user would answer with the revealed key, and then know nothing that opens the disk.
+        let topic = self.recovery_topic().await?;
+        if topic.is_none() && header.has_token("clevis") && matches!(self.round.asking, Asking::Once) {
+            return Err(
+                Away.because(format!("clevis does not open it; its server may be away. {}", self.advice()))
+            );
+        }
+        let error = self.needs_person(topic.unwrap_or(Topic::Authorise));
+        Err(match self.round.asking {
+            Asking::Answered(_) => NeedsPerson.because(format!("the given key does not open it. {error}")),
+            _ => error,
+        })
+    }
+
+    /// Something that opens the volume without a question.
+    pub(super) async fn silent_unlocker(&self, header: &LuksHeader) -> Result<Option<Unlocker>, AgentError> {
+        let mut key = self.volume().opening_keys().find_map(|key| self.round.keys.find(key.id));
+        if key.is_none() {
+            key = self.any_own_key(header).await?;
+        }
+        if let (None, Asking::Answered(given)) = (&key, &self.round.asking) {
+            key = self.try_secret(given).await?;
+        }
+        match key {
+            Some(key) => Ok(Some(Unlocker::Key(key))),
+            None => self.try_files_and_tokens(self.key_files(), header).await,
         }
     }
 
-    /// Something that opens the volume without a question; `None` if a person may be asked instead.
-    pub(super) async fn find_unlocker(&self, header: &LuksHeader) -> Result<Option<Unlocker>, AgentError> {
-        let (volume, round) = (self.volume(), self.round);
-        if let Some(own) = volume.opening_keys().find_map(|key| round.keys.find(key.id)) {
-            return Ok(Some(Unlocker::Key(own)));
-        }
-        if let Asking::Answered(given) = &round.asking {
-            let unlocker = self.try_secret(given).await?;
-            return unlocker
-                .map(Some)
-                .ok_or_else(|| NeedsPerson.because("the key in --unlock-key-file does not open it"));
-        }
-        let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
-        let files =
-            round.settings.unlock_key_files.iter().cloned().chain(key_files_in(&crypttab, volume.volume));
-        // The file may be a socket, or on a stick that is not plugged in.
-        for file in files.filter(|file| file.is_file()) {
-            let Ok(content) = KeyFile::from(file).read() else { continue };
-            if let Some(unlocker) = self.try_secret(&content).await? {
-                return Ok(Some(unlocker));
+    /// Whether the machine starts without anybody typing a key of this volume. A key file inside it does not help.
+    pub(super) async fn opens_by_itself(&self, header: &LuksHeader) -> Result<bool, AgentError> {
+        let mut outside = Vec::new();
+        for file in self.key_files() {
+            match self.used() {
+                Some(used) if used.holds(&file).await => {}
+                _ => outside.push(file),
             }
         }
-        if let Some(unlocker) = self.try_tokens(header).await? {
-            return Ok(Some(unlocker));
-        }
-        match round.asking {
-            Asking::Terminal => Ok(None),
-            Asking::Once if header.has_token("clevis") => {
-                Err(Away
-                    .because(format!("clevis does not open it; its server may be away. {}", self.advice())))
-            }
-            Asking::Once if !volume.has_asked => Ok(None),
-            _ => Err(self.needs_person()),
-        }
+        Ok(self.try_files_and_tokens(outside, header).await?.is_some())
     }
 
-    pub(super) async fn ask_person(&mut self) -> Result<Unlocker, AgentError> {
-        // Stored first: an agent that crashes again and again must not ask again and again.
-        self.volume_mut().has_asked = true;
-        self.save()?;
-        let mut question = format!("{}. Enter it for {}:", self.reason(), self.cryptsetup.device.display());
-        for _ in 0..TRIES_MAX {
-            let Ok(answer) = ask(&question, matches!(self.round.asking, Asking::Terminal)).await else {
-                break;
-            };
-            if let Some(unlocker) = self.try_secret(&answer).await? {
-                return Ok(unlocker);
-            }
-            "That does not open the disk. Try again:".clone_into(&mut question);
-        }
-        Err(self.needs_person())
-    }
-
-    /// A PIN or a FIDO2 key would need a person, and wrong PINs lock a TPM.
-    async fn try_tokens(&self, header: &LuksHeader) -> Result<Option<Unlocker>, AgentError> {
-        for (number, token) in &header.tokens {
-            match (token.kind.as_str(), token.slots().next()) {
-                ("systemd-tpm2" | "luks2-keyring", Some(_))
-                    if !token.needs_pin && self.cryptsetup.token_opens(*number).await? =>
-                {
-                    return Ok(Some(Unlocker::Token(*number)));
-                }
-                ("clevis", Some(slot)) => {
-                    let mut clevis = program::command("clevis");
-                    clevis.args(["luks", "pass", "-s", &slot.to_string(), "-d"]).arg(&self.cryptsetup.device);
-                    if let Ok(passphrase) = program::stdout(&mut clevis).await
-                        && let Some(unlocker) = self.try_secret(&Secret::new(passphrase)).await?
-                    {
-                        return Ok(Some(unlocker));
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(None)
+    /// Leaves a question, and returns the problem that tells of it.
+    pub(super) fn needs_person(&mut self, topic: Topic) -> AgentError {
+        self.luks().question = Some(topic);
+        NeedsPerson.because(format!("{}. {}", reason(self.volume()), self.advice()))
     }
 
     /// Tries `secret` as it is, as a line of text, and as a recovery key that a person has typed.
-    async fn try_secret(&self, secret: &Secret) -> Result<Option<Unlocker>, AgentError> {
+    pub(super) async fn try_secret(&self, secret: &Secret) -> Result<Option<KeyFile>, AgentError> {
         let mut text = Zeroizing::new(String::with_capacity(2 * secret.expose().len()));
         let line = Utf8::new(secret.expose())
             .read_to_string(&mut text)
@@ -144,30 +88,54 @@ impl VolumeWork<'_> {
         for form in forms.into_iter().filter(|form| !form.is_empty()) {
             let file = self.round.keys.temporary(form)?;
             if self.cryptsetup.opens(&file, None).await? {
-                return Ok(Some(Unlocker::Key(file)));
+                return Ok(Some(file));
             }
         }
         Ok(None)
     }
 
-    fn reason(&self) -> String {
-        let volume = self.volume();
-        let need = match (&volume.encrypt, &volume.next, &volume.key) {
-            (Some(_), Some(next), _) => {
-                return format!(
-                    "A restart interrupted the encryption, which needs recovery key {} from the help desk",
-                    next.id
-                );
-            }
-            (_, _, None) => "Your organisation has no recovery key for this disk yet",
-            _ if volume.has_failed_proof() => "Your organisation's recovery key no longer opens this disk",
-            _ => "The recovery key of this disk was used, or is due to be replaced",
-        };
-        format!("{need}, and a new one needs the disk's passphrase")
+    /// A key file may be a socket, or on a stick that is not plugged in.
+    pub(super) fn crypttab_key_files(&self) -> Vec<PathBuf> {
+        let crypttab = std::fs::read_to_string("/etc/crypttab").unwrap_or_default();
+        key_files_in(&crypttab, self.volume().volume).into_iter().filter(|file| file.is_file()).collect()
     }
 
-    fn needs_person(&self) -> AgentError {
-        NeedsPerson.because(format!("{}. {}", self.reason(), self.advice()))
+    fn key_files(&self) -> Vec<PathBuf> {
+        let configured = self.round.settings.unlock_key_files.iter().filter(|file| file.is_file());
+        configured.cloned().chain(self.crypttab_key_files()).collect()
+    }
+
+    /// A PIN or a FIDO2 key would need a person, and wrong PINs lock a TPM.
+    async fn try_files_and_tokens(
+        &self,
+        files: Vec<PathBuf>,
+        header: &LuksHeader,
+    ) -> Result<Option<Unlocker>, AgentError> {
+        for content in files.into_iter().filter_map(|file| KeyFile::from(file).read().ok()) {
+            if let Some(key) = self.try_secret(&content).await? {
+                return Ok(Some(Unlocker::Key(key)));
+            }
+        }
+        for (number, token) in &header.tokens {
+            match (token.kind.as_str(), token.slots().next()) {
+                ("systemd-tpm2" | "luks2-keyring", Some(_))
+                    if !token.needs_pin() && self.cryptsetup.token_opens(*number).await? =>
+                {
+                    return Ok(Some(Unlocker::Token(*number)));
+                }
+                ("clevis", Some(slot)) => {
+                    let mut clevis = program::command("clevis");
+                    clevis.args(["luks", "pass", "-s", &slot.to_string(), "-d"]).arg(&self.cryptsetup.device);
+                    if let Ok(passphrase) = program::stdout(&mut clevis).await
+                        && let Some(key) = self.try_secret(&Secret::new(passphrase)).await?
+                    {
+                        return Ok(Some(Unlocker::Key(key)));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
     }
 
     fn advice(&self) -> String {
@@ -176,28 +144,6 @@ impl VolumeWork<'_> {
             self.cryptsetup.device.display()
         )
     }
-}
-
-/// Asks twice, on the terminal, for the passphrase of a volume that is to be encrypted.
-pub async fn ask_new_passphrase() -> Result<Secret, AgentError> {
-    let (first, second) = (ask("New passphrase:", true).await?, ask("Once more:", true).await?);
-    if first.expose().is_empty() || first.expose() != second.expose() {
-        return Err(Invalid.because("the passphrases are empty or differ"));
-    }
-    Ok(first)
-}
-
-async fn ask(question: &str, on_terminal: bool) -> Result<Secret, AgentError> {
-    let mut command = program::command("systemd-ask-password");
-    command
-        .arg(format!("--timeout={ANSWER_TIMEOUT_SECONDS}"))
-        .args(["--id=strongroom-agent", "--icon=drive-harddisk"]);
-    if on_terminal {
-        command.stdin(Stdio::inherit());
-    }
-    let mut answer = program::stdout(command.arg(question)).await?;
-    answer.pop_if(|last| *last == b'\n');
-    Ok(Secret::new(answer))
 }
 
 /// The key files of `volume` by `crypttab(5)`.

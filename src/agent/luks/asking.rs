@@ -1,0 +1,160 @@
+//! A command puts the questions of its round to the person who gave it. It holds no lock meanwhile. The service asks
+//! nobody this way: it has its [desk](super::desk).
+
+use std::process::Stdio;
+
+use strongroom_dialog::{Outcome, Topic};
+use strongroom_domain::secret::Secret;
+use uuid::Uuid;
+
+use super::program;
+use super::round::{AgentRound, Order};
+use super::volume::rule_of;
+use crate::AgentErrorKind::{Away, Invalid};
+use crate::state::ManagedVolume;
+use crate::{Agent, AgentError, RoundOutcome};
+
+/// How often a person may mistype.
+const TRIES_MAX: usize = 3;
+/// How long a question waits for its answer.
+const ANSWER_TIMEOUT_SECONDS: u64 = 300;
+
+/// Whether the agent may ask a person for a passphrase.
+#[derive(Debug, Clone, Default)]
+pub enum Asking {
+    /// Nobody is there.
+    #[default]
+    Never,
+    /// Once for each new key, through the password agents of systemd.
+    Once,
+    /// On the terminal of the person who gave the command.
+    Terminal,
+    /// The command came with this answer.
+    Answered(Secret),
+}
+
+impl Agent {
+    /// Asks the questions that a round on `order` has left in `outcome`, and runs it again after each answer.
+    pub(super) async fn follow_up(
+        &self,
+        order: Order<'_>,
+        asking: &Asking,
+        mut outcome: RoundOutcome,
+    ) -> Result<RoundOutcome, AgentError> {
+        let order = Order { rotates: false, ..order };
+        for id in Vec::from_iter(outcome.volumes.iter().map(|volume| volume.volume)) {
+            let Some(volume) = outcome.volumes.iter().find(|volume| volume.volume == id) else { continue };
+            let Some(topic) = volume.luks.question else { continue };
+            let on_terminal = match asking {
+                Asking::Terminal => true,
+                Asking::Once
+                    if !volume.has_asked && outcome.problems.iter().all(|problem| problem.kind != Away) =>
+                {
+                    // Stored first: a command that is repeated must not ask again and again.
+                    self.edit(id, |volume| volume.has_asked = true).await?;
+                    false
+                }
+                _ => continue,
+            };
+            if let Some(asking) = Box::pin(self.converse(volume, topic, on_terminal)).await? {
+                outcome = Box::pin(self.work(order, asking)).await?;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Returns what the next round is given; `None` if nothing came of the question.
+    async fn converse(
+        &self,
+        volume: &ManagedVolume,
+        topic: Topic,
+        on_terminal: bool,
+    ) -> Result<Option<Asking>, AgentError> {
+        let (id, device) = (volume.volume, volume.device.display());
+        let may_skip = on_terminal && topic != Topic::Authorise && volume.luks.recovery.is_some();
+        let mut question = match topic {
+            Topic::Authorise => format!("{}. Enter it for {device}:", reason(volume)),
+            _ => format!(
+                "{}. Enter the recovery key or a passphrase of {device}{}:",
+                reason(volume),
+                if may_skip { ", or nothing to replace the key at once" } else { "" }
+            ),
+        };
+        for _ in 0..TRIES_MAX {
+            let Ok(proof) = ask(&question, on_terminal).await else { break };
+            if may_skip && proof.expose().is_empty() {
+                self.edit(id, |volume| volume.luks.end_recovery()).await?;
+                return Ok(Some(Asking::Never));
+            }
+            let mut outcome = self.take_answer(id, topic, &proof, None).await?;
+            if let (Outcome::Incomplete, Some(rule)) = (outcome, rule_of(topic)) {
+                let name = if topic == Topic::NewPassphrase { "passphrase" } else { "PIN" };
+                let new =
+                    ask_twice(&format!("New {name}, of {} characters or more:", rule.shortest), on_terminal)
+                        .await?;
+                outcome = self.take_answer(id, topic, &proof, Some(&new)).await?;
+                if outcome == Outcome::Unfit {
+                    let (shortest, longest) = (rule.shortest, rule.longest);
+                    return Err(Invalid.because(format!(
+                        "the {name} must have {shortest} to {longest} characters of ASCII, and not be the recovery key"
+                    )));
+                }
+            }
+            if outcome != Outcome::Wrong {
+                return Ok(Some(Asking::Answered(proof)));
+            }
+            "That does not open the disk. Try again:".clone_into(&mut question);
+        }
+        Ok(None)
+    }
+
+    async fn edit(&self, volume: Uuid, change: impl Fn(&mut ManagedVolume)) -> Result<(), AgentError> {
+        let (round, mut state) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
+        state.volumes.iter_mut().filter(|known| known.volume == volume).for_each(change);
+        round.dir.save(&state)
+    }
+}
+
+/// Why the volume has its question.
+pub(super) fn reason(volume: &ManagedVolume) -> String {
+    let need = match (volume.luks.question, &volume.encrypt, &volume.next) {
+        (Some(Topic::EnrolTpm), ..) => {
+            return "The TPM no longer opens this disk, and must be enrolled again".to_owned();
+        }
+        (Some(Topic::NewPassphrase | Topic::EnrolTpmWithPin), ..) => {
+            return "The recovery key of this disk was used, and its user may know no other".to_owned();
+        }
+        (_, Some(_), Some(next)) => {
+            return format!(
+                "A restart interrupted the encryption, which needs recovery key {} from the help desk",
+                next.id
+            );
+        }
+        _ if volume.key.is_none() => "Your organisation has no recovery key for this disk yet",
+        _ if volume.has_failed_proof() => "Your organisation's recovery key no longer opens this disk",
+        _ => "The recovery key of this disk was used, or is due to be replaced",
+    };
+    format!("{need}, and a new one needs the disk's passphrase")
+}
+
+/// Asks for a new passphrase or PIN.
+pub(super) async fn ask_twice(question: &str, on_terminal: bool) -> Result<Secret, AgentError> {
+    let (first, second) = (ask(question, on_terminal).await?, ask("Once more:", on_terminal).await?);
+    if first.expose().is_empty() || first.expose() != second.expose() {
+        return Err(Invalid.because("the two answers are empty or differ"));
+    }
+    Ok(first)
+}
+
+pub(super) async fn ask(question: &str, on_terminal: bool) -> Result<Secret, AgentError> {
+    let mut command = program::command("systemd-ask-password");
+    command
+        .arg(format!("--timeout={ANSWER_TIMEOUT_SECONDS}"))
+        .args(["--id=strongroom-agent", "--icon=drive-harddisk"]);
+    if on_terminal {
+        command.stdin(Stdio::inherit());
+    }
+    let mut answer = program::stdout(command.arg(question)).await?;
+    answer.pop_if(|last| *last == b'\n');
+    Ok(Secret::new(answer))
+}

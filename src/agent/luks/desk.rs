@@ -1,0 +1,109 @@
+//! The questions of the service, as the user at the screen meets them.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic};
+use strongroom_domain::tally::DAY_MS;
+use strongroom_util::mutex::lock;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::volume::rule_of;
+use crate::state::{AgentState, ManagedVolume};
+
+/// For so long after a node has answered, a question is shown. Nodes are asked no more often for that.
+const CONTACT_LASTS: Duration = Duration::from_secs(60);
+/// How long a user who signs in waits for a node.
+const VISIT_WAIT: Duration = Duration::from_millis(2_500);
+/// The calls that can wait for the service.
+const CALLS_MAX: usize = 4;
+
+/// What a user wants of the service.
+pub(super) enum Call {
+    /// Somebody is at the screen, and the service is to find out whether a node answers. It drops the sender then.
+    Visit(oneshot::Sender<()>),
+    Answer(Answer, oneshot::Sender<Outcome>),
+}
+
+pub(super) struct Desk {
+    papers: Mutex<Papers>,
+    calls: mpsc::Sender<Call>,
+}
+
+#[derive(Default)]
+struct Papers {
+    open: Option<Question>,
+    on_demand: Option<Question>,
+    /// When the service last asked the nodes, and whether one answered.
+    contact: Option<(Instant, bool)>,
+}
+
+impl Papers {
+    /// Whether a node has answered; `None` if none was asked lately.
+    fn has_contact(&self) -> Option<bool> {
+        self.contact.filter(|(at, _)| at.elapsed() < CONTACT_LASTS).map(|(_, has_answered)| has_answered)
+    }
+}
+
+impl Desk {
+    pub fn new() -> (Self, mpsc::Receiver<Call>) {
+        let (calls, receiver) = mpsc::channel(CALLS_MAX);
+        (Self { papers: Mutex::default(), calls }, receiver)
+    }
+
+    /// Takes the questions from the state. A recovery comes first, because it has a limit.
+    pub fn publish(&self, state: &AgentState, recovery_days: u64) {
+        let question = |volume: &ManagedVolume, topic| Question {
+            organisation: state.organisation.clone(),
+            topic,
+            drive: volume.device.display().to_string(),
+            may_postpone: true,
+            days_left: (volume.luks.recovery.as_ref())
+                .filter(|recovery| !recovery.is_over)
+                .map(|recovery| (recovery.time_left_ms(recovery_days) / DAY_MS) as u32),
+            rule: rule_of(topic),
+        };
+        let volumes = || state.volumes.iter().filter(|volume| !volume.is_absent && volume.encrypt.is_none());
+        let open = volumes().filter_map(|volume| Some(question(volume, volume.luks.question?)));
+        let on_demand =
+            volumes().filter(|volume| volume.key.is_some()).min_by_key(|volume| !volume.luks.is_system);
+        let mut papers = lock(&self.papers);
+        papers.open = open.min_by_key(|question| question.topic == Topic::Authorise);
+        papers.on_demand = on_demand.map(|volume| question(volume, Topic::NewPassphrase));
+    }
+
+    pub fn note_contact(&self, has_answered: bool) {
+        lock(&self.papers).contact = Some((Instant::now(), has_answered));
+    }
+
+    /// Whether a visitor should hear what the nodes say now: before the first round, and while a question is open.
+    pub fn needs_contact(&self) -> bool {
+        let papers = lock(&self.papers);
+        papers.contact.is_none() || (papers.open.is_some() && papers.has_contact().is_none())
+    }
+}
+
+impl Questions for Desk {
+    async fn prepare(&self) {
+        let (visit, done) = oneshot::channel();
+        if self.needs_contact() && self.calls.try_send(Call::Visit(visit)).is_ok() {
+            let _ = timeout(VISIT_WAIT, done).await;
+        }
+    }
+
+    fn open(&self) -> Option<Question> {
+        let papers = lock(&self.papers);
+        papers.open.clone().filter(|_| papers.has_contact() == Some(true))
+    }
+
+    fn change_of_pin(&self) -> Option<Question> {
+        lock(&self.papers).on_demand.clone()
+    }
+
+    async fn answer(&self, answer: Answer) -> Outcome {
+        let (sender, outcome) = oneshot::channel();
+        let _ = self.calls.send(Call::Answer(answer, sender)).await;
+        outcome.await.unwrap_or(Outcome::Failed)
+    }
+}

@@ -1,0 +1,109 @@
+//! The folder of the agent's own keys, inside the encrypted volume. Only root on the running machine can read it, and
+//! root can read the data anyway.
+//!
+//! A backup must not take a key outside. So a key is an extended attribute of an empty file, which most programs
+//! do not copy, and the folder has the marks by which others skip it.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, IFlags, XattrFlags};
+use rustix::process::geteuid;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::secret::Secret;
+use strongroom_util::private_file;
+use uuid::Uuid;
+use zeroize::Zeroizing;
+
+use super::disks::UsedVolume;
+use crate::error::{AgentError, at};
+
+const ATTRIBUTE: &str = "user.strongroom-key";
+const KEY_MAX_BYTES: usize = 128;
+/// The first file is that of the Cache Directory Tagging Specification, which fixes its text.
+const BACKUP_MARKS: [(&str, &str); 2] =
+    [("CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55\n"), (".nobackup", "")];
+
+/// The own keys of one volume.
+pub(super) struct OwnKeys {
+    folder: PathBuf,
+    volume: Uuid,
+}
+
+impl OwnKeys {
+    /// The folder for the keys of `volume`: beside the state if `shelter` holds that, or else at the top of one of its
+    /// file systems. `None` if it has no place that is writable, and safe from other users.
+    pub async fn in_shelter(shelter: &UsedVolume, state_dir: &Path, volume: Uuid) -> Option<Self> {
+        let mut mounts =
+            Vec::from_iter(shelter.inside.iter().map(|(_, mount)| mount).filter(|at| at.is_absolute()));
+        mounts.sort();
+        let at_mounts = mounts.into_iter().map(|mount| mount.join(".strongroom-own-keys"));
+        for folder in [state_dir.join("own-keys")].into_iter().chain(at_mounts) {
+            let parent = private_file::directory_of(&folder);
+            let exists = folder.symlink_metadata().is_ok();
+            if is_ours(parent, 0o022)
+                && rustix::fs::access(parent, Access::WRITE_OK).is_ok()
+                && rustix::fs::getxattr(parent, ATTRIBUTE, &mut [0_u8; 0][..])
+                    != Err(rustix::io::Errno::NOTSUP)
+                && (!exists || is_ours(&folder, 0o077))
+                && shelter.holds(if exists { &folder } else { parent }).await
+            {
+                return Some(Self { folder, volume });
+            }
+        }
+        None
+    }
+
+    /// `None` if the key is gone, as after a restore from a backup.
+    pub fn read(&self, id: KeyId) -> Option<Secret> {
+        let mut key = Zeroizing::new([0_u8; KEY_MAX_BYTES]);
+        let length = rustix::fs::getxattr(self.path(id), ATTRIBUTE, &mut key[..]).ok()?;
+        Some(Secret::new(key[..length].to_vec()))
+    }
+
+    /// Durable when this returns.
+    pub fn write(&self, id: KeyId, key: &Secret) -> Result<(), AgentError> {
+        let write = || -> io::Result<()> {
+            self.make_folder()?;
+            let file = private_file::temporary_file(&self.folder, 0o600)?;
+            rustix::fs::fsetxattr(file.as_file(), ATTRIBUTE, key.expose(), XattrFlags::CREATE)?;
+            private_file::persist(file, &self.path(id), false)
+        };
+        write().map_err(at(&self.folder))
+    }
+
+    /// The keys of the volume that have a file.
+    pub fn ids(&self) -> Vec<KeyId> {
+        let names = fs::read_dir(&self.folder).into_iter().flatten().flatten().map(|entry| entry.file_name());
+        let prefix = format!("{}.", self.volume);
+        names.filter_map(|name| name.to_str()?.strip_prefix(&prefix)?.parse().ok()).collect()
+    }
+
+    pub fn remove(&self, id: KeyId) -> Result<(), AgentError> {
+        fs::remove_file(self.path(id)).map_err(at(&self.folder))
+    }
+
+    fn make_folder(&self) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
+        File::open(private_file::directory_of(&self.folder))?.sync_all()?;
+        let folder = File::open(&self.folder)?;
+        // Not every file system has this flag.
+        let _ = rustix::fs::ioctl_getflags(&folder)
+            .and_then(|flags| rustix::fs::ioctl_setflags(&folder, flags | IFlags::NODUMP));
+        BACKUP_MARKS.iter().try_for_each(|(name, text)| fs::write(self.folder.join(name), text))
+    }
+
+    fn path(&self, id: KeyId) -> PathBuf {
+        self.folder.join(format!("{}.{id}", self.volume))
+    }
+}
+
+/// Whether `folder` is a directory of this user, and has none of the `forbidden` permissions.
+fn is_ours(folder: &Path, forbidden: u32) -> bool {
+    let found = folder.symlink_metadata();
+    found.is_ok_and(|found| {
+        found.is_dir() && found.uid() == geteuid().as_raw() && found.mode() & forbidden == 0
+    })
+}

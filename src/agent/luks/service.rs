@@ -1,0 +1,145 @@
+//! The service: rounds for ever, and between them the calls of the user at the screen.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use strongroom_dialog::{Answer, Outcome, Topic, Typed};
+use strongroom_domain::secret::Secret;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::Asking;
+use super::desk::{Call, Desk};
+use super::round::Order;
+use crate::state::{AgentState, StateDir};
+use crate::{Agent, AgentError, Uplink, random_up_to};
+
+struct Service<'a> {
+    agent: &'a Agent,
+    desk: Arc<Desk>,
+    /// The pause until the next round; `None` before the first.
+    pause: Option<Duration>,
+    /// The rounds in a row that had a problem.
+    failures: u32,
+}
+
+impl Agent {
+    /// Runs rounds for ever, after a random delay. It never waits for a person.
+    pub async fn serve(&self) -> Infallible {
+        let (desk, calls) = Desk::new();
+        let service = Service { agent: self, desk: Arc::new(desk), pause: None, failures: 0 };
+        let (desk, socket) = (service.desk.clone(), self.socket());
+        let listen = async {
+            let Err(error) = strongroom_dialog::serve(desk, &socket).await;
+            tracing::warn!("no question will reach a user: {}: {error}", socket.display());
+        };
+        tokio::join!(Box::pin(service.run(calls)), listen).0
+    }
+
+    /// Where the service listens for the user. That is beside its runtime directory, which is private.
+    pub fn socket(&self) -> PathBuf {
+        let beside = |dir: &PathBuf| format!("{}.socket", dir.components().as_path().display()).into();
+        self.settings.runtime_dir.as_ref().map_or_else(|| strongroom_dialog::SOCKET.into(), beside)
+    }
+}
+
+impl Service<'_> {
+    async fn run(mut self, mut calls: mpsc::Receiver<Call>) -> Infallible {
+        self.publish();
+        loop {
+            let pause = self.pause.unwrap_or_else(|| random_up_to(self.agent.settings.start_delay));
+            let agent = self.agent;
+            let mut due = pin!(timeout(pause, agent.state_written()));
+            loop {
+                let call = tokio::select! {
+                    _ = &mut due => None,
+                    Some(call) = calls.recv() => Some(call),
+                };
+                if self.attend(call).await {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Serves a call, or else runs the round that is due. Returns whether a round has run.
+    async fn attend(&mut self, call: Option<Call>) -> bool {
+        match call {
+            Some(Call::Visit(_waiting)) if self.pause.is_some() => {
+                if self.desk.needs_contact() {
+                    self.desk.note_contact(Box::pin(self.ask_a_node()).await.is_ok());
+                }
+                return false;
+            }
+            // A user who signs in after a recovery does not wait for the random delay.
+            Some(Call::Visit(_waiting)) => self.round(Asking::Once).await,
+            None => self.round(Asking::Once).await,
+            Some(Call::Answer(answer, sender)) => {
+                let (outcome, has_run) = Box::pin(self.take(answer)).await;
+                // The window may have closed.
+                let _ = sender.send(outcome);
+                return has_run;
+            }
+        }
+        true
+    }
+
+    /// Returns the outcome, and whether a round has run.
+    async fn take(&mut self, Answer { topic, drive, proof, typed }: Answer) -> (Outcome, bool) {
+        let secret = |typed: Typed| Secret::from(typed.0.clone());
+        let find = |state: AgentState| {
+            let mut volumes = state.volumes.into_iter();
+            volumes.find(|volume| !volume.is_absent && volume.device.display().to_string() == drive)
+        };
+        let (Some(volume), Some(proof)) = (self.state().and_then(find), proof.map(secret)) else {
+            return (Outcome::Failed, false);
+        };
+        match self.agent.take_answer(volume.volume, topic, &proof, typed.map(secret).as_ref()).await {
+            Ok(Outcome::Done) => {
+                // The proof may open the other volumes too, which saves their questions.
+                self.round(Asking::Answered(proof)).await;
+                let volume = self.state().and_then(find);
+                let is_settled =
+                    volume.is_some_and(|volume| volume.luks.own_key.is_some() || volume.problem.is_none());
+                (if is_settled || topic != Topic::Authorise { Outcome::Done } else { Outcome::Failed }, true)
+            }
+            Ok(outcome) => (outcome, false),
+            Err(error) => {
+                tracing::warn!("{drive}: {error}");
+                self.round(Asking::Once).await;
+                (Outcome::Failed, true)
+            }
+        }
+    }
+
+    async fn round(&mut self, asking: Asking) {
+        let reported_at = |service: &Self| service.state().and_then(|state| state.reported_at);
+        let before = reported_at(self);
+        let outcome = Box::pin(self.agent.work(Order::default(), asking)).await;
+        let problems = outcome.map_or_else(|error| vec![error], |outcome| outcome.problems);
+        self.desk.note_contact(reported_at(self) != before);
+        self.publish();
+        let pause = *self.pause.insert(self.agent.pause_after(&problems, &mut self.failures));
+        for problem in problems {
+            tracing::warn!(next_try_seconds = pause.as_secs(), "{problem}");
+        }
+    }
+
+    /// Under the lock, because a connection may renew the certificate.
+    async fn ask_a_node(&self) -> Result<(), AgentError> {
+        let dir = StateDir::lock(self.agent.settings.state_dir()).await?;
+        Uplink::with_members(self.agent, &AgentState::read(&dir.path)?.members).pending_keys().await.map(drop)
+    }
+
+    fn publish(&self) {
+        self.state().inspect(|state| self.desk.publish(state, self.agent.settings.recovery_days));
+    }
+
+    /// `None` if it cannot be read, which each round reports.
+    fn state(&self) -> Option<AgentState> {
+        AgentState::read(self.agent.settings.state_dir()).ok()
+    }
+}

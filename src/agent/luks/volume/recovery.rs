@@ -1,0 +1,189 @@
+//! A recovery ends when the user can boot alone again. Until then, or until its limit, the revealed key stays: it may
+//! be all that the user knows.
+
+use strongroom_dialog::{Outcome, SecretRule, Topic};
+use strongroom_domain::compliance::words::Protector;
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::secret::Secret;
+use strongroom_domain::secrets::{SecretKind, canonical};
+
+use super::tpm::TpmSlot;
+use super::{VolumeWork, kill_switch};
+use crate::error::AgentError;
+use crate::error::AgentErrorKind::Failed;
+use crate::luks::cryptsetup::Unlocker;
+use crate::luks::header::LuksHeader;
+use crate::luks::key_files::KeyFile;
+use crate::now;
+use crate::state::Recovery;
+
+/// What the new secret of this topic must look like, if it has one. A passphrase must withstand guessing by a thief,
+/// and the TPM limits the guesses of a PIN.
+pub(in crate::luks) fn rule_of(topic: Topic) -> Option<SecretRule> {
+    let shortest = match topic {
+        Topic::NewPassphrase => 12,
+        Topic::EnrolTpmWithPin => 6,
+        _ => return None,
+    };
+    Some(SecretRule { shortest, longest: 128, digits_only: false })
+}
+
+impl VolumeWork<'_> {
+    /// Notes that a person has seen this key. A second reveal does not move the limit.
+    pub(super) fn begin_recovery(&mut self, key_id: KeyId) {
+        let luks = self.luks();
+        if luks.recovery.as_ref().is_none_or(|recovery| recovery.key_id != key_id) {
+            tracing::info!(%key_id, "a person has seen the key");
+            luks.recovery = Some(Recovery { key_id, since: now(), is_over: false });
+            luks.cannot_enrol_tpm = false;
+        }
+    }
+
+    /// Fails while a recovery waits for its user.
+    pub(super) async fn wait_for_recovery(&mut self) -> Result<(), AgentError> {
+        let days = self.round.settings.recovery_days;
+        let has_time = self.luks().recovery.as_mut().is_some_and(|recovery| {
+            // A clock that was once far ahead must not put the limit off for years.
+            recovery.since = recovery.since.min(now());
+            recovery.time_left_ms(days) > 0
+        });
+        if has_time
+            && !self.round.order.is_urgent
+            && let Some(topic) = self.recovery_topic().await?
+        {
+            return Err(self.needs_person(topic));
+        }
+        Ok(())
+    }
+
+    /// What the user needs in order to boot without the revealed key, if anything.
+    pub(super) async fn recovery_topic(&self) -> Result<Option<Topic>, AgentError> {
+        let volume = self.volume();
+        let is_open = |recovery: &Recovery| {
+            !recovery.is_over && volume.opening_keys().any(|key| key.id == recovery.key_id)
+        };
+        if !volume.luks.recovery.as_ref().is_some_and(is_open) {
+            return Ok(None);
+        }
+        let header = self.cryptsetup.header().await?;
+        let has_user = self.is_system()
+            || header.protectors().any(|(_, protector)| protector != Protector::RecoveryPassword);
+        if !has_user || self.opens_by_itself(&header).await? {
+            return Ok(None);
+        }
+        Ok(Some(match volume.luks {
+            ref luks if luks.cannot_enrol_tpm => Topic::NewPassphrase,
+            ref luks if luks.tpm_refuses => Topic::EnrolTpm,
+            _ if !TpmSlot::all(&header, true).is_empty() => Topic::EnrolTpmWithPin,
+            _ => Topic::NewPassphrase,
+        }))
+    }
+
+    /// Acts on the answer to a question, without a node. `proof` is what opens the volume now.
+    ///
+    /// Unasked, the holder of a recovery key can still set a passphrase. No passphrase is tried then, so that nobody
+    /// can use the service to guess one.
+    pub async fn take_answer(
+        &mut self,
+        topic: Topic,
+        proof: &Secret,
+        new: Option<&Secret>,
+    ) -> Result<Outcome, AgentError> {
+        let is_asked = self.volume().luks.question == Some(topic);
+        if !is_asked && topic != Topic::NewPassphrase {
+            return Ok(Outcome::Failed);
+        }
+        let header = self.cryptsetup.header().await?;
+        let (key, is_recovery_key) = match self.as_recovery_key(&header, proof).await? {
+            Some(key) => (Some(key), true),
+            None if is_asked => (self.try_secret(proof).await?, false),
+            None => (None, false),
+        };
+        let Some(key) = key else { return Ok(Outcome::Wrong) };
+        if topic != Topic::Authorise {
+            header.check_may_change()?;
+            // Who knows a passphrase needs no new one.
+            let new = match (rule_of(topic).filter(|_| is_recovery_key), new) {
+                (None, _) => None,
+                (Some(_), None) => return Ok(Outcome::Incomplete),
+                (Some(rule), Some(new)) => {
+                    let fits = str::from_utf8(new.expose()).is_ok_and(|text| rule.allows(text));
+                    if !fits || self.as_recovery_key(&header, new).await?.is_some() {
+                        return Ok(Outcome::Unfit);
+                    }
+                    Some(new)
+                }
+            };
+            match (topic, new) {
+                (Topic::NewPassphrase, Some(new)) => self.add_passphrase(&header, key, new).await?,
+                (Topic::EnrolTpm, _) | (_, Some(_)) => {
+                    // The next question then offers a passphrase.
+                    if let Err(error) = self.enrol_tpm(&key, new).await {
+                        self.luks().cannot_enrol_tpm = true;
+                        return self.save().and(Err(error));
+                    }
+                    tracing::info!(device = %self.cryptsetup.device.display(), "a user has enrolled the TPM again");
+                }
+                _ => {}
+            }
+            kill_switch("answer-applied");
+            self.end_recovery(is_recovery_key);
+        }
+        self.luks().question = None;
+        self.save()?;
+        kill_switch("answer-stored");
+        // Before any node is asked. The next round tries again, and reports a failure.
+        let _ = self.keep_own_key().await;
+        Ok(Outcome::Done)
+    }
+
+    /// The cluster may not have told of the reveal yet. But a key that somebody has typed was seen.
+    fn end_recovery(&mut self, was_key_typed: bool) {
+        let key_id = self.volume().key.as_ref().map(|key| key.id);
+        if let Some(key_id) = key_id.filter(|_| was_key_typed) {
+            self.begin_recovery(key_id);
+            self.volume_mut().must_rotate = true;
+        }
+        self.luks().end_recovery();
+    }
+
+    /// The forgotten passphrase stays: its slot cannot be told from those of other people.
+    async fn add_passphrase(&self, header: &LuksHeader, by: KeyFile, new: &Secret) -> Result<(), AgentError> {
+        let new = self.round.keys.temporary(new.expose())?;
+        if self.cryptsetup.opens(&new, None).await? {
+            return Ok(());
+        }
+        if header.free_slots().count() < 2 {
+            return Err(Failed.because(
+                "a new passphrase would leave no slot for the next recovery key; free one with `cryptsetup luksKillSlot`",
+            ));
+        }
+        self.cryptsetup.add_key(&Unlocker::Key(by), &new, None).await?;
+        if !self.cryptsetup.opens(&new, None).await? {
+            return Err(Failed.because("the new passphrase does not open the volume"));
+        }
+        tracing::info!(device = %self.cryptsetup.device.display(), "a user has set a new passphrase");
+        Ok(())
+    }
+
+    /// `typed` as a file, if it is a recovery key of the volume.
+    async fn as_recovery_key(
+        &self,
+        header: &LuksHeader,
+        typed: &Secret,
+    ) -> Result<Option<KeyFile>, AgentError> {
+        let Ok(key) = canonical(SecretKind::LuksRecovery, typed) else { return Ok(None) };
+        let key = self.round.keys.temporary(key.expose())?;
+        // The token of a key in escrow may be lost.
+        let in_escrow = self
+            .volume()
+            .opening_keys()
+            .filter_map(|key| key.slot.filter(|slot| header.is_slot_of(*slot, key.id)));
+        for slot in header.slots_with(Protector::RecoveryPassword).chain(in_escrow) {
+            if self.cryptsetup.opens(&key, Some(slot)).await? {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+}
