@@ -8,7 +8,7 @@ fn moments(steps: &'static str) -> impl Iterator<Item = String> {
     steps.split(' ').flat_map(|step| ["before", "after"].map(|moment| format!("{moment}-{step}")))
 }
 
-fn kill(device: &Device, words: &str, moment: &str) {
+pub fn kill(device: &Device, words: &str, moment: &str) {
     let output = device.command(words).env("STRONGROOM_AGENT_KILL", moment).output().expect("it starts");
     assert_eq!(output.status.code(), None, "{moment}: {output:?}");
 }

@@ -121,6 +121,11 @@ impl Device {
         said
     }
 
+    /// The socket of its service.
+    pub fn socket(&self) -> PathBuf {
+        self.memory.path().join("keys.socket")
+    }
+
     /// The memory of the device is lost.
     pub fn restart(&self) {
         fs::remove_dir_all(self.memory.path().join("keys")).expect("removed");

@@ -1,4 +1,4 @@
-//! The agent, on real LUKS2 volumes in files, and on a fake of BitLocker.
+//! The agent, on real LUKS volumes in files, and on a fake of BitLocker.
 
 mod bitlocker;
 mod computers;
@@ -6,5 +6,8 @@ mod crashes;
 pub mod device;
 mod enrolment;
 mod keys;
+mod laptop;
 mod members;
 mod outages;
+mod own_key;
+mod recovery;

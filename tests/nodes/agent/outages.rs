@@ -6,7 +6,7 @@ use super::device::*;
 use crate::backup;
 use crate::common::*;
 
-async fn until(holds: impl Fn() -> bool) {
+pub async fn until(holds: impl Fn() -> bool) {
     let deadline = Instant::now() + SOON;
     while !holds() {
         assert!(Instant::now() < deadline, "it did not happen");

@@ -1,0 +1,126 @@
+//! A laptop's user is asked once. From then on the agent has a key of its own.
+
+use super::crashes::kill;
+use super::device::*;
+use super::laptop::*;
+use crate::common::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_user_is_asked_once_and_only_while_a_node_answers() {
+    let mut test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks2", "");
+    let service = device.serve().await;
+    assert_eq!(device.offer()["open"]["topic"], "authorise");
+    assert!(device.agent("dialog --notice", 0).contains("strongroom agent answer"));
+    assert!(device.agent("status", 0).contains("strongroom agent answer"));
+    assert!(audited(&test, &["compliance", "get", "LNX-1"]).contains("needs the disk's passphrase"));
+    assert_eq!((device.id("next"), device.slots(), device.questions()), (None, 1, 0));
+    // The question holds no lock.
+    device.agent("rotate", 4);
+
+    drop(service);
+    test.cluster.kill(1).await.expect("killed");
+    let service = device.serve().await;
+    assert!(device.offer()["open"].is_null(), "A PROMISE WAS BROKEN");
+    assert_eq!(device.agent("dialog --notice", 0), "");
+    // The window was open already.
+    assert_eq!(device.answer("authorise", "not mine", None), "wrong");
+    assert_eq!(device.answer("authorise", PASSPHRASE, None), "done");
+    drop(service);
+    device.restart();
+
+    test.cluster.start(1).await.expect("started");
+    test.cluster.wait_settled(&[1]).await.expect("settled");
+    device.agent("run --once", 0);
+    device.reveal(&test, "key").await;
+    assert!(device.opens("revealed") && device.opens("own"));
+    assert_eq!((device.slots(), device.questions()), (3, 0));
+    // The own key starts nothing, and so is no protector.
+    let report = audited(&test, &["compliance", "get", "LNX-1"]);
+    assert!(!report.contains("\"other\""), "{report}");
+    device.sh(&format!("if grep -rF '{PASSPHRASE}' state journal; then exit 1; fi"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_own_key_is_kept_and_replaced_from_every_step() {
+    let test = one_node().await;
+    let moments = [
+        "own-key-added",
+        "own-key-removed",
+        "own-key-written",
+        "own-key-named",
+        "after-confirmed",
+        "after-cleared",
+    ];
+    let all = moments.into_iter().flat_map(|moment| [(moment, "luks1"), (moment, "luks2")]);
+    for (moment, format) in cases(all, 3) {
+        let device = laptop(&test, &format!("{moment}-{format}"), format, "");
+        // Killed in the take-over, and then in a rotation that has only the own key.
+        kill(&device, "rotate --unlock-key-file own", moment);
+        device.restart();
+        device.agent(
+            if moment == "own-key-written" { "rotate --unlock-key-file own" } else { "run --once" },
+            0,
+        );
+        let own_keys = || device.sh("ls state/own-keys | grep -v TAG");
+        let (first, first_own) = (device.id("key"), own_keys());
+        device.restart();
+        kill(&device, "rotate", moment);
+        device.restart();
+        device.agent("rotate", 0);
+        assert!(device.id("key") != first && own_keys() != first_own, "{moment} {format}");
+        assert_eq!(
+            (device.slots(), own_keys().lines().count(), device.questions()),
+            (3, 1, 0),
+            "{moment} {format}"
+        );
+        device.reveal(&test, "key").await;
+        assert!(device.opens("revealed") && device.opens("own"), "A PROMISE WAS BROKEN");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_installer_needs_no_node_and_the_own_key_stays_inside_the_volume() {
+    let test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks2", "");
+    device.sh("mv profile later; mv bin/findmnt .; mkdir -m 777 inside");
+    device.agent("take-over --unlock-key-file listed", 2);
+
+    // The state is on a plain disk, and anybody may write to the top of the volume.
+    device.sh("sed -i \"s|\\\"/\\\"|\\\"$PWD/inside\\\"|\" listed");
+    device.program("findmnt", "case $4 in */inside*) echo system ;; *) echo plain ;; esac");
+    assert!(device.agent("take-over --unlock-key-file own", 2).contains("only inside the encrypted volume"));
+    assert_eq!(device.slots(), 1);
+    device.sh("chmod 755 inside");
+    device.agent("take-over --unlock-key-file listed", 4);
+    device.agent("take-over --unlock-key-file own", 0);
+    device.sh("mv later profile; test ! -e state/own-keys");
+    device.agent("run --once", 0);
+    assert_eq!((device.status()["has_own_key"].as_bool(), device.questions()), (Some(true), 0));
+
+    // A backup has no key. A machine that is restored from it asks again, and then leaves no slot behind.
+    let skipped = device.sh("tar --create --exclude-caches-all inside | tar --list");
+    assert_eq!(skipped, "inside/\n");
+    device.sh("tar --create inside >backup; rm -r inside; tar --extract <backup");
+    device.restart();
+    device.agent("run --once", 0);
+    device.agent("rotate", 4);
+    assert!(device.on_terminal("rotate", &["not mine", PASSPHRASE], "").status.success());
+    assert_eq!(device.slots(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slot_that_grub_cannot_open_is_replaced() {
+    let test = one_node().await;
+    let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
+    // As the agent of 5651a1f made its slots.
+    device.program("cryptsetup", r#"PATH=${PATH#*:} exec cryptsetup $(echo "$@" | sed s/sha256/sha512/)"#);
+    kill(&device, "run --once", "after-confirmed");
+    let hashes = || device.sh("cryptsetup luksDump disk | grep -c sha512 || true");
+    assert_ne!(hashes(), "0\n");
+    device.sh("rm bin/cryptsetup");
+    device.restart();
+    device.agent("run --once", 0);
+    assert_eq!(hashes(), "0\n");
+    device.check_is_protected(&test).await;
+}
