@@ -1,7 +1,7 @@
 //! What the agent asks the user of a device, and the window that asks it.
 //!
 //! The window runs as the user, and the agent as the system. This crate is all that they share.
-//! Only the modules `unix` and `windows` call the system. The rest is built for the tests on both.
+//! Only the modules `unix` and `windows` call the system.
 
 // Linux uses a part of these two. The build for Windows finds what is unused.
 #[cfg_attr(unix, allow(dead_code))]

@@ -132,12 +132,19 @@ texts! {
         "Frase de contraseña nueva:",
         "新しいパスフレーズ:",
     ];
-    AGAIN = [
-        "Type the same again:",
-        "Eingabe wiederholen:",
-        "Confirmez votre saisie\u{a0}:",
-        "Escriba lo mismo otra vez:",
-        "確認のためもう一度入力:",
+    NEW_AGAIN = [
+        "Type the new passphrase again:",
+        "Neue Passphrase wiederholen:",
+        "Confirmez la nouvelle phrase secrète\u{a0}:",
+        "Repita la frase de contraseña nueva:",
+        "新しいパスフレーズの確認入力:",
+    ];
+    PIN_AGAIN = [
+        "Type the new PIN again:",
+        "Neue PIN wiederholen:",
+        "Confirmez le nouveau code PIN\u{a0}:",
+        "Repita el PIN nuevo:",
+        "新しい PIN の確認入力:",
     ];
     CONTINUE = ["Continue", "Weiter", "Continuer", "Continuar", "続行"];
     WRONG = [
@@ -155,11 +162,11 @@ texts! {
         "このディスクの回復キーではありません。もう一度お試しください。",
     ];
     NOT_ALLOWED = [
-        "That does not follow the rule.",
-        "Das entspricht nicht der Regel.",
-        "Votre saisie ne respecte pas la règle.",
-        "Eso no cumple la regla.",
-        "入力した内容は条件を満たしていません。",
+        "That has the wrong length, or a character that is not allowed.",
+        "Die Länge stimmt nicht, oder ein Zeichen ist nicht erlaubt.",
+        "La longueur est incorrecte, ou un caractère n’est pas autorisé.",
+        "La longitud no es correcta, o hay un carácter no permitido.",
+        "長さが正しくないか、使えない文字が含まれています。",
     ];
     AUTHORISED = [
         "Done. Your passphrase stays as it is, and you need to do nothing else.",

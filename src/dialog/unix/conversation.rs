@@ -28,8 +28,8 @@ pub trait Screen {
 pub struct Prompt<'a> {
     /// What was wrong with the last try.
     pub mistake: Option<Text>,
-    /// It is the same for each try of a step.
-    pub explanation: &'a str,
+    /// It is the same for each try of a step. A repeat has none, or it would look like a refusal.
+    pub explanation: Option<&'a str>,
     pub label: Text,
     /// A recovery key is too long to be typed blind.
     pub may_be_key: bool,
@@ -100,27 +100,35 @@ impl<S: Screen> Conversation<'_, S> {
             0 => page.say(linux::LAST_DAY),
             days => page.say(linux::DAYS_LEFT).replace("{days}", &days.to_string()),
         });
-        let explanation = &paragraphs([Some(reason), deadline]);
-        self.screen.ask(&Prompt { mistake, explanation, label, may_be_key }).await
+        let explanation = paragraphs([Some(reason), deadline]);
+        self.screen.ask(&Prompt { mistake, explanation: Some(&explanation), label, may_be_key }).await
     }
 
     /// Asks until the user has typed the same secret twice, and it follows the rule.
     async fn ask_new(&mut self, mut mistake: Option<Text>) -> io::Result<Option<Typed>> {
         let (page, rule) = (self.page, self.page.question.rule);
-        let (request, label) = match page.question.topic {
-            Topic::EnrolTpmWithPin => (linux::CHOOSE_PIN, texts::PIN),
-            _ => (linux::CHOOSE_PASSPHRASE, linux::NEW),
+        let (request, label, again) = match page.question.topic {
+            Topic::EnrolTpmWithPin => (linux::CHOOSE_PIN, texts::PIN, linux::PIN_AGAIN),
+            _ => (linux::CHOOSE_PASSPHRASE, linux::NEW, linux::NEW_AGAIN),
         };
         let keyboard = rule.filter(|rule| !rule.digits_only).map(|_| page.say(linux::US_KEYBOARD));
         let explanation = &paragraphs([Some(page.say(request)), page.rule(), keyboard]);
-        let prompt = |mistake, label| Prompt { mistake, explanation, label, may_be_key: false };
+        let prompt = |mistake, explanation: Option<_>, label| Prompt {
+            mistake,
+            explanation,
+            label,
+            may_be_key: false,
+        };
         for _ in 0..MAX_TRIES {
-            let Some(first) = self.screen.ask(&prompt(mistake, label)).await? else { break };
+            let Some(first) = self.screen.ask(&prompt(mistake, Some(explanation.as_str()), label)).await?
+            else {
+                break;
+            };
             if rule.is_some_and(|rule| !rule.allows(&first.0)) {
                 mistake = Some(linux::NOT_ALLOWED);
                 continue;
             }
-            let Some(second) = self.screen.ask(&prompt(None, linux::AGAIN)).await? else { break };
+            let Some(second) = self.screen.ask(&prompt(None, None, again)).await? else { break };
             if first == second {
                 return Ok(Some(first));
             }

@@ -70,12 +70,12 @@ struct Terminal {
 
 impl Screen for Terminal {
     async fn ask(&mut self, prompt: &Prompt<'_>) -> io::Result<Option<Typed>> {
-        if self.explained != prompt.explanation {
-            self.say(&format!("\n{}\n\n", prompt.explanation))?;
+        if let Some(explanation) = prompt.explanation.filter(|text| *text != self.explained) {
+            self.say(&format!("\n{explanation}\n\n"))?;
             if self.explained.is_empty() {
                 self.say(self.language.of(linux::HIDDEN))?;
             }
-            prompt.explanation.clone_into(&mut self.explained);
+            explanation.clone_into(&mut self.explained);
         }
         if let Some(mistake) = prompt.mistake {
             self.say(self.language.of(mistake))?;

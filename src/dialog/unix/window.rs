@@ -24,6 +24,8 @@ const WINDOW_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const QUIET_WAIT: Duration = Duration::from_secs(1);
 /// zenity does not break the text above a field into lines.
 const COLUMNS: usize = 72;
+/// In pixels. A whole recovery key fits into the field.
+const WIDTH: &str = "--width=600";
 /// The exit code of both programs for the second button, and for a window that the user has closed.
 const DECLINED: i32 = 1;
 
@@ -65,7 +67,7 @@ impl Screen for Window<'_> {
         // The hidden field of kdialog has a button that shows the text.
         let is_visible = prompt.may_be_key && self.toolkit == Toolkit::Zenity;
         let text = paragraphs([
-            Some(prompt.explanation.to_owned()),
+            prompt.explanation.map(str::to_owned),
             is_visible.then(|| page.say(linux::VISIBLE)),
             prompt.mistake.map(|mistake| format!("⚠ {}", page.say(mistake))),
             Some(page.say(prompt.label)),
@@ -73,6 +75,7 @@ impl Screen for Window<'_> {
         let arguments = match self.toolkit {
             Toolkit::Zenity => [
                 "--entry".to_owned(),
+                WIDTH.to_owned(),
                 format!("--text={}", for_zenity(&text)),
                 format!("--ok-label={}", page.first_button()),
                 format!("--cancel-label={}", page.say(texts::LATER)),
@@ -93,7 +96,13 @@ impl Screen for Window<'_> {
         let text = self.page.say(texts::WAIT);
         let _window = self.open(&match self.toolkit {
             Toolkit::Zenity => {
-                vec!["--progress".into(), "--pulsate".into(), "--no-cancel".into(), format!("--text={text}")]
+                vec![
+                    "--progress".into(),
+                    "--pulsate".into(),
+                    "--no-cancel".into(),
+                    WIDTH.into(),
+                    format!("--text={text}"),
+                ]
             }
             // Its progress bar is another process, which would outlive this one.
             Toolkit::Kdialog => vec![format!("--msgbox={text}")],

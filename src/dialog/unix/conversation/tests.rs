@@ -17,7 +17,11 @@ struct User {
 impl Screen for User {
     async fn ask(&mut self, prompt: &Prompt<'_>) -> io::Result<Option<Typed>> {
         let mistake = prompt.mistake.map_or("", |text| self.language.of(text));
-        self.seen += &format!("{mistake}\n{}\n{}\n", prompt.explanation, self.language.of(prompt.label));
+        self.seen += &format!(
+            "{mistake}\n{}\n{}\n",
+            prompt.explanation.unwrap_or_default(),
+            self.language.of(prompt.label)
+        );
         Ok(self.lines.next().map(Typed))
     }
 
@@ -77,7 +81,7 @@ async fn no_mistake_in_the_new_secret_loses_the_proof() {
         talk(&page(Topic::NewPassphrase), false, lines, &[Incomplete, Unfit, Done]).await;
     assert_eq!((ending, sent.join(" ").as_str()), (Ending::Told(Some(Done)), "key key+weak key+good"));
     for words in
-        ["the rule", "entries differ", "does not accept", "US layout", "Done. Type your new passphrase"]
+        ["wrong length", "entries differ", "does not accept", "US layout", "Done. Type your new passphrase"]
     {
         assert!(seen.contains(words), "{words}: {seen}");
     }
