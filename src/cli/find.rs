@@ -31,7 +31,7 @@ pub(super) struct FindCommand {
     /// The machine of the keys.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// A user of the machine.
+    /// A user of the machine. A local user, as on Linux or a Mac, is `'.\NAME'`.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
     #[command(flatten)]

@@ -33,7 +33,7 @@ pub(super) struct RecoverCommand {
     /// Why the key is needed; recorded in the audit trail.
     #[arg(long, value_name = "TEXT", value_parser = reason)]
     reason: String,
-    /// The locked-out user; required for the role helpdesk.
+    /// The locked-out user; required for the role helpdesk. A local user is `'.\NAME'`.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
     /// Write the BitLocker key package that is stored with the key to this new file, readable for its owner

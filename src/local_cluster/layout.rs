@@ -283,7 +283,7 @@ impl Layout {
             "cluster = \"{cluster}\"\nnode_id = {id}\ndata_dir = {data}\nzone = \"zone-{id}\"\n\n\
              [listen]\napi = \"{api}\"\npeer = \"{peer}\"\nadmin = \"{admin}\"\n\n\
              [advertise]\napi = \"{api}\"\npeer = \"{peer}\"\n\n\
-             [web]\nlisten = \"{web}\"\nsign_in_links = true\n\n\
+             [web]\nlisten = \"{web}\"\nsign_in_links = true\nhelp_contact = \"+1 202 555 0100\"\n\n\
              [tls]\nca = {ca}\ncert = {cert}\nkey = {key}\ncrl = {crl}\n\n{extra}"
         )
     }

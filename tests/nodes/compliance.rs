@@ -536,6 +536,7 @@ async fn an_agent_is_told_the_requirements_by_which_reports_judge_it() {
         enforce: true,
         os_protectors: vec![Protector::TpmPin],
         organisation: "Example".to_owned(),
+        help_contact: "+1 202 555 0100".to_owned(),
         ..Requirements::default()
     };
     assert_eq!(agent.requirements(&own).await.expect("told"), told);

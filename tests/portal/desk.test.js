@@ -29,6 +29,7 @@ const linux = {
   kind: "luks-recovery",
   secret: Array(8).fill("cbdefghi").join("-"),
 };
+const LUKS_ADVICE = ["in lower case, with a hyphen", "Keep the key", "strongroom agent answer", "Without it"];
 
 before(async () => {
   await cluster.start(1);
@@ -332,6 +333,44 @@ test("markup, formulas and control characters stay text, and nobody decides an o
   await inspect(page, "odd-key");
 });
 
+test("the desk finds a local Linux user, and is told how the key is typed and what comes next", async () => {
+  const laptop = { ...linux, key_id: key(8).key_id, machine: "LNX-8", user: ".\\ada" };
+  laptop.secret = Array(8).fill("jklnrtuv").join("-");
+  await cluster.escrow(laptop);
+  assert.match(await cluster.cli("helpdesk", "find", "--user", laptop.user), /LNX-8/);
+  await assert.rejects(cluster.cli("helpdesk", "find", "--user", "ada"), /\.\\NAME for a local user/);
+  const page = await signedIn(cluster, "helpdesk");
+  await search(page, "ada");
+  await press(page, "Get this key");
+  assert.equal(await page.inputValue("#user"), laptop.user);
+  await says(page, "For a local account");
+  await inspect(page, "reason-luks");
+  await ask(page, laptop);
+  await page.getByText("The key does not work?").click();
+  await says(page, "Tell the caller", ...LUKS_ADVICE, "it must begin with 655FC908.", "try its other keys");
+  await inspect(page, "key-luks");
+});
+
+test("a computer whose TPM fails or whose hardware has changed says so, with the code in hexadecimal", async () => {
+  const page = await signedIn(cluster, "officer");
+  for (const [machine, code, finding, words] of [
+    ["LNX-30", "0xA0530005", "tpm-does-not-open", "The TPM no longer opens the disk"],
+    ["LNX-31", "0xA0530006", "other-hardware", "The hardware has changed"],
+  ]) {
+    const error = { code: Number(code), text: "see the status" };
+    const body = { machine, at: new Date(), policy: { enforcement: "enforced" }, volumes: [], error };
+    await cluster.ok("importer", "/api/v1/compliance", { body });
+    await page.goto(`/computer?name=${machine}`);
+    await says(page, words, `Error ${code}`);
+    await inspect(page, finding);
+    const { history } = await cluster.ok("officer", `/api/v1/machines/${machine}`);
+    assert.ok(JSON.stringify(history).includes(`"Error ${error.code}"`));
+    const report = ["report", "computer", machine];
+    assert.match(await cluster.cli("officer", ...report), new RegExp(`${code}: see the status[^]*${finding}`));
+    assert.match(await cluster.cli("officer", ...report, "--format", "csv"), new RegExp(`${error.code}: see`));
+  }
+});
+
 test("the browser chooses the language", async () => {
   const titles = {
     "de-AT": "Schlüssel abrufen",
@@ -370,7 +409,12 @@ test("a policy without reasons asks for words, and its limits and kinds are expl
   }
   const own = await signedIn(cluster, await cluster.issue("self-service", "CORP/user5"));
   for (const label of ["LNX-5", "I forgot my PIN", "I keep this key"]) await own.getByLabel(label).check();
+  await says(own, "Key ID 655FC905");
   await press(own, "Show my key");
+  await says(own, ...LUKS_ADVICE);
+  assert.doesNotMatch(await own.content(), /Tell the caller|asked to replace/);
+  await own.getByText("The key does not work?").click();
+  await says(own, "it must begin with 655FC905.", "Call 4400.");
   await inspect(own, "self-luks");
   await press(own, "My computer is unlocked");
   await says(own, "You are signed out.");

@@ -1,5 +1,6 @@
 //! The report of one machine, as a page for people.
 
+use strongroom_domain::compliance::DeviceError;
 use strongroom_domain::reports::LIST_SEPARATOR;
 use strongroom_protocol::proto::{ReportColumn, ReportRow};
 
@@ -20,9 +21,8 @@ pub(in crate::cli) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]
     let Some(first) = rows.first() else { return "nothing is known of it".to_owned() };
     let said =
         columns.iter().zip(&first.cells).filter(|(column, cell)| column.of_machine && !cell.is_empty());
-    let names: Vec<(String, String)> = said
-        .map(|(column, cell)| (column.name.replace('_', " "), cell.replace(LIST_SEPARATOR, "\n")))
-        .collect();
+    let names: Vec<(String, String)> =
+        said.map(|(column, cell)| (column.name.replace('_', " "), fact_text(column, cell))).collect();
     let indent = names.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 2;
     let value = |text: &str| wrapped(text, TABLE_WIDTH - indent).join("\n");
     let pairs: Vec<(&str, String)> = names.iter().map(|(name, text)| (name.as_str(), value(text))).collect();
@@ -52,6 +52,15 @@ pub(in crate::cli) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]
     parts.join("\n\n")
 }
 
+/// A fact about the machine. The cell of an error begins with its code in decimal, which JSON and CSV keep.
+fn fact_text(column: &ReportColumn, cell: &str) -> String {
+    let (digits, rest) = cell.split_at(cell.find(':').unwrap_or(cell.len()));
+    match digits.parse() {
+        Ok(code) if column.name == "error" => DeviceError::code_text(code) + rest,
+        _ => cell.replace(LIST_SEPARATOR, "\n"),
+    }
+}
+
 /// The details of a drive that do not fit in the table.
 fn drive_text(columns: &[ReportColumn], row: &ReportRow) -> String {
     let mut lines = Vec::new();
@@ -73,6 +82,20 @@ mod tests {
 
     use super::super::render::tests::{columns, long_row};
     use super::*;
+
+    #[test]
+    fn an_hresult_is_shown_in_hexadecimal_and_an_exit_code_in_decimal() {
+        let columns = columns(ReportKind::Computer);
+        let column = |name: &str| columns.iter().find(|column| column.name == name).unwrap();
+        for (name, cell, shown) in [
+            ("error", "2689794050: luks-1: a person is needed", "0xA0530002: luks-1: a person is needed"),
+            ("error", "2150694912", "0x80310000"),
+            ("error", "42: failed", "42: failed"),
+            ("model", "2689794050", "2689794050"),
+        ] {
+            assert_eq!(fact_text(column(name), cell), shown);
+        }
+    }
 
     #[test]
     fn the_report_of_one_machine_fits_in_80_columns_and_cuts_nothing_off_but_names_in_its_table() {

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::compliance::{FindingKind, VolumeState};
+use strongroom_domain::compliance::{DeviceError, FindingKind, VolumeState};
 use strongroom_domain::ids::{MachineId, Timestamp};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::{KeyRecord, KeyState};
@@ -76,6 +76,9 @@ pub struct HistoryEvent {
     /// What happened, in words.
     pub what: String,
     pub detail: String,
+    /// The detail for the page. The API gives the code of an error in decimal, and the page as manuals do.
+    #[serde(skip)]
+    pub shown_detail: String,
 }
 
 pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineAnswer, ServiceError> {
@@ -150,8 +153,12 @@ fn history(
     bundle: &Bundle,
     past: Option<Timestamp>,
 ) -> Result<Vec<HistoryEvent>, ServiceError> {
-    let event =
-        |at, what: &str, detail: String| HistoryEvent { at: UtcTime(at), what: what.to_owned(), detail };
+    let event = |at, what: &str, detail: String| HistoryEvent {
+        at: UtcTime(at),
+        what: what.to_owned(),
+        shown_detail: detail.clone(),
+        detail,
+    };
     let mut events = vec![event(bundle.machine.first_seen, "First known to the cluster", String::new())];
     for known in &bundle.keys {
         let (key, history) = (&known.key, &known.history);
@@ -181,8 +188,14 @@ fn history(
         let gone = before.iter().filter(|old| now.iter().all(|volume| volume.volume != old.volume));
         let changed = now.iter().filter(|volume| !before.contains(volume)).map(volume_in_words);
         let details = changed.chain(gone.map(|old| format!("Disk {} is gone", old.volume)));
-        let details: Vec<_> = details.chain(change.state.error.map(|code| format!("Error {code}"))).collect();
-        events.push(event(change.at, "Reported a new state", details.join(". ")));
+        let detail = |code_text: fn(u32) -> String| {
+            let error = change.state.error.map(|code| format!("Error {}", code_text(code)));
+            details.clone().chain(error).collect::<Vec<_>>().join(". ")
+        };
+        events.push(HistoryEvent {
+            shown_detail: detail(DeviceError::code_text),
+            ..event(change.at, "Reported a new state", detail(|code| code.to_string()))
+        });
         before = now;
     }
     events.retain(|event| past.is_none_or(|past| event.at.0 <= past));

@@ -13,6 +13,10 @@ pub(super) trait ShownKey {
     fn is_unconfirmed(&self) -> bool;
     /// Whether a locked screen shows its id.
     fn has_id_on_screen(&self) -> bool;
+    /// Whether it opens a LUKS volume. The boot prompt shows its id only if the agent's hook is installed.
+    fn is_luks(&self) -> bool;
+    /// Whether it is of a Linux computer or a Mac, whose users mostly have no domain.
+    fn may_have_local_users(&self) -> bool;
     fn stored_at(&self) -> Timestamp;
     /// What it opens, and when.
     fn purpose(&self, v: &PageRequest) -> Text;
@@ -31,6 +35,14 @@ impl ShownKey for Key {
 
     fn has_id_on_screen(&self) -> bool {
         super::key::has_id_on_screen(&self.kind, &self.key_id)
+    }
+
+    fn is_luks(&self) -> bool {
+        self.kind == SecretKind::LuksRecovery.as_str()
+    }
+
+    fn may_have_local_users(&self) -> bool {
+        self.is_luks() || self.kind == SecretKind::FilevaultRecovery.as_str()
     }
 
     fn stored_at(&self) -> Timestamp {
