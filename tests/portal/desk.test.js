@@ -334,10 +334,10 @@ test("markup, formulas and control characters stay text, and nobody decides an o
 });
 
 test("the desk finds a local Linux user, and is told how the key is typed and what comes next", async () => {
-  const laptop = { ...linux, key_id: key(8).key_id, machine: "LNX-8", user: ".\\ada" };
+  const laptop = { ...linux, key_id: key(48).key_id, machine: "LNX-48", user: ".\\ada" };
   laptop.secret = Array(8).fill("jklnrtuv").join("-");
   await cluster.escrow(laptop);
-  assert.match(await cluster.cli("helpdesk", "find", "--user", laptop.user), /LNX-8/);
+  assert.match(await cluster.cli("helpdesk", "find", "--user", laptop.user), /LNX-48/);
   await assert.rejects(cluster.cli("helpdesk", "find", "--user", "ada"), /\.\\NAME for a local user/);
   const page = await signedIn(cluster, "helpdesk");
   await search(page, "ada");
@@ -347,7 +347,7 @@ test("the desk finds a local Linux user, and is told how the key is typed and wh
   await inspect(page, "reason-luks");
   await ask(page, laptop);
   await page.getByText("The key does not work?").click();
-  await says(page, "Tell the caller", ...LUKS_ADVICE, "it must begin with 655FC908.", "try its other keys");
+  await says(page, "Tell the caller", ...LUKS_ADVICE, "it must begin with 655FC930.", "try its other keys");
   await inspect(page, "key-luks");
 });
 
