@@ -45,8 +45,12 @@ class Agent:
         self.wait_for_report(before)
 
     def wait_for_report(self, before):
-        """Waits for the end of a round that has reported since the state `before`."""
-        self.wait_for("a report", lambda state: state.get("reported_at") != before.get("reported_at"))
+        """Waits for the end of a round that has reported since the state `before`.
+
+        A slow guest may miss an answer, and take a node for away. The service then tries again.
+        """
+        old = before.get("reported_at")
+        self.wait_for("a report", lambda state: state.get("reported_at") != old and state["problem_kind"] != "away")
 
     def wait_for(self, what, holds):
         """Waits until the state is as `holds` wants it, and no round is running."""

@@ -1,4 +1,4 @@
-"""`strongroom dev` on the host's loopback, and the people who work with it."""
+"""`strongroom dev` on the host's loopback, and the people who work with it. One node leaves the cores to QEMU."""
 
 import json
 import subprocess
@@ -31,8 +31,9 @@ class Cluster:
         self.ask("officer", "enrolment", "create", "--devices", "10", "--out", self.enrolment_key)
 
     def start(self):
+        command = [self.program, "dev", "--nodes", "1", "--dir", self.folder]
         with open(self.folder.parent / "cluster.log", "a") as log:
-            self.process = subprocess.Popen([self.program, "dev", "--dir", self.folder], stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
         wait_for("the cluster", lambda: (self.folder / "cluster.json").exists() or self.process.poll() is not None)
         if self.process.poll() is not None:
             raise RuntimeError("the cluster has not started; see cluster.log")
@@ -56,9 +57,10 @@ class Cluster:
 
     def error_code(self, machine):
         """The code of the error in the machine's last report, if it has one."""
-        known = self.ask("officer", "compliance", "get", machine, "--consistency", "quorum")
-        return (known["report"].get("error") or {}).get("code")
+        return (self._compliance(machine)["document"]["error"] or {}).get("code")
 
     def findings(self, machine):
-        rows = self.ask("officer", "report", "findings", "--consistency", "quorum")["rows"]
-        return [row["finding"] for row in rows if row["machine"].lower() == machine]
+        return self._compliance(machine)["compliance"]["findings"]
+
+    def _compliance(self, machine):
+        return self.ask("officer", "compliance", "get", machine, "--consistency", "quorum")

@@ -2,10 +2,11 @@
 
 import re
 
-from claims import claim, wait_for
+from claims import PATIENCE_SECONDS, claim, wait_for
 
 KEY_ID = "3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11"
-RECOVER = f"strongroom recover {KEY_ID} --reason test --profile helpdesk-advanced"
+SLOW = f"--timeout {PATIENCE_SECONDS}"
+RECOVER = f"strongroom recover {KEY_ID} --reason test --profile helpdesk-advanced {SLOW}"
 IDENTITY = "/var/lib/strongroom/identity.key"
 UNSEAL = '["systemd-creds", "decrypt", "--name=identity", "/etc/strongroom/identity.cred", "-"]'
 
@@ -34,12 +35,12 @@ def play(guest, cluster):
     claim("it does not warn of the backup folder", not re.search("backup.folder|/var/backups", journal))
     claim(
         "the node starts in its sandbox, and says when it serves",
-        guest.succeeds("systemctl enable --now strongroom && strongroom health"),
+        guest.succeeds(f"systemctl enable --now strongroom && strongroom health {SLOW}"),
     )
 
     guest.run(
         "echo 000000-000011-000022-000033-000044-000055-000066-000077 | strongroom escrow --machine PC-1 "
-        f"--volume C: --kind bitlocker-password --key-id {KEY_ID} --profile importer"
+        f"--volume C: --kind bitlocker-password --key-id {KEY_ID} --profile importer {SLOW}"
     )
     backup = wait_for("a backup", lambda: guest.succeeds("ls /var/backups/strongroom/*.backup"), pause=5)
     claim("it writes a backup", backup)
