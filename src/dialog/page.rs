@@ -1,6 +1,6 @@
 //! What the window says about a question, and what it makes of the user's input.
 
-use crate::texts::{self, Language, Text};
+use crate::texts::{self, Language, Text, linux};
 use crate::{Answer, Outcome, Question, SecretRule, Topic, Typed};
 
 /// A longer name is cut, so that the window fits on the screen.
@@ -21,21 +21,32 @@ impl Page {
             Topic::ChangePin => texts::CHANGE_PIN,
             Topic::NewPin => texts::NEW_PIN,
             Topic::ChoosePassword => texts::CHOOSE_PASSWORD,
+            Topic::Authorise => linux::AUTHORISE,
+            Topic::NewPassphrase => linux::NEW_PASSPHRASE,
+            Topic::EnrolTpm => linux::ENROL_TPM,
+            Topic::EnrolTpmWithPin => texts::NEW_PIN,
         })
     }
 
-    /// The paragraphs above the fields.
-    pub fn explanation(&self) -> String {
-        let why = match self.question.topic {
+    /// Who asks, and why.
+    pub fn reason(&self) -> String {
+        self.say(match self.question.topic {
             Topic::Encrypt => texts::WHY_ENCRYPT,
             Topic::ChoosePin => texts::WHY_CHOOSE_PIN,
             Topic::ChangePin => texts::WHY_CHANGE_PIN,
             Topic::NewPin => texts::WHY_NEW_PIN,
             Topic::ChoosePassword => texts::WHY_CHOOSE_PASSWORD,
-        };
+            Topic::Authorise => linux::WHY_AUTHORISE,
+            Topic::NewPassphrase | Topic::EnrolTpmWithPin => linux::WHY_RECOVERY,
+            Topic::EnrolTpm => linux::WHY_ENROL_TPM,
+        })
+    }
+
+    /// The paragraphs above the fields.
+    pub fn explanation(&self) -> String {
         let has_letters = self.is_pin() && self.question.rule.is_some_and(|rule| !rule.digits_only);
         let paragraphs =
-            [Some(self.say(why)), self.rule(), has_letters.then(|| self.say(texts::US_KEYBOARD))];
+            [Some(self.reason()), self.rule(), has_letters.then(|| self.say(texts::US_KEYBOARD))];
         paragraphs.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
     }
 
@@ -61,6 +72,9 @@ impl Page {
             Topic::Encrypt => texts::ENCRYPT_NOW,
             Topic::ChoosePin | Topic::ChangePin | Topic::NewPin => texts::SET_PIN,
             Topic::ChoosePassword => texts::SET_PASSWORD,
+            Topic::Authorise | Topic::NewPassphrase | Topic::EnrolTpm | Topic::EnrolTpmWithPin => {
+                linux::CONTINUE
+            }
         })
     }
 
@@ -97,7 +111,8 @@ impl Page {
     /// The words for an outcome, or for the lack of one.
     pub fn outcome(&self, outcome: Option<Outcome>) -> String {
         self.say(match (outcome, self.question.topic) {
-            (Some(Outcome::Failed), _) | (Some(Outcome::Unfit), Topic::Encrypt) => texts::FAILED,
+            (Some(Outcome::Failed | Outcome::Wrong | Outcome::Incomplete), _)
+            | (Some(Outcome::Unfit), Topic::Encrypt) => texts::FAILED,
             (Some(Outcome::Unfit), _) => texts::UNFIT,
             (Some(Outcome::Done), Topic::Encrypt) => texts::ENCRYPTING,
             (Some(Outcome::Noted) | None, Topic::Encrypt) => texts::ENCRYPTING_SOON,
@@ -119,7 +134,8 @@ impl Page {
         text.replace("{organisation}", &organisation)
     }
 
-    fn rule(&self) -> Option<String> {
+    /// What a new secret must look like.
+    pub fn rule(&self) -> Option<String> {
         let SecretRule { shortest, longest, digits_only } = self.question.rule?;
         let text = self.say(if digits_only { texts::DIGITS } else { texts::CHARACTERS });
         Some(text.replace("{shortest}", &shortest.to_string()).replace("{longest}", &longest.to_string()))
@@ -130,7 +146,7 @@ impl Page {
     }
 
     fn answer(&self, typed: Option<Typed>) -> Answer {
-        Answer { topic: self.question.topic, drive: self.question.drive.clone(), typed }
+        Answer { topic: self.question.topic, drive: self.question.drive.clone(), typed, proof: None }
     }
 }
 

@@ -39,7 +39,7 @@ impl<C: Cluster> Work<'_, C> {
             );
             self.answered(&[Topic::ChoosePin, Topic::ChoosePassword]);
         }
-        self.own().was_recovered &= matches!(unlock, Unlock::Kept);
+        self.own().recovered_at.take_if(|_| !matches!(unlock, Unlock::Kept));
         if turns_on {
             if self.facts.conversion != Conversion::Encrypted {
                 self.encrypt()?;
@@ -53,6 +53,7 @@ impl<C: Cluster> Work<'_, C> {
         let is_protected = self.facts.protection == Protection::On;
         let own = self.own();
         (own.is_starting, own.was_protected, own.unprotected_since) = (false, true, None);
+        own.restart_pending_since = None;
         own.is_ordered &= !is_protected;
         Ok(())
     }

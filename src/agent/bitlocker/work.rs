@@ -6,10 +6,12 @@ use strongroom_protocol::signed::receipt::Receipt;
 
 use super::codes::Refusal;
 use super::desk::Asked;
+use super::keys::RECOVERY_RECENT_MS;
 use super::policy::why_escrow_only;
 use super::round::{Round, Told};
+use super::state::elapsed;
 use super::volume::{Facts, Volume, WITH_PIN};
-use super::{BitLockerVolume, Cluster, Drive, Order};
+use super::{BitLockerVolume, Cluster, Drive, KnownKey, Order};
 use crate::AgentErrorKind::NeedsPerson;
 use crate::{AgentError, AgentState, ManagedVolume};
 
@@ -21,10 +23,14 @@ pub(super) struct Work<'a, C> {
     pub volume: Volume<'a>,
     /// Read again after each change.
     pub facts: Facts,
+    /// The machine's keys that are to be replaced, and the volume's passwords that were in escrow before this work.
+    pub known: Vec<KnownKey>,
     /// The receipts of this round, for passwords that are on the volume.
     pub receipts: Vec<Receipt>,
     /// No earlier round has found a password of it in escrow and reported that.
     pub is_first: bool,
+    /// The state file said that it belongs to this computer when the work began.
+    pub was_own: bool,
 }
 
 /// Why the work on a volume has ended early.
@@ -49,14 +55,17 @@ impl From<AgentError> for Stop {
 impl<'a, C: Cluster> Work<'a, C> {
     pub fn new(round: &'a Round<'a, C>, state: &'a mut AgentState, index: usize, drive: &'a Drive) -> Self {
         let is_first = round.is_first || state.volumes[index].proved_at.is_none();
+        let was_own = state.volumes[index].bitlocker.as_ref().is_some_and(|own| own.is_own);
         Self {
             round,
             state,
             index,
             volume: round.volume(drive),
             facts: Facts::UNKNOWN,
+            known: Vec::new(),
             receipts: Vec::new(),
             is_first,
+            was_own,
         }
     }
 
@@ -75,6 +84,10 @@ impl<'a, C: Cluster> Work<'a, C> {
     }
 
     async fn work(&mut self, escrow_only: Option<&str>) -> Result<(), Stop> {
+        if self.round.told.is_ok() {
+            self.ask_for_known_keys().await?;
+            self.check_is_still_own()?;
+        }
         if let Some(why) = self.why_foreign() {
             // Not even escrowed: that is for the agent of the other system, which a key under this machine would hinder.
             return self.note(why);
@@ -116,8 +129,12 @@ impl<'a, C: Cluster> Work<'a, C> {
             (entry.key, entry.proved_at, entry.must_rotate) = (None, None, false);
         }
         let is_in_order = protection == Protection::On && self.has_way_in();
-        let own = self.own();
+        let (now, own) = (self.round.windows.now(), self.own());
+        if own.recovered_at.is_some() && elapsed(&mut own.recovered_at, now) >= RECOVERY_RECENT_MS {
+            own.recovered_at = None;
+        }
         own.unprotected_since.take_if(|_| is_in_order);
+        own.restart_pending_since.take_if(|_| protection == Protection::On);
         own.replaces.retain(|id| passwords.contains(id));
         own.packaged.retain(|id| passwords.contains(id));
         own.was_protected =
@@ -151,7 +168,7 @@ impl<'a, C: Cluster> Work<'a, C> {
         }
         let rule = Some(policies.pin_rule());
         let (change, renewal) = (self.question(Topic::ChangePin, rule), self.question(Topic::NewPin, rule));
-        let was_recovered = self.own().was_recovered;
+        let was_recovered = self.own().recovered_at.is_some();
         let mut notes = self.round.notes.borrow_mut();
         notes.change_of_pin = Some(change);
         notes.questions.extend(was_recovered.then_some(renewal));
@@ -182,10 +199,11 @@ impl<'a, C: Cluster> Work<'a, C> {
         self.round.dir.save(self.state)
     }
 
-    /// Stores the state before a change. The round after a crash could not tell a data volume from a visiting one without
-    /// it. A system volume needs no such note, so a user who fills the disk does not keep a revealed password valid.
+    /// Stores the state before a change. Without it, the round after a crash could not tell a new data volume from a visiting
+    /// one. Other changes go on after a failure, so a user who fills the disk does not keep a revealed password valid.
     pub fn save_progress(&self) -> Result<(), AgentError> {
-        self.save().or_else(|error| if self.kind() == VolumeKind::Os { Ok(()) } else { Err(error) })
+        let goes_on = self.kind() == VolumeKind::Os || self.was_own || self.has_seen_password();
+        self.save().or_else(|error| if goes_on { Ok(()) } else { Err(error) })
     }
 
     pub fn kind(&self) -> VolumeKind {
