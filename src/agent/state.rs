@@ -376,3 +376,41 @@ impl StateDir {
         text.and_then(|text| private_file::write(&path, &text, 0o644, true)).map_err(at(&path))
     }
 }
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    fn empty() -> AgentState {
+        AgentState::read(tempfile::tempdir().unwrap().path()).unwrap()
+    }
+
+    #[test]
+    fn other_hardware_is_noticed_for_as_long_as_it_is_there() {
+        let mut state = empty();
+        let rounds = [
+            (None, false),
+            (Some("a"), false),
+            (Some("b"), true),
+            (None, true),
+            (Some("b"), true),
+            (Some("a"), false),
+        ];
+        for (hardware, is_noticed) in rounds {
+            state.note_hardware(hardware.map(str::to_owned));
+            assert_eq!(state.other_hardware_warning().is_some(), is_noticed, "{hardware:?}");
+        }
+    }
+
+    #[test]
+    fn the_boot_prompt_gets_one_plain_line_that_keeps_the_contact() {
+        let line = |organisation: &str, contact: &str| {
+            AgentState { organisation: organisation.into(), help_contact: contact.into(), ..empty() }
+                .whom_to_call()
+        };
+        assert_eq!(line("", ""), None);
+        assert_eq!(line("\"Acme\"\\", "call\n4357").unwrap(), "Acme: call 4357");
+        let long = line(&"ä".repeat(200), "call 4357").unwrap();
+        assert!(long.len() <= 200 && long.ends_with(": call 4357"), "{long}");
+    }
+}
