@@ -54,8 +54,9 @@ impl Cryptsetup<'_> {
 
     /// Whether `key` opens `slot`, or else any slot. Nothing is mapped.
     pub async fn opens(&self, key: &KeyFile, slot: Option<u8>) -> Result<bool, AgentError> {
-        // Without the flag, a TPM would open the volume, and any key would pass.
-        let mut command = self.command("open --test-passphrase --disable-external-tokens")?;
+        // Without these flags, a TPM or the kernel's keyring would open the volume, and any key would pass.
+        let mut command =
+            self.command("open --test-passphrase --disable-external-tokens --token-type=none")?;
         command.arg("--key-file").arg(&key.path).args(slot.map(|slot| format!("--key-slot={slot}")));
         let output = run(&mut command).await?;
         if output.status.code() == Some(WRONG_KEY) {
