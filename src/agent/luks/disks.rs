@@ -21,17 +21,22 @@ pub(super) struct UsedVolume {
 }
 
 impl UsedVolume {
-    /// Whether `path` is inside this volume.
-    pub async fn holds(&self, path: &Path) -> bool {
+    /// Whether `path` is inside this volume. `None` if the system does not say.
+    pub async fn holds(&self, path: &Path) -> Option<bool> {
         if self.inside.is_empty() {
-            return false;
+            return Some(false);
         }
         let mut findmnt = program::command("findmnt");
         findmnt.args(["--noheadings", "--output=UUID", "--target"]).arg(path);
-        let listed = program::stdout(&mut findmnt).await.unwrap_or_default();
+        let listed = program::stdout(&mut findmnt).await.ok()?;
         // The last mount hides the others.
         let listed = String::from_utf8_lossy(&listed);
-        self.inside.iter().any(|(uuid, _)| listed.lines().last().map(str::trim) == Some(uuid))
+        Some(self.inside.iter().any(|(uuid, _)| listed.lines().last().map(str::trim) == Some(uuid)))
+    }
+
+    /// Whether GRUB must open it, before any key file can be read.
+    pub fn has_boot_files(&self) -> bool {
+        self.inside.iter().any(|(_, mount)| mount.as_os_str() == "/boot")
     }
 
     pub fn has_only_swap(&self) -> bool {

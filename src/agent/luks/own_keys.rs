@@ -40,20 +40,23 @@ impl OwnKeys {
             Vec::from_iter(shelter.inside.iter().map(|(_, mount)| mount).filter(|at| at.is_absolute()));
         mounts.sort();
         let at_mounts = mounts.into_iter().map(|mount| mount.join(".strongroom-own-keys"));
+        let mut found = Vec::new();
         for folder in [state_dir.join("own-keys")].into_iter().chain(at_mounts) {
             let parent = private_file::directory_of(&folder);
             let exists = folder.symlink_metadata().is_ok();
-            if is_ours(parent, 0o022)
+            if (exists || found.is_empty())
+                && is_ours(parent, 0o022)
                 && rustix::fs::access(parent, Access::WRITE_OK).is_ok()
                 && rustix::fs::getxattr(parent, ATTRIBUTE, &mut [0_u8; 0][..])
                     != Err(rustix::io::Errno::NOTSUP)
                 && (!exists || is_ours(&folder, 0o077))
-                && shelter.holds(if exists { &folder } else { parent }).await
+                && shelter.holds(if exists { &folder } else { parent }).await == Some(true)
             {
-                return Some(Self { folder, volume });
+                found.push(Self { folder, volume });
             }
         }
-        None
+        // An installer may have seen other mounts, and chosen another folder.
+        found.into_iter().min_by_key(|keys| keys.ids().is_empty())
     }
 
     /// `None` if the key is gone, as after a restore from a backup.

@@ -162,7 +162,7 @@ fn seated_in(sessions: &str) -> Vec<UserName> {
 }
 
 /// By the chassis types of SMBIOS.
-fn machine_type() -> MachineType {
+pub(super) fn machine_type() -> MachineType {
     let is_guest = fs::read_to_string("/proc/cpuinfo").is_ok_and(|info| info.contains(" hypervisor"));
     match fact("/sys/class/dmi/id/chassis_type").parse::<u8>() {
         _ if is_guest => MachineType::Virtual,

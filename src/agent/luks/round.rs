@@ -75,6 +75,10 @@ impl<'a> AgentRound<'a> {
         ))
     }
 
+    pub fn knows_disks(&self) -> bool {
+        self.used.is_ok()
+    }
+
     pub fn used(&self) -> impl Iterator<Item = &UsedVolume> {
         self.used.iter().flatten()
     }

@@ -27,7 +27,11 @@ impl VolumeWork<'_> {
             ));
         }
         self.unlocker().await?;
-        self.keep_own_key().await
+        self.keep_own_key().await?;
+        if self.volume().luks.own_key.is_none() && !self.is_opened_by_crypttab() {
+            return Err(Failed.because("the agent needs two free key slots"));
+        }
+        Ok(())
     }
 
     /// Sees to it that the volume has one own key, if that is possible without a person.
@@ -43,8 +47,13 @@ impl VolumeWork<'_> {
             Some(own) => own,
             None => {
                 self.luks().own_key = None;
-                // The last free slot is for the next recovery key.
-                let slot = header.free_slots().next().filter(|_| header.free_slots().count() > 1);
+                // The last free slot is for the next recovery key, unless an older own key gives one back.
+                let has_room = header.free_slots().count() > 1
+                    || header
+                        .tokens
+                        .values()
+                        .any(|token| token.is_of_own_key() && token.slots().next().is_some());
+                let slot = header.free_slots().next().filter(|_| has_room);
                 let (Some(slot), Some(unlocker)) = (slot, self.silent_unlocker(&header).await?) else {
                     return Ok(());
                 };

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use strongroom_dialog::Topic;
+use strongroom_domain::compliance::words::MachineType;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::{SecretKind, canonical};
 use strongroom_domain::text::Utf8;
@@ -16,9 +17,11 @@ use crate::error::AgentError;
 use crate::error::AgentErrorKind::{Away, NeedsPerson};
 use crate::luks::asking::{Asking, reason};
 use crate::luks::cryptsetup::Unlocker;
+use crate::luks::disks::UsedVolume;
 use crate::luks::header::{LuksHeader, volume_on};
 use crate::luks::key_files::KeyFile;
 use crate::luks::program;
+use crate::luks::report::machine_type;
 
 impl VolumeWork<'_> {
     /// Something that opens the volume.
@@ -29,7 +32,11 @@ impl VolumeWork<'_> {
         }
         // Past its limit too: the user would answer with the revealed key, and then know nothing that opens the disk.
         let topic = self.recovery_topic().await?;
-        if topic.is_none() && header.has_token("clevis") && matches!(self.round.asking, Asking::Once) {
+        if topic.is_none()
+            && self.volume().opening_keys().next().is_some()
+            && header.has_token("clevis")
+            && matches!(self.round.asking, Asking::Once)
+        {
             return Err(
                 Away.because(format!("clevis does not open it; its server may be away. {}", self.advice()))
             );
@@ -52,20 +59,30 @@ impl VolumeWork<'_> {
         }
         match key {
             Some(key) => Ok(Some(Unlocker::Key(key))),
-            None => self.try_files_and_tokens(self.key_files(), header).await,
+            None => self.try_files_and_tokens(self.key_files(), header, |_| true).await,
         }
     }
 
-    /// Whether the machine starts without anybody typing a key of this volume. A key file inside it does not help.
+    /// Whether the machine starts without anybody typing a key of this volume. In doubt it does not.
     pub(super) async fn opens_by_itself(&self, header: &LuksHeader) -> Result<bool, AgentError> {
+        if !self.round.knows_disks() || self.used().is_some_and(UsedVolume::has_boot_files) {
+            return Ok(false);
+        }
         let mut outside = Vec::new();
         for file in self.key_files() {
             match self.used() {
-                Some(used) if used.holds(&file).await => {}
+                Some(used) if used.holds(&file).await != Some(false) => {}
                 _ => outside.push(file),
             }
         }
-        Ok(self.try_files_and_tokens(outside, header).await?.is_some())
+        // At the boot prompt the keyring is empty, and a laptop may not reach the server of clevis.
+        let works_at_boot = |kind: &str| match kind {
+            "luks2-keyring" => false,
+            "clevis" => machine_type() != MachineType::Portable,
+            _ => true,
+        };
+        let counts = |kind: &str| !self.is_system() || works_at_boot(kind);
+        Ok(self.try_files_and_tokens(outside, header, counts).await?.is_some())
     }
 
     /// Leaves a question, and returns the problem that tells of it.
@@ -110,13 +127,14 @@ impl VolumeWork<'_> {
         &self,
         files: Vec<PathBuf>,
         header: &LuksHeader,
+        counts: impl Fn(&str) -> bool,
     ) -> Result<Option<Unlocker>, AgentError> {
         for content in files.into_iter().filter_map(|file| KeyFile::from(file).read().ok()) {
             if let Some(key) = self.try_secret(&content).await? {
                 return Ok(Some(Unlocker::Key(key)));
             }
         }
-        for (number, token) in &header.tokens {
+        for (number, token) in header.tokens.iter().filter(|(_, token)| counts(&token.kind)) {
             match (token.kind.as_str(), token.slots().next()) {
                 ("systemd-tpm2" | "luks2-keyring", Some(_))
                     if !token.needs_pin() && self.cryptsetup.token_opens(*number).await? =>
