@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use strongroom_dialog::Topic;
 use strongroom_domain::compliance::facts::VOLUMES_MAX;
 use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
+#[cfg(unix)]
+use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::private_file;
 use uuid::Uuid;
@@ -108,6 +110,10 @@ pub struct LuksVolume {
     pub tpm_refuses: bool,
     /// A user has tried in vain to enrol the TPM again.
     pub cannot_enrol_tpm: bool,
+    /// Why the last answer changed nothing.
+    pub answer_problem: Option<String>,
+    /// The slot and the digest of each passphrase that a user has set through the agent, the oldest first.
+    pub passphrases: Vec<(u8, String)>,
 }
 
 /// The time between the reveal of a key and its removal.
@@ -119,11 +125,18 @@ pub struct Recovery {
     pub since: Timestamp,
     /// The user can boot without that key.
     pub is_over: bool,
+    /// Its last hours have begun.
+    pub is_ending: bool,
 }
 
 impl LuksVolume {
     fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    #[cfg(unix)]
+    pub(super) fn close_question(&mut self) {
+        (self.question, self.answer_problem) = (None, None);
     }
 
     #[cfg(unix)]
@@ -134,9 +147,23 @@ impl LuksVolume {
 
 #[cfg(unix)]
 impl Recovery {
+    /// The last part of the limit begins only with a round. So a user who starts the laptop after days is still asked.
+    const LAST_PART_MS: u64 = 4 * 3_600_000;
+
     /// What is left of a limit of so many `days`.
     pub(super) fn time_left_ms(&self, days: u64) -> u64 {
-        (days * strongroom_domain::tally::DAY_MS).saturating_sub(crate::now().0.saturating_sub(self.since.0))
+        (days * DAY_MS).saturating_sub(crate::now().0.saturating_sub(self.since.0))
+    }
+
+    /// Whether the limit allows this round to wait.
+    pub(super) fn may_wait(&mut self, days: u64) -> bool {
+        // A clock that was once far ahead must not put the limit off for years.
+        self.since = self.since.min(crate::now());
+        if days > 0 && !self.is_ending && self.time_left_ms(days) < Self::LAST_PART_MS {
+            self.since = Timestamp((crate::now().0 + Self::LAST_PART_MS).saturating_sub(days * DAY_MS));
+            self.is_ending = true;
+        }
+        self.time_left_ms(days) > 0
     }
 }
 

@@ -52,7 +52,7 @@ impl Desk {
         (Self { papers: Mutex::default(), calls }, receiver)
     }
 
-    /// Takes the questions from the state. A recovery comes first, because it has a limit.
+    /// Takes the questions from the state. A recovery comes first, because it has a limit, and then the system.
     pub fn publish(&self, state: &AgentState, recovery_days: u64) {
         let question = |volume: &ManagedVolume, topic| Question {
             organisation: state.organisation.clone(),
@@ -64,12 +64,15 @@ impl Desk {
                 .map(|recovery| (recovery.time_left_ms(recovery_days) / DAY_MS) as u32),
             rule: rule_of(topic),
         };
-        let volumes = || state.volumes.iter().filter(|volume| !volume.is_absent && volume.encrypt.is_none());
-        let open = volumes().filter_map(|volume| Some(question(volume, volume.luks.question?)));
-        let on_demand =
-            volumes().filter(|volume| volume.key.is_some()).min_by_key(|volume| !volume.luks.is_system);
+        let mut volumes = Vec::from_iter(
+            state.volumes.iter().filter(|volume| !volume.is_absent && volume.encrypt.is_none()),
+        );
+        volumes.sort_by_key(|volume| {
+            (volume.luks.recovery.as_ref().is_none_or(|recovery| recovery.is_over), !volume.luks.is_system)
+        });
+        let on_demand = volumes.iter().find(|volume| volume.key.is_some());
         let mut papers = lock(&self.papers);
-        papers.open = open.min_by_key(|question| question.topic == Topic::Authorise);
+        papers.open = volumes.iter().find_map(|volume| Some(question(volume, volume.luks.question?)));
         papers.on_demand = on_demand.map(|volume| question(volume, Topic::NewPassphrase));
     }
 

@@ -141,7 +141,15 @@ impl Agent {
     async fn work(&self, order: Order<'_>, asking: Asking) -> Result<RoundOutcome, AgentError> {
         let (round, mut state) = AgentRound::begin(self, order, asking).await?;
         let (places, problems) = round.take_in(&mut state)?;
-        places.iter().for_each(|index| state.volumes[*index].must_rotate |= order.rotates);
+        for index in places.iter().filter(|_| order.rotates) {
+            let volume = &mut state.volumes[*index];
+            volume.must_rotate = true;
+            volume.luks.cannot_enrol_tpm &= volume.luks.recovery.is_some();
+            // Stored, so that the service does not wait either if this round meets an outage.
+            if order.is_urgent {
+                volume.luks.end_recovery();
+            }
+        }
         Ok(round.work(&mut state, &places, problems).await)
     }
 
@@ -167,7 +175,8 @@ impl Agent {
         users_key: Option<&UsersKey>,
         asking: Asking,
     ) -> Result<RoundOutcome, AgentError> {
-        let (round, mut state) = AgentRound::begin(self, Order::default(), asking).await?;
+        let order = Order { device: Some(device), ..Order::default() };
+        let (round, mut state) = AgentRound::begin(self, order, asking).await?;
         let index = round.order_encryption(&mut state, device).await?;
         if let Some(key) = users_key {
             state.volumes[index].new_key_file =

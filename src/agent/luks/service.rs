@@ -94,10 +94,25 @@ impl Service<'_> {
             let mut volumes = state.volumes.into_iter();
             volumes.find(|volume| !volume.is_absent && volume.device.display().to_string() == drive)
         };
-        let (Some(volume), Some(proof)) = (self.state().and_then(find), proof.map(secret)) else {
+        let (Some(volume), Some(proof), new) =
+            (self.state().and_then(find), proof.map(secret), typed.map(secret))
+        else {
             return (Outcome::Failed, false);
         };
-        match self.agent.take_answer(volume.volume, topic, &proof, typed.map(secret).as_ref()).await {
+        let mut outcome = self.agent.take_answer(volume.volume, topic, &proof, new.as_ref()).await;
+        // Unasked, the user may have the recovery key of any volume.
+        if volume.luks.question != Some(topic) {
+            let all = self.state().map(|state| state.volumes).unwrap_or_default();
+            for other in all
+                .iter()
+                .filter(|other| other.volume != volume.volume && !other.is_absent && other.key.is_some())
+            {
+                if outcome == Ok(Outcome::Wrong) {
+                    outcome = self.agent.take_answer(other.volume, topic, &proof, new.as_ref()).await;
+                }
+            }
+        }
+        match outcome {
             Ok(Outcome::Done) => {
                 // The proof may open the other volumes too, which saves their questions.
                 self.round(Asking::Answered(proof)).await;

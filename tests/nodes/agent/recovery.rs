@@ -74,10 +74,10 @@ async fn a_recovery_ends_by_a_known_passphrase_by_its_limit_or_by_order() {
     device.agent("rotate", 0);
     assert!(has_ended());
 
-    // The clock was ahead when the recovery began.
+    // The clock was ahead when the recovery began. After the limit, a user who returns is still asked for some hours.
     device.clock.set_clock(20 * DAY);
     waits().await;
-    for (day, code) in [(0, 4), (2, 4), (4, 0)] {
+    for (day, code) in [(0, 4), (2, 4), (4, 4), (5, 0)] {
         device.clock.set_clock(day * DAY);
         device.agent("run --once", code);
     }
@@ -97,7 +97,7 @@ async fn a_key_that_is_revealed_in_the_middle_of_a_rotation_waits_too() {
     let lost = taken_over(&test, "LNX-2", "luks2");
     lost.recover(&test).await;
     lost.sh("rm -r state/own-keys");
-    for day in [0, 4] {
+    for day in [0, 4, 5] {
         lost.clock.set_clock(day * DAY);
         lost.agent("run --once", 4);
         assert_eq!(lost.status()["question"], "new-passphrase");
@@ -165,6 +165,37 @@ async fn a_forgotten_pin_is_replaced_and_without_a_tpm_a_passphrase_is_offered()
     let key = device.recover(&test).await;
     assert_eq!(device.on_terminal("rotate", &[&key, "246801", "246801"], "").status.code(), Some(1));
     assert!(device.opens("revealed") && device.opens("pcr"));
+    assert!(device.agent("run --once", 4).contains("No TPM2 device"));
     assert!(device.on_terminal("rotate", &[&key, NEW_PASSPHRASE, NEW_PASSPHRASE], "").status.success());
     assert!(!device.opens("revealed") && device.opens_with(NEW_PASSPHRASE));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_who_forgets_again_and_again_never_runs_out_of_slots() {
+    let test = one_node().await;
+    let device = taken_over(&test, "LNX-1", "luks1");
+    for round in 0..7 {
+        let (key, new) = (device.recover(&test).await, format!("{NEW_PASSPHRASE} {round}"));
+        assert!(device.on_terminal("rotate", &[&key, &new, &new], "").status.success(), "{round}");
+        assert!(!device.opens("revealed") && device.opens_with(&new) && device.opens("own"), "{round}");
+        assert_eq!(device.status()["has_own_key"], true, "{round}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_key_file_counts_for_the_volume_that_grub_opens_or_while_the_mounts_are_unknown() {
+    let test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks1", KEY_FILE);
+    device.agent("run --once", 0);
+    device.recover(&test).await;
+    device.sh(r#"mv bin/findmnt .; cp listed system; sed -i 's|"/"|"/boot"|' listed"#);
+    device.program("findmnt", "echo plain");
+    device.agent("run --once", 4);
+    device.program("findmnt", "exit 1");
+    device.sh("mv system listed");
+    device.agent("run --once", 4);
+    assert!(device.opens("revealed"));
+    device.sh("mv findmnt bin");
+    device.agent("run --once", 0);
+    assert!(!device.opens("revealed"));
 }

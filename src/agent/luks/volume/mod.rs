@@ -18,11 +18,12 @@ use strongroom_domain::tally::DAY_MS;
 use uuid::Uuid;
 
 pub(super) use self::recovery::rule_of;
+use super::asking::Asking;
 use super::cryptsetup::Cryptsetup;
 use super::disks::UsedVolume;
 use super::header::{LuksHeader, LuksToken};
 use super::key_files::{KeyFile, random_key};
-use super::round::{AgentRound, is_same_device};
+use super::round::{AgentRound, Order, is_same_device};
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::{Away, Failed, NeedsPerson};
 use crate::now;
@@ -47,7 +48,7 @@ impl<'a> VolumeWork<'a> {
         let result = Box::pin(self.work()).await;
         // A question outlasts an outage, because its window may be open.
         if !matches!(&result, Err(error) if matches!(error.kind, Away | NeedsPerson)) {
-            self.luks().question = None;
+            self.luks().close_question();
         }
         result
     }
@@ -73,12 +74,16 @@ impl<'a> VolumeWork<'a> {
         // The contact for the boot prompt may have changed.
         let named = self.name_slot(self.volume().key.as_ref().filter(|key| key.opens)).await;
         added.and(kept).and(named)?;
+        // The command of a script has done its work. The service's next round tells of the TPM.
+        let Order { device, rotates, .. } = self.round.order;
+        let is_script = (rotates || device.is_some()) && !matches!(self.round.asking, Asking::Terminal);
         match self.volume().luks {
+            _ if is_script => Ok(()),
             LuksVolume { tpm_refuses: false, .. } => Ok(()),
             LuksVolume { cannot_enrol_tpm: false, .. } => Err(self.needs_person(Topic::EnrolTpm)),
             _ => Err(Failed.because(
-                "the TPM no longer opens the disk, and could not be enrolled again; enrol it or wipe its slot with \
-                 systemd-cryptenroll",
+                "the TPM no longer opens the disk, and could not be enrolled again; `sudo strongroom agent rotate` tries once \
+                 more, and `systemd-cryptenroll --wipe-slot=tpm2` gives it up",
             )),
         }
     }

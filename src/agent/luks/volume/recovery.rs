@@ -34,7 +34,7 @@ impl VolumeWork<'_> {
         let luks = self.luks();
         if luks.recovery.as_ref().is_none_or(|recovery| recovery.key_id != key_id) {
             tracing::info!(%key_id, "a person has seen the key");
-            luks.recovery = Some(Recovery { key_id, since: now(), is_over: false });
+            luks.recovery = Some(Recovery { key_id, since: now(), is_over: false, is_ending: false });
             luks.cannot_enrol_tpm = false;
         }
     }
@@ -42,11 +42,7 @@ impl VolumeWork<'_> {
     /// Fails while a recovery waits for its user.
     pub(super) async fn wait_for_recovery(&mut self) -> Result<(), AgentError> {
         let days = self.round.settings.recovery_days;
-        let has_time = self.luks().recovery.as_mut().is_some_and(|recovery| {
-            // A clock that was once far ahead must not put the limit off for years.
-            recovery.since = recovery.since.min(now());
-            recovery.time_left_ms(days) > 0
-        });
+        let has_time = self.luks().recovery.as_mut().is_some_and(|recovery| recovery.may_wait(days));
         if has_time
             && !self.round.order.is_urgent
             && let Some(topic) = self.recovery_topic().await?
@@ -89,6 +85,21 @@ impl VolumeWork<'_> {
         proof: &Secret,
         new: Option<&Secret>,
     ) -> Result<Outcome, AgentError> {
+        let outcome = Box::pin(self.act_on(topic, proof, new)).await;
+        if let Err(error) = &outcome {
+            // For the help desk, in the next report.
+            self.luks().answer_problem = Some(error.to_string());
+            self.save()?;
+        }
+        outcome
+    }
+
+    async fn act_on(
+        &mut self,
+        topic: Topic,
+        proof: &Secret,
+        new: Option<&Secret>,
+    ) -> Result<Outcome, AgentError> {
         let is_asked = self.volume().luks.question == Some(topic);
         if !is_asked && topic != Topic::NewPassphrase {
             return Ok(Outcome::Failed);
@@ -117,11 +128,8 @@ impl VolumeWork<'_> {
             match (topic, new) {
                 (Topic::NewPassphrase, Some(new)) => self.add_passphrase(&header, key, new).await?,
                 (Topic::EnrolTpm, _) | (_, Some(_)) => {
-                    // The next question then offers a passphrase.
-                    if let Err(error) = self.enrol_tpm(&key, new).await {
-                        self.luks().cannot_enrol_tpm = true;
-                        return self.save().and(Err(error));
-                    }
+                    // After a failure, a recovery offers a passphrase.
+                    self.enrol_tpm(&key, new).await.inspect_err(|_| self.luks().cannot_enrol_tpm = true)?;
                     tracing::info!(device = %self.cryptsetup.device.display(), "a user has enrolled the TPM again");
                 }
                 _ => {}
@@ -129,7 +137,7 @@ impl VolumeWork<'_> {
             kill_switch("answer-applied");
             self.end_recovery(is_recovery_key);
         }
-        self.luks().question = None;
+        self.luks().close_question();
         self.save()?;
         kill_switch("answer-stored");
         // Before any node is asked. The next round tries again, and reports a failure.
@@ -147,23 +155,44 @@ impl VolumeWork<'_> {
         self.luks().end_recovery();
     }
 
-    /// The forgotten passphrase stays: its slot cannot be told from those of other people.
-    async fn add_passphrase(&self, header: &LuksHeader, by: KeyFile, new: &Secret) -> Result<(), AgentError> {
-        let new = self.round.keys.temporary(new.expose())?;
+    /// The forgotten passphrase stays: its slot cannot be told from those of other people. Only if slots run out does
+    /// the oldest one go that was set in this way.
+    async fn add_passphrase(
+        &mut self,
+        header: &LuksHeader,
+        by: KeyFile,
+        new: &Secret,
+    ) -> Result<(), AgentError> {
+        let (device, new) = (self.cryptsetup.device.clone(), self.round.keys.temporary(new.expose())?);
         if self.cryptsetup.opens(&new, None).await? {
             return Ok(());
         }
+        let is_unchanged =
+            |(slot, digest): &(u8, String)| header.slot_digest(&device, *slot) == Ok(Some(digest.clone()));
+        self.luks().passphrases.retain(is_unchanged);
+        // One slot is for the next recovery key.
         if header.free_slots().count() < 2 {
-            return Err(Failed.because(
-                "a new passphrase would leave no slot for the next recovery key; free one with `cryptsetup luksKillSlot`",
-            ));
+            let (oldest, _) = self.volume().luks.passphrases.first().ok_or_else(|| {
+                Failed.because(
+                    "no key slot is free for a new passphrase; free one with `cryptsetup luksKillSlot`",
+                )
+            })?;
+            self.cryptsetup.remove_slot(*oldest, Some(&by)).await?;
+            self.luks().passphrases.remove(0);
         }
+        let free = Vec::from_iter(self.cryptsetup.header().await?.free_slots());
         self.cryptsetup.add_key(&Unlocker::Key(by), &new, None).await?;
-        if !self.cryptsetup.opens(&new, None).await? {
-            return Err(Failed.because("the new passphrase does not open the volume"));
+        let header = self.cryptsetup.header().await?;
+        for slot in header.slots_with(Protector::Password).filter(|slot| free.contains(slot)) {
+            if self.cryptsetup.opens(&new, Some(slot)).await? {
+                self.luks()
+                    .passphrases
+                    .extend(header.slot_digest(&device, slot)?.map(|digest| (slot, digest)));
+                tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
+                return Ok(());
+            }
         }
-        tracing::info!(device = %self.cryptsetup.device.display(), "a user has set a new passphrase");
-        Ok(())
+        Err(Failed.because("the new passphrase does not open the volume"))
     }
 
     /// `typed` as a file, if it is a recovery key of the volume.

@@ -88,7 +88,14 @@ impl VolumeWork<'_> {
     /// Leaves a question, and returns the problem that tells of it.
     pub(super) fn needs_person(&mut self, topic: Topic) -> AgentError {
         self.luks().question = Some(topic);
-        NeedsPerson.because(format!("{}. {}", reason(self.volume()), self.advice()))
+        let failure =
+            self.volume().luks.answer_problem.iter().map(|why| format!(" The last answer failed: {why}."));
+        NeedsPerson.because(format!(
+            "{}.{} {}",
+            reason(self.volume()),
+            String::from_iter(failure),
+            self.advice()
+        ))
     }
 
     /// Tries `secret` as it is, as a line of text, and as a recovery key that a person has typed.
