@@ -31,8 +31,8 @@ pub struct Prompt<'a> {
     /// It is the same for each try of a step. A repeat has none, or it would look like a refusal.
     pub explanation: Option<&'a str>,
     pub label: Text,
-    /// A recovery key is too long to be typed blind.
-    pub may_be_key: bool,
+    /// A recovery key is too long to be typed blind. But a passphrase must not be shown, so this must be certain.
+    pub is_key: bool,
 }
 
 /// How a conversation has ended.
@@ -56,10 +56,10 @@ impl<S: Screen> Conversation<'_, S> {
         let question = &self.page.question;
         let mut answer =
             Answer { topic: question.topic, drive: question.drive.clone(), typed: None, proof: None };
-        let mut mistake = None;
+        let (mut mistake, mut is_key) = (None, self.is_on_demand);
         for _ in 0..MAX_TRIES {
             let Some(secret) = (match answer.proof {
-                None => self.ask_proof(mistake.take()).await?,
+                None => self.ask_proof(mistake.take(), is_key).await?,
                 Some(_) => self.ask_new(mistake.take()).await?,
             }) else {
                 return Ok(Ending::Postponed);
@@ -72,6 +72,7 @@ impl<S: Screen> Conversation<'_, S> {
             let has_new = answer.typed.is_some();
             match self.screen.wait(submit(&answer)).await {
                 Some(Outcome::Wrong) => {
+                    is_key = self.is_on_demand || answer.proof.as_ref().is_some_and(looks_like_a_key);
                     (answer.proof, answer.typed) = (None, None);
                     mistake = Some(if self.is_on_demand { linux::WRONG_KEY } else { linux::WRONG });
                 }
@@ -88,10 +89,9 @@ impl<S: Screen> Conversation<'_, S> {
         Ok(Ending::Postponed)
     }
 
-    async fn ask_proof(&mut self, mistake: Option<Text>) -> io::Result<Option<Typed>> {
+    async fn ask_proof(&mut self, mistake: Option<Text>, is_key: bool) -> io::Result<Option<Typed>> {
         let page = self.page;
-        let may_be_key = page.question.topic != Topic::Authorise;
-        let (reason, label) = match (self.is_on_demand, may_be_key) {
+        let (reason, label) = match (self.is_on_demand, page.question.topic != Topic::Authorise) {
             (true, _) => (page.say(linux::WHY_ON_DEMAND), linux::KEY),
             (false, true) => (page.reason(), linux::KEY_OR_PASSPHRASE),
             (false, false) => (page.reason(), linux::PASSPHRASE),
@@ -101,7 +101,7 @@ impl<S: Screen> Conversation<'_, S> {
             days => page.say(linux::DAYS_LEFT).replace("{days}", &days.to_string()),
         });
         let explanation = paragraphs([Some(reason), deadline]);
-        self.screen.ask(&Prompt { mistake, explanation: Some(&explanation), label, may_be_key }).await
+        self.screen.ask(&Prompt { mistake, explanation: Some(&explanation), label, is_key }).await
     }
 
     /// Asks until the user has typed the same secret twice, and it follows the rule.
@@ -113,12 +113,8 @@ impl<S: Screen> Conversation<'_, S> {
         };
         let keyboard = rule.filter(|rule| !rule.digits_only).map(|_| page.say(linux::US_KEYBOARD));
         let explanation = &paragraphs([Some(page.say(request)), page.rule(), keyboard]);
-        let prompt = |mistake, explanation: Option<_>, label| Prompt {
-            mistake,
-            explanation,
-            label,
-            may_be_key: false,
-        };
+        let prompt =
+            |mistake, explanation: Option<_>, label| Prompt { mistake, explanation, label, is_key: false };
         for _ in 0..MAX_TRIES {
             let Some(first) = self.screen.ask(&prompt(mistake, Some(explanation.as_str()), label)).await?
             else {
@@ -136,6 +132,11 @@ impl<S: Screen> Conversation<'_, S> {
         }
         Ok(None)
     }
+}
+
+/// A recovery key has 64 of these letters, and a mistyped one nearly as many.
+fn looks_like_a_key(typed: &Typed) -> bool {
+    typed.0.bytes().filter(|letter| b"cbdefghijklnrtuv".contains(&letter.to_ascii_lowercase())).count() >= 56
 }
 
 fn last_words(topic: Topic, outcome: Option<Outcome>, has_new: bool) -> Text {

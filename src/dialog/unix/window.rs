@@ -65,7 +65,7 @@ impl Screen for Window<'_> {
     async fn ask(&mut self, prompt: &Prompt<'_>) -> io::Result<Option<Typed>> {
         let page = self.page;
         // The hidden field of kdialog has a button that shows the text.
-        let is_visible = prompt.may_be_key && self.toolkit == Toolkit::Zenity;
+        let is_visible = prompt.is_key && self.toolkit == Toolkit::Zenity;
         let text = paragraphs([
             prompt.explanation.map(str::to_owned),
             is_visible.then(|| page.say(linux::VISIBLE)),
