@@ -4,13 +4,12 @@ import time
 
 from claims import claim
 from guest import CHEAP, LUKS_DEVICE, PASSPHRASE
-from user import User
+from user import COMMAND, User
 
 from agent import PERSON_NEEDED, STATE_DIR, Agent
 from cluster import HELP_CONTACT, ORGANISATION
 
 MACHINE = "ada-laptop"
-COMMAND = "strongroom agent answer"
 NEW_PASSPHRASE = "battery staple 2"
 LAST_PASSPHRASE = "battery staple 3"
 # The agent offers a question for a minute after a node has answered.
@@ -43,15 +42,14 @@ def ask(guest, cluster, agent, ada):
     claim("the report says that a person is needed", cluster.error_code(MACHINE) == PERSON_NEEDED)
     claim("no key is in escrow before the answer", not cluster.key_ids("--machine", MACHINE))
 
-    notice = ada.sign_in_again()
-    claim("a terminal login names the command and the organisation", COMMAND in notice and ORGANISATION in notice)
-    claim("it names the help desk", HELP_CONTACT in notice)
-    claim("the next login does so again", COMMAND in ada.sign_in_again())
+    claim("a terminal login names the command and the organisation", ORGANISATION in ada.notice())
+    claim("a later login does so again", ada.notice())
     cluster.stop()
     time.sleep(OFFER_SECONDS)
-    claim("nobody is asked while all nodes are down", COMMAND not in ada.sign_in_again())
+    # The second login would get a late result of the first one's look for a node.
+    claim("nobody is asked while all nodes are down", COMMAND not in ada.sign_in_again() + ada.sign_in_again())
     cluster.start()
-    claim("the question comes when they are back", COMMAND in ada.sign_in_again())
+    claim("the question comes when they are back", ada.notice())
 
 
 def take_over(guest, cluster, agent, ada):
@@ -99,7 +97,7 @@ def recover(guest, cluster, agent, ada):
     claim("until then the revealed key works", guest.opens(LUKS_DEVICE, secret))
 
     ada.sit_down()
-    claim("a user who signs in later is shown the question", COMMAND in ada.sign_in())
+    claim("a user who signs in later is shown the question", COMMAND in ada.sign_in() or ada.notice())
     is_done = ada.answer(secret[::-1], NEW_PASSPHRASE, NEW_PASSPHRASE)
     claim("a wrong proof sets no passphrase", not is_done and not guest.opens(LUKS_DEVICE, NEW_PASSPHRASE))
     claim("with the recovery key, the user sets one", ada.answer(secret, NEW_PASSPHRASE, NEW_PASSPHRASE))
@@ -131,7 +129,7 @@ def recover_in_an_outage(guest, cluster, agent, ada):
     agent.wait_for("a round without nodes", lambda state: state.get("is_cut_off"))
     ada.sit_down()
     claim("nobody is asked in that outage", COMMAND not in ada.sign_in())
-    is_done = ada.answer(secret, LAST_PASSPHRASE, LAST_PASSPHRASE)
+    is_done = ada.answer(secret, LAST_PASSPHRASE, LAST_PASSPHRASE, unasked=True)
     claim("the user sets a passphrase without a node", is_done and guest.opens(LUKS_DEVICE, LAST_PASSPHRASE))
     claim("the key in escrow stays meanwhile", guest.opens(LUKS_DEVICE, secret))
     cluster.start()

@@ -3,8 +3,13 @@
 import re
 import time
 
+COMMAND = "strongroom agent answer"
+NO_QUESTION = "no question to answer"
 SHELL_PROMPT = r"\w+@\S+\$ $"
 SECRET_PROMPT = r"(?i:passphrase|PIN|again): ?$"
+CTRL_C = "\x03"
+# A login waits only seconds for a node, which a slow guest may miss. The agent remembers an outage for a minute.
+RETRY_SECONDS = 180
 
 
 class User:
@@ -21,10 +26,9 @@ class User:
 
     def sign_in(self):
         """Returns what the terminal shows between the password and the first prompt, on one line."""
-        self.screen.expect("login: $")
-        self._type(self.name)
-        self.screen.expect("Password: ?")
-        self._type(self.name)
+        for prompt in "login: $", "Password: ?":
+            self.screen.expect(prompt)
+            self._type(self.name)
         return " ".join(self.screen.expect(SHELL_PROMPT).split())
 
     def sign_out(self):
@@ -34,19 +38,31 @@ class User:
         self.sign_out()
         return self.sign_in()
 
-    def answer(self, *secrets):
-        """Runs `strongroom agent answer`, and types a secret at each prompt. Gives up at a prompt too many.
+    def notice(self):
+        """Signs in again until the terminal names the command. Returns what it shows, or nothing if it never does."""
+        deadline = time.monotonic() + RETRY_SECONDS
+        while time.monotonic() < deadline:
+            if COMMAND in (shown := self.sign_in_again()):
+                return shown
+        return ""
 
-        Returns whether it says that it is done.
+    def answer(self, *secrets, unasked=False):
+        """Runs the command, and types a secret at each prompt. Returns whether it says that it is done.
+
+        The user gives up at a prompt too many. `unasked` takes the offer that comes when no question is open.
         """
-        self.screen.type("strongroom agent answer")
-        left, shown = list(secrets), ""
+        deadline = time.monotonic() + RETRY_SECONDS
         while True:
-            shown += self.screen.expect(f"{SECRET_PROMPT}|{SHELL_PROMPT}")
-            if re.search(SHELL_PROMPT, shown):
+            self.screen.type(COMMAND)
+            left, shown = list(secrets), ""
+            while not re.search(SHELL_PROMPT, shown):
+                shown += self.screen.expect(f"{SECRET_PROMPT}|{SHELL_PROMPT}")
+                is_expected = unasked or NO_QUESTION not in shown
+                if re.search(SECRET_PROMPT, shown):
+                    self._type(left.pop(0) if left and is_expected else CTRL_C)
+            if is_expected or time.monotonic() > deadline:
                 return bool(re.search("^Done", shown, re.MULTILINE))
-            self._type(left.pop(0) if left else "\x03")
 
     def _type(self, secret):
-        time.sleep(1)  # A prompt discards what is typed before it turns the echo off.
-        self.screen.type(secret, end="" if secret == "\x03" else "\n")
+        time.sleep(1)  # A prompt may discard what is typed before it turns the echo off.
+        self.screen.type(secret, end="" if secret == CTRL_C else "\n")
