@@ -17,7 +17,8 @@ pub trait Questions: Send + Sync + 'static {
 
     /// The question for a user who asks to change the PIN. `None` if there is no PIN that may be changed.
     ///
-    /// On Linux it is a [`Topic::NewPassphrase`], for which only a recovery key is accepted as the proof.
+    /// On Linux it is a [`Topic::NewPassphrase`], for which only a recovery key is accepted as the proof. Or it is
+    /// another question that is not shown now, because no node answers.
     fn change_of_pin(&self) -> Option<Question>;
 
     /// Acts on an answer. That can take as long as a round.

@@ -101,7 +101,13 @@ impl Questions for Desk {
     }
 
     fn change_of_pin(&self) -> Option<Question> {
-        lock(&self.papers).on_demand.clone()
+        // A user who comes with an answer is not bothered, and needs no node.
+        let papers = lock(&self.papers);
+        papers
+            .open
+            .clone()
+            .filter(|open| open.topic != Topic::NewPassphrase)
+            .or_else(|| papers.on_demand.clone())
     }
 
     async fn answer(&self, answer: Answer) -> Outcome {

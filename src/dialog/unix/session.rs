@@ -42,10 +42,15 @@ pub async fn watch(socket: &Path) -> io::Result<()> {
 
 /// Returns whether a question was shown and stays open.
 async fn show_question(socket: &Path, toolkit: Toolkit) -> bool {
-    let Some(question) = socket::offer(socket).await.ok().and_then(|offer| offer.open) else { return false };
+    let open = async || socket::offer(socket).await.ok().and_then(|offer| offer.open);
+    let Some(question) = open().await else { return false };
     let page = &Page { question, language: Language::of_user() };
     let mut conversation = Conversation { screen: Window { toolkit, page }, page, is_on_demand: false };
     match conversation.hold(async |answer| socket::submit(socket, answer).await).await {
+        // After a failure the agent may offer another way, which must not wait.
+        Ok(Ending::Told(Some(Outcome::Failed))) => {
+            open().await.is_none_or(|next| next.topic == page.question.topic)
+        }
         Ok(ending) => ending != Ending::Told(Some(Outcome::Done)),
         // The user was away, and has postponed nothing.
         Err(error) if error.kind() == io::ErrorKind::TimedOut => false,

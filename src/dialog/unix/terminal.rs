@@ -46,7 +46,8 @@ pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
     let language = Language::of_user();
     let terminal = Terminal { file, language, explained: String::new() };
     let offer = socket::offer(socket).await?;
-    let is_on_demand = offer.open.is_none();
+    let is_on_demand = offer.open.is_none()
+        && offer.change_of_pin.as_ref().is_none_or(|question| question.topic == Topic::NewPassphrase);
     if is_on_demand {
         terminal.say(language.of(linux::NOTHING))?;
     }

@@ -23,7 +23,7 @@ async fn the_user_is_asked_once_and_only_while_a_node_answers() {
     let service = device.serve().await;
     assert!(device.offer()["open"].is_null(), "A PROMISE WAS BROKEN");
     assert_eq!(device.agent("dialog --notice", 0), "");
-    // The window was open already.
+    assert_eq!(device.offer()["change_of_pin"]["topic"], "authorise");
     assert_eq!(device.answer("authorise", "not mine", None), "wrong");
     assert_eq!(device.answer("authorise", PASSPHRASE, None), "done");
     drop(service);
