@@ -41,6 +41,7 @@ class Life:
         for host in hosts:
             host.install_debian(tpm)
             shutil.copy(self.package, host.path("strongroom.deb"))
+            shutil.copy(self.package.replace("/strongroom_", "/strongroom-agent_"), host.path("strongroom-agent.deb"))
             host.boot()
 
     def wait_until_healthy(self, flags=""):
