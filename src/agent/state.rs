@@ -270,6 +270,8 @@ impl AgentState {
     /// Notes the hardware of this round, if the firmware tells it.
     #[cfg(unix)]
     pub(super) fn note_hardware(&mut self, hardware: Option<String>) {
+        // Until its first report, the state may be part of an image whose copies become new machines.
+        self.hardware.take_if(|_| self.reported_at.is_none());
         if let Some(hardware) = hardware {
             self.is_on_other_hardware = *self.hardware.get_or_insert_with(|| hardware.clone()) != hardware;
         }
@@ -415,6 +417,9 @@ mod tests {
     #[test]
     fn other_hardware_is_noticed_for_as_long_as_it_is_there() {
         let mut state = empty();
+        state.note_hardware(Some("where the image was made".into()));
+        state.note_hardware(Some("a".into()));
+        state.reported_at = Some(Timestamp(1));
         let rounds = [
             (None, false),
             (Some("a"), false),

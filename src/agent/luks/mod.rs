@@ -84,8 +84,6 @@ impl Agent {
             let device = state.volumes[*index].device.display();
             problems.extend(problem.map(|error| error.kind.because(format!("{device}: {error}"))));
         }
-        // An image may be taken over. Its copies are new machines.
-        state.hardware.take_if(|_| state.reported_at.is_none());
         round.dir.save(&state)?;
         Ok(RoundOutcome {
             volumes: places.iter().map(|index| state.volumes[*index].clone()).collect(),
