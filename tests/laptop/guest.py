@@ -144,7 +144,9 @@ class Guest:
         return f"/mnt/{name}"
 
     def opens(self, device, secret):
-        return self.succeeds(f"printf %s '{secret}' | cryptsetup open --test-passphrase --key-file - {device}")
+        # A token would open the volume whatever the secret is.
+        no_token = "--disable-external-tokens --token-type=none"
+        return self.succeeds(f"printf %s '{secret}' | cryptsetup open --test-passphrase {no_token} -d - {device}")
 
     def succeeds(self, script):
         return self.run(f'({script}); echo " $?"').split()[-1] == "0"
