@@ -7,7 +7,7 @@ import tomllib
 from claims import wait_for
 
 ORGANISATION = "Acme Works"
-HELP_CONTACT = "4400"
+HELP_CONTACT = "+1 202 555 0100"  # `strongroom dev` sets it
 
 
 class Cluster:
@@ -19,12 +19,8 @@ class Cluster:
 
     def create(self):
         self.start()
-        self.stop()
-        for path in sorted(self.folder.glob("node-*/node.toml")):
-            settings = path.read_text()
-            self.ports.append(int(tomllib.loads(settings)["listen"]["api"].split(":")[1]))
-            path.write_text(settings.replace("[web]\n", f'[web]\nhelp_contact = "{HELP_CONTACT}"\n'))
-        self.start()
+        settings = tomllib.loads((self.folder / "node-1/node.toml").read_text())
+        self.ports = [int(settings["listen"]["api"].split(":")[1])]
         policy = self.folder / "compliance.json"
         policy.write_text(json.dumps({"organisation": ORGANISATION}))
         self.ask("officer", "compliance", "policy", "set", policy)
