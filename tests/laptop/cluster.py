@@ -1,4 +1,4 @@
-"""`strongroom dev` on the host's loopback, and the people who work with it."""
+"""`strongroom dev` on the host's loopback, and the people who work with it. One node leaves the cores to QEMU."""
 
 import json
 import subprocess
@@ -7,7 +7,7 @@ import tomllib
 from claims import wait_for
 
 ORGANISATION = "Acme Works"
-HELP_CONTACT = "4400"
+HELP_CONTACT = "+1 202 555 0100"  # `strongroom dev` sets it
 
 
 class Cluster:
@@ -19,20 +19,17 @@ class Cluster:
 
     def create(self):
         self.start()
-        self.stop()
-        for path in sorted(self.folder.glob("node-*/node.toml")):
-            settings = path.read_text()
-            self.ports.append(int(tomllib.loads(settings)["listen"]["api"].split(":")[1]))
-            path.write_text(settings.replace("[web]\n", f'[web]\nhelp_contact = "{HELP_CONTACT}"\n'))
-        self.start()
+        settings = tomllib.loads((self.folder / "node-1/node.toml").read_text())
+        self.ports = [int(settings["listen"]["api"].split(":")[1])]
         policy = self.folder / "compliance.json"
         policy.write_text(json.dumps({"organisation": ORGANISATION}))
         self.ask("officer", "compliance", "policy", "set", policy)
         self.ask("officer", "enrolment", "create", "--devices", "10", "--out", self.enrolment_key)
 
     def start(self):
+        command = [self.program, "dev", "--nodes", "1", "--dir", self.folder]
         with open(self.folder.parent / "cluster.log", "a") as log:
-            self.process = subprocess.Popen([self.program, "dev", "--dir", self.folder], stdout=log, stderr=log)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
         wait_for("the cluster", lambda: (self.folder / "cluster.json").exists() or self.process.poll() is not None)
         if self.process.poll() is not None:
             raise RuntimeError("the cluster has not started; see cluster.log")
@@ -56,9 +53,10 @@ class Cluster:
 
     def error_code(self, machine):
         """The code of the error in the machine's last report, if it has one."""
-        known = self.ask("officer", "compliance", "get", machine, "--consistency", "quorum")
-        return (known["report"].get("error") or {}).get("code")
+        return (self._compliance(machine)["document"]["error"] or {}).get("code")
 
     def findings(self, machine):
-        rows = self.ask("officer", "report", "findings", "--consistency", "quorum")["rows"]
-        return [row["finding"] for row in rows if row["machine"].lower() == machine]
+        return self._compliance(machine)["compliance"]["findings"]
+
+    def _compliance(self, machine):
+        return self.ask("officer", "compliance", "get", machine, "--consistency", "quorum")

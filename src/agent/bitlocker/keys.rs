@@ -22,7 +22,7 @@ const PASSWORDS_MAX: usize = 12;
 /// How long a refused password is not sent again. Each refusal is an audit record.
 const REFUSED_PAUSE_MS: u64 = DAY_MS;
 /// For how long after a reveal the user is taken to have been locked out.
-const RECOVERY_RECENT_MS: u64 = 14 * DAY_MS;
+pub(super) const RECOVERY_RECENT_MS: u64 = 14 * DAY_MS;
 
 impl<C: Cluster> Work<'_, C> {
     /// Escrows every password of the volume, and chooses the one that counts as its key.
@@ -35,13 +35,14 @@ impl<C: Cluster> Work<'_, C> {
                 self.escrow(id).await?.ok();
             }
         }
+        self.own().is_getting_password = false;
         self.choose_key();
         Ok(())
     }
 
     /// Notes the passwords that are to be replaced. One that another manager has made beside them stays.
     pub fn note_need_of_rotation(&mut self) {
-        let (Ok(told), now) = (self.told(), self.round.windows.now()) else { return };
+        let now = self.round.windows.now();
         let Some(AgentKey { made_at, receipt: Some(receipt), opens: true, .. }) = self.entry().key.clone()
         else {
             return;
@@ -49,25 +50,28 @@ impl<C: Cluster> Work<'_, C> {
         // A retired password is back from an old image. If it is the only one, its confirmation decides: copies of one
         // disk would otherwise replace each other's passwords for ever.
         let has_several = self.receipts.len() > 1;
-        for known in self
-            .known_passwords()
-            .filter(|known| known.seen_at.is_some() || (known.is_retired && has_several))
-        {
+        let is_spent = |known: &&KnownKey| known.seen_at.is_some() || (known.is_retired && has_several);
+        for known in Vec::from_iter(self.known_passwords().filter(is_spent).cloned()) {
             if !self.own().replaces.contains(&known.id) {
                 // What an import says was seen may be years ago.
-                let is_recent = known.seen_at.is_some_and(|at| now.0.abs_diff(at.0) < RECOVERY_RECENT_MS);
-                self.own().was_recovered |= is_recent && self.kind() == VolumeKind::Os && !self.is_first;
+                let recent = known.seen_at.filter(|at| now.0.abs_diff(at.0) < RECOVERY_RECENT_MS);
+                if self.kind() == VolumeKind::Os && !self.is_first {
+                    self.own().recovered_at = self.own().recovered_at.max(recent);
+                }
                 self.own().replaces.push(known.id);
             }
         }
         // Only a newer key settles one that has left the volume.
+        let guid = receipt.volume.data_guid();
         let is_owed = |known: &KnownKey| {
-            known.seen_at.is_some() && known.volume.is_same(&receipt.volume) && known.escrowed_at > receipt.at
+            let is_of_volume =
+                known.volume.is_same(&receipt.volume) || (guid.is_some() && known.volume.data_guid() == guid);
+            known.seen_at.is_some() && is_of_volume && known.escrowed_at > receipt.at
         };
         // In both directions: a key that was made under a clock far ahead must not last for years.
         let days = self.round.setup.agent.settings.rotate_days;
         let is_old = days.is_some_and(|days| now.0.abs_diff(made_at.0) >= days * DAY_MS);
-        if self.own().replaces.is_empty() && (is_old || told.keys.iter().any(is_owed)) {
+        if self.own().replaces.is_empty() && (is_old || self.known.iter().any(is_owed)) {
             self.entry().must_rotate = true;
         }
         self.choose_key();
@@ -78,10 +82,17 @@ impl<C: Cluster> Work<'_, C> {
         let may_delete =
             !self.is_first || matches!(self.round.order, Some(Order::Rotate(_) | Order::RemoveOtherKeys(_)));
         if self.entry().must_rotate && may_delete && !self.receipts.is_empty() {
-            self.own().replaces = self.receipts.iter().map(|receipt| receipt.key_id).collect();
+            let all = self.receipts.iter().map(|receipt| receipt.key_id).collect();
+            let spent = std::mem::replace(&mut self.own().replaces, all);
             self.entry().must_rotate = false;
             // Or the round after a crash would take the new password for one more to replace.
-            self.save()?;
+            match self.save() {
+                // The rest of the rotation waits for disk space.
+                Err(_) if self.has_seen_password() => {
+                    (self.own().replaces, self.entry().must_rotate) = (spent, true)
+                }
+                saved => saved?,
+            }
         }
         let replaces = if may_delete { self.own().replaces.clone() } else { Vec::new() };
         if self.receipts.iter().all(|receipt| replaces.contains(&receipt.key_id)) {
@@ -124,17 +135,17 @@ impl<C: Cluster> Work<'_, C> {
             return Err(NeedsPerson.because(why).into());
         }
         let is_bare = self.facts.protectors.is_empty();
-        self.own().is_own = true;
-        self.save_progress()?;
+        (self.own().is_own, self.own().is_getting_password) = (true, true);
+        self.save_progress().inspect_err(|_| self.own().is_getting_password = false)?;
         if is_bare && self.facts.conversion == Conversion::Decrypted {
             // Any cause but an earlier preparation shows in the next call.
             let _ = self.volume.prepare();
         }
-        let id = self.volume.add_password()?;
+        let id = self.volume.add_password().inspect_err(|_| self.own().is_getting_password = false)?;
         self.entry().next = Some(self.key(id, None));
         self.read()?;
         self.escrow(id).await?.map_err(|refusal| NeedsPerson.because(refusal))?;
-        self.entry().must_rotate = false;
+        (self.entry().must_rotate, self.own().is_getting_password) = (false, false);
         self.choose_key();
         Ok(())
     }
@@ -218,6 +229,10 @@ impl<C: Cluster> Work<'_, C> {
             );
         }
         self.read()
+    }
+
+    pub fn has_seen_password(&self) -> bool {
+        self.known_passwords().any(|known| known.seen_at.is_some())
     }
 
     fn has_receipt(&self, id: KeyId) -> bool {

@@ -1,14 +1,44 @@
 //! Whether a volume belongs to this computer. One that may be visiting is never changed, and its password is escrowed
 //! under a name that gives this computer's users no right to it.
 
+use strongroom_domain::compliance::facts::RECOVERY_KEYS_MAX;
 use strongroom_domain::compliance::words::{Conversion, VolumeKind};
 
 use super::round::data_name;
 use super::volume::WITH_TPM;
-use super::work::Work;
+use super::work::{Stop, Work};
 use super::{Cluster, KnownKey, Order};
 
-impl<'a, C: Cluster> Work<'a, C> {
+impl<C: Cluster> Work<'_, C> {
+    /// Asked for each volume, because the escrow of an earlier one may have joined an imported record to this machine.
+    pub async fn ask_for_known_keys(&mut self) -> Result<(), Stop> {
+        let mut passwords = self.facts.passwords();
+        passwords.truncate(RECOVERY_KEYS_MAX);
+        if !passwords.is_empty() {
+            self.known = self.round.cluster.known_keys(&passwords).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives up a data volume that has only passwords of others: it may have been encrypted again elsewhere.
+    pub fn check_is_still_own(&mut self) -> Result<(), Stop> {
+        let passwords = self.facts.passwords();
+        let is_known = self.known_passwords().next().is_some();
+        let entry = self.entry();
+        let has_key = entry.key.iter().chain(&entry.next).any(|key| passwords.contains(&key.id));
+        let is_tied = is_known || has_key || self.facts.auto_unlock || self.own().is_getting_password;
+        if is_tied || passwords.is_empty() || self.kind() == VolumeKind::Os || !self.own().is_own {
+            return Ok(());
+        }
+        (self.own().is_own, self.was_own) = (false, false);
+        // Any other rotation was meant for the volume as it was.
+        let is_ordered = matches!(self.round.order, Some(Order::Rotate(Some(_))));
+        let entry = self.entry();
+        (entry.key, entry.proved_at, entry.must_rotate) = (None, None, is_ordered);
+        // Before the escrow, or the round after a crash would find a known password on it.
+        Ok(self.save()?)
+    }
+
     /// Why the volume is that of another installation of Windows, if it is.
     pub fn why_foreign(&mut self) -> Option<&'static str> {
         let is_of_windows =
@@ -36,7 +66,7 @@ impl<'a, C: Cluster> Work<'a, C> {
     /// Why the volume may belong to another computer, once the cluster has answered about its passwords.
     pub fn why_visiting(&mut self) -> Option<&'static str> {
         let is_system = self.kind() == VolumeKind::Os;
-        // Also a drive that was this computer's, and that another has encrypted anew.
+        // Also a drive that was this computer's, and whose keys an officer has moved.
         if !is_system && self.receipts.is_empty() && !self.entry().other_keys.is_empty() && !self.is_named() {
             self.own().is_own = false;
             return Some("its recovery password belongs to another machine, so the agent leaves it alone");
@@ -66,9 +96,9 @@ impl<'a, C: Cluster> Work<'a, C> {
             || self.entry().must_rotate
     }
 
-    /// The passwords of the volume that the cluster had for this machine when the round began.
-    pub fn known_passwords(&self) -> impl Iterator<Item = &'a KnownKey> + use<'a, C> {
-        let (known, passwords) = (self.round.told.iter().flat_map(|told| &told.keys), self.facts.passwords());
-        known.filter(move |known| passwords.contains(&known.id))
+    /// The passwords of the volume that the cluster had for this machine before this work.
+    pub fn known_passwords(&self) -> impl Iterator<Item = &KnownKey> {
+        let passwords = self.facts.passwords();
+        self.known.iter().filter(move |known| passwords.contains(&known.id))
     }
 }

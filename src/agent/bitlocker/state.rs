@@ -21,18 +21,22 @@ pub struct BitLockerVolume {
     pub(super) is_reported: bool,
     /// It belongs to this computer: it has unlocked automatically here, or the agent has given it a password.
     pub(super) is_own: bool,
+    /// The agent is adding a password. After a crash, one that nobody knows is therefore its own.
+    pub(super) is_getting_password: bool,
     /// A change has begun or was agreed to, so nothing is waited for.
     pub(super) is_starting: bool,
     /// Protection has been on. If it is off now, somebody has suspended it.
     pub(super) was_protected: bool,
-    /// A person has seen its password, and its user may have lost the usual way to start.
-    pub(super) was_recovered: bool,
+    /// When a person saw its password, while its user may still lack the usual way to start.
+    pub(super) recovered_at: Option<Timestamp>,
     /// The start of the grace period.
     pub(super) due_since: Option<Timestamp>,
     /// When its user last postponed, or Windows refused the answer.
     pub(super) postponed_at: Option<Timestamp>,
     /// Since when it is in a state that an administrator may have wanted for a while.
     pub(super) unprotected_since: Option<Timestamp>,
+    /// Since when its protection waits for a restart.
+    pub(super) restart_pending_since: Option<Timestamp>,
     /// When the cluster last refused its other keys.
     pub(super) refused_at: Option<Timestamp>,
     /// The passwords that a rotation is to remove. Stored before their successor is made.
@@ -53,12 +57,14 @@ impl BitLockerVolume {
             is_ordered: false,
             is_reported: false,
             is_own: false,
+            is_getting_password: false,
             is_starting: false,
             was_protected: false,
-            was_recovered: false,
+            recovered_at: None,
             due_since: None,
             postponed_at: None,
             unprotected_since: None,
+            restart_pending_since: None,
             refused_at: None,
             replaces: Vec::new(),
             packaged: Vec::new(),

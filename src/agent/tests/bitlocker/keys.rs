@@ -23,6 +23,14 @@ fn store(pc: &Pc, disk: &Disk, volume: &str, is_of_another: bool) {
     ));
 }
 
+/// A computer whose D: is unlocked by its user, and has got its password from the agent.
+fn with_own_drive() -> Pc {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.windows.disks.borrow_mut().push(Disk::encrypted('D', &[PASSPHRASE]));
+    assert_eq!(pc.order(|drive| Order::Rotate(Some(drive)), "D:"), "+NumericalPassword");
+    pc
+}
+
 /// The keys of this machine that are not retired are exactly the passwords of C:, and nobody has seen them.
 #[track_caller]
 fn assert_settled(pc: &Pc) {
@@ -105,20 +113,55 @@ fn only_the_password_that_was_seen_or_retired_goes_if_there_are_several() {
     assert_settled(&pc);
 }
 
+/// Runs a round in which the state cannot be written, and returns its changes.
+#[track_caller]
+fn round_on_full_disk(pc: &Pc) -> String {
+    let dir = pc.setup.agent.settings.state_dir().to_owned();
+    // Without its directory, the state cannot be written either.
+    let (from, aside) = (dir.clone(), dir.with_extension("aside"));
+    pc.cluster.meanwhile.set(Some(Box::new(|| std::fs::rename(from, aside).expect("moved"))));
+    let told = pc.round();
+    std::fs::rename(dir.with_extension("aside"), &dir).expect("moved");
+    let (changes, problems) = told.split_once('!').expect("a problem");
+    assert!(problems.contains("agent-state.json"), "{told}");
+    changes.trim().to_owned()
+}
+
 #[test]
 fn a_full_disk_does_not_keep_a_revealed_password_valid() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
-    let dir = pc.setup.agent.settings.state_dir().to_owned();
     pc.cluster.reveal();
-    for changes in [format!("{ROTATION} ! "), "! ".to_owned()] {
-        // Without its directory, the state cannot be written either.
-        let (from, aside) = (dir.clone(), dir.with_extension("aside"));
-        pc.cluster.meanwhile.set(Some(Box::new(|| std::fs::rename(from, aside).expect("moved"))));
-        let told = pc.round();
-        std::fs::rename(dir.with_extension("aside"), &dir).expect("moved");
-        assert!(told.starts_with(&changes) && told.contains("agent-state.json"), "{told}");
-    }
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], [ROTATION, ""]);
     assert_settled(&pc);
+
+    let pc = with_own_drive();
+    pc.cluster.keys.borrow_mut()[1].is_seen = true;
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], [ROTATION, ""]);
+    assert_eq!((pc.round(), pc.note(1)), (String::new(), String::new()));
+}
+
+#[test]
+fn on_a_full_disk_an_order_waits_but_a_revealed_password_does_not() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.cluster.health.set(Health::Down);
+    pc.ordered(Some(Order::Rotate(None)));
+    pc.cluster.health.set(Health::Up);
+    assert_eq!(round_on_full_disk(&pc), "");
+    pc.cluster.reveal();
+    // The second round must not take the new password for one more to replace.
+    pc.windows.failing.set(Some(("DeleteKeyProtector", 0x8000_4005)));
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], ["+NumericalPassword", ""]);
+    pc.windows.failing.set(None);
+    assert_eq!([round_on_full_disk(&pc), round_on_full_disk(&pc)], ["DeleteKeyProtector", ""]);
+    assert_eq!([pc.round(), pc.round()], [ROTATION, ""]);
+    assert_settled(&pc);
+}
+
+#[test]
+fn on_a_full_disk_no_new_drive_is_taken_over() {
+    let pc = Pc::settled(&[TPM, RECOVERY]).enforcing(|_| {});
+    pc.windows.disks.borrow_mut().push(Disk::plain('D'));
+    assert_eq!(round_on_full_disk(&pc), "");
 }
 
 #[test]
@@ -151,6 +194,17 @@ fn a_drive_with_a_password_is_this_computers_if_the_cluster_says_so_or_by_order(
 }
 
 #[test]
+fn an_imported_drive_is_this_computers_also_if_only_this_round_joins_the_records() {
+    let disks = vec![Disk::encrypted('C', &[TPM, RECOVERY]), Disk::encrypted('D', &[PASSPHRASE, RECOVERY])];
+    let pc = Pc::with(disks);
+    store(&pc, &pc.windows.disk('C'), "4711", false);
+    store(&pc, &pc.windows.disk('D'), "4712", false);
+    pc.cluster.is_split.set(true);
+    assert_eq!((pc.round(), pc.note(1)), (String::new(), String::new()));
+    assert!(!pc.report().volumes[1].volume.is_removable());
+}
+
+#[test]
 fn neither_a_withdrawn_order_nor_the_past_makes_a_drive_this_computers() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
     pc.windows.disks.borrow_mut().push(Disk { is_locked: true, ..Disk::encrypted('D', &[PASSPHRASE]) });
@@ -166,6 +220,44 @@ fn neither_a_withdrawn_order_nor_the_past_makes_a_drive_this_computers() {
     pc.windows.disk('D').protectors[1] = Protector::new(RECOVERY);
     store(&pc, &pc.windows.disk('D'), "data-1", true);
     assert_eq!([pc.round(), pc.round()], [""; 2]);
+}
+
+#[test]
+fn a_drive_that_was_encrypted_again_elsewhere_is_no_longer_this_computers() {
+    for (kind, order) in [(TPM, None), (PASSPHRASE, None), (PASSPHRASE, Some(Order::Rotate(None)))] {
+        let pc = with_own_drive();
+        pc.windows.disk('D').protectors = vec![Protector::new(kind), Protector::new(RECOVERY)];
+        let visitor = pc.windows.disk('D').clone();
+        pc.ordered(order);
+        pc.cluster.reveal();
+        pc.round();
+        assert_eq!((&*pc.windows.disk('D'), pc.report().error), (&visitor, None));
+        let stored = pc.cluster.key(visitor.of(RECOVERY)[0].id);
+        assert_eq!(stored.map(|key| key.volume.is_removable()), (kind == PASSPHRASE).then_some(true));
+    }
+}
+
+#[test]
+fn a_kill_does_not_make_a_visitor_of_a_drive_that_is_getting_a_password() {
+    for step in 0..4 {
+        let mut pc = with_own_drive();
+        pc.windows.disk('D').protectors.pop();
+        pc.cluster.mishap.set(Some((Mishap::Kill, step)));
+        pc.surviving(|pc| panic!("not killed: {}", pc.round()));
+        pc.round();
+        assert!(pc.note(1).is_empty() && !pc.report().volumes[1].volume.is_removable(), "step {step}");
+    }
+}
+
+#[test]
+fn a_kill_does_not_give_back_a_drive_that_was_encrypted_again_elsewhere() {
+    let mut pc = with_own_drive();
+    pc.windows.disk('D').protectors[1] = Protector::new(RECOVERY);
+    // After the escrow of that password.
+    pc.cluster.mishap.set(Some((Mishap::Kill, 1)));
+    pc.surviving(|pc| panic!("not killed: {}", pc.round()));
+    pc.round();
+    assert!(pc.note(1).contains("another computer"));
 }
 
 #[test]
@@ -257,6 +349,18 @@ fn a_visiting_disk_is_never_changed() {
 }
 
 #[test]
+fn a_former_system_disk_is_a_visitor() {
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    let mut former = std::mem::replace(&mut *pc.windows.disk('C'), Disk::encrypted('C', &[TPM, RECOVERY]));
+    (former.drive.kind, former.drive.letter) = (VolumeKind::Fixed, Some("D:".to_owned()));
+    pc.windows.disks.borrow_mut().push(former.clone());
+    pc.cluster.reveal();
+    assert_eq!([pc.round(), pc.round()], [""; 2]);
+    assert_eq!(pc.report().volumes[1].volume.data_guid(), Some(former.drive.id));
+    assert!(pc.note(0).contains("another Windows"));
+}
+
+#[test]
 fn a_cloned_system_disk_gets_its_own_password_and_loses_the_other_by_order() {
     let pc = Pc::with(vec![Disk::encrypted('C', &[TPM, RECOVERY])]);
     store(&pc, &pc.windows.disk('C'), "C:", true);
@@ -278,6 +382,16 @@ fn a_data_volume_keeps_the_name_that_its_password_is_stored_under() {
     pc.cluster.keys.borrow_mut()[1].is_seen = true;
     assert_eq!([pc.round(), pc.round()], [ROTATION, ""]);
     assert!(pc.cluster.keys.borrow()[1].is_retired);
+}
+
+#[test]
+fn a_seen_key_that_has_left_a_drive_is_settled_under_either_name_of_the_drive() {
+    let pc = with_own_drive();
+    let name = format!("removable-{}", pc.windows.disk('D').drive.id);
+    store(&pc, &Disk::encrypted('D', &[RECOVERY]), &name, false);
+    pc.cluster.keys.borrow_mut()[2].is_seen = true;
+    assert_eq!([pc.round(), pc.round()], [ROTATION, ""]);
+    assert!(pc.cluster.keys.borrow()[2].is_retired);
 }
 
 #[test]
