@@ -411,7 +411,7 @@ mod tests {
     use super::*;
 
     fn empty() -> AgentState {
-        AgentState::read(tempfile::tempdir().unwrap().path()).unwrap()
+        AgentState::read(Path::new("/no/such/folder")).expect("an empty state")
     }
 
     #[test]
