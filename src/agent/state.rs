@@ -138,11 +138,6 @@ impl LuksVolume {
     pub(super) fn close_question(&mut self) {
         (self.question, self.answer_problem) = (None, None);
     }
-
-    #[cfg(unix)]
-    pub(super) fn end_recovery(&mut self) {
-        self.recovery.iter_mut().for_each(|recovery| recovery.is_over = true);
-    }
 }
 
 #[cfg(unix)]

@@ -7,6 +7,7 @@ use strongroom_dialog::{Outcome, Topic};
 use strongroom_domain::secret::Secret;
 use uuid::Uuid;
 
+use super::key_files::KeyFiles;
 use super::program;
 use super::round::{AgentRound, Order};
 use super::volume::rule_of;
@@ -51,7 +52,7 @@ impl Agent {
                     if !volume.has_asked && outcome.problems.iter().all(|problem| problem.kind != Away) =>
                 {
                     // Stored first: a command that is repeated must not ask again and again.
-                    self.edit(id, |volume| volume.has_asked = true).await?;
+                    self.note_asked(id).await?;
                     false
                 }
                 _ => continue,
@@ -83,7 +84,7 @@ impl Agent {
         for _ in 0..TRIES_MAX {
             let Ok(proof) = ask(&question, on_terminal).await else { break };
             if may_skip && proof.expose().is_empty() {
-                self.edit(id, |volume| volume.luks.end_recovery()).await?;
+                KeyFiles::open(self.settings.runtime_dir.as_deref())?.set_urgent(id, true)?;
                 return Ok(Some(Asking::Never));
             }
             let mut outcome = self.take_answer(id, topic, &proof, None).await?;
@@ -108,9 +109,13 @@ impl Agent {
         Ok(None)
     }
 
-    async fn edit(&self, volume: Uuid, change: impl Fn(&mut ManagedVolume)) -> Result<(), AgentError> {
+    async fn note_asked(&self, volume: Uuid) -> Result<(), AgentError> {
         let (round, mut state) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
-        state.volumes.iter_mut().filter(|known| known.volume == volume).for_each(change);
+        state
+            .volumes
+            .iter_mut()
+            .filter(|known| known.volume == volume)
+            .for_each(|known| known.has_asked = true);
         round.dir.save(&state)
     }
 }

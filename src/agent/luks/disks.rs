@@ -34,11 +34,6 @@ impl UsedVolume {
         Some(self.inside.iter().any(|(uuid, _)| listed.lines().last().map(str::trim) == Some(uuid)))
     }
 
-    /// Whether GRUB must open it, before any key file can be read.
-    pub fn has_boot_files(&self) -> bool {
-        self.inside.iter().any(|(_, mount)| mount.as_os_str() == "/boot")
-    }
-
     pub fn has_only_swap(&self) -> bool {
         !self.inside.is_empty() && self.inside.iter().all(|(_, mount)| mount.as_os_str() == "[SWAP]")
     }

@@ -110,6 +110,15 @@ impl LuksHeader {
         self.keyslots.keys().copied().filter(move |slot| self.is_slot_of(*slot, key_id))
     }
 
+    /// The keys of agents that are still in the slot that their token names: own keys, or else recovery keys.
+    pub fn agent_keys(&self, own: bool) -> impl Iterator<Item = (KeyId, u8)> {
+        let key = |token: &LuksToken| {
+            let id = token.key_id?;
+            Some((id, token.slots().find(|slot| self.is_slot_of(*slot, id))?))
+        };
+        self.tokens.values().filter(move |token| token.is_of_own_key() == own).filter_map(key)
+    }
+
     /// Whether `slot` needs SHA-512. For LUKS2, `grub-install` gives GRUB only SHA-256.
     pub fn is_closed_to_grub(&self, slot: u8) -> bool {
         self.keyslots.get(&slot).is_some_and(|slot| slot["kdf"]["hash"] == "sha512")

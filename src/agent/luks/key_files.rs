@@ -12,6 +12,7 @@ use strongroom_domain::ids::KeyId;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::luks;
 use strongroom_util::private_file;
+use uuid::Uuid;
 
 use crate::error::AgentErrorKind::{Failed, Invalid};
 use crate::error::{AgentError, at};
@@ -73,12 +74,31 @@ impl KeyFiles {
         let _ = fs::remove_file(self.path(id));
     }
 
+    /// Notes or forgets the order to replace the key of `volume`, even if its user knows no other. It outlasts an outage,
+    /// but not a restart: a user may have needed that key for it.
+    pub fn set_urgent(&self, volume: Uuid, is_urgent: bool) -> Result<(), AgentError> {
+        match (is_urgent, self.is_urgent(volume)) {
+            (true, false) => fs::write(self.urgency(volume), ""),
+            (false, true) => fs::remove_file(self.urgency(volume)),
+            _ => Ok(()),
+        }
+        .map_err(at(&self.0))
+    }
+
+    pub fn is_urgent(&self, volume: Uuid) -> bool {
+        self.urgency(volume).exists()
+    }
+
     /// A file without a name. A user's passphrase in it ends with this process, even if that is killed.
     pub fn temporary(&self, content: &[u8]) -> Result<KeyFile, AgentError> {
         let mut file = tempfile::tempfile_in(&self.0).map_err(at(&self.0))?;
         file.write_all(content).map_err(at(&self.0))?;
         let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()).into();
         Ok(KeyFile { path, _open: Some(file) })
+    }
+
+    fn urgency(&self, volume: Uuid) -> PathBuf {
+        self.0.join(format!("urgent-{volume}"))
     }
 
     fn path(&self, id: KeyId) -> PathBuf {

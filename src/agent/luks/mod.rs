@@ -143,9 +143,8 @@ impl Agent {
             let volume = &mut state.volumes[*index];
             volume.must_rotate = true;
             volume.luks.cannot_enrol_tpm &= volume.luks.recovery.is_some();
-            // Stored, so that the service does not wait either if this round meets an outage.
             if order.is_urgent {
-                volume.luks.end_recovery();
+                round.keys.set_urgent(volume.volume, true)?;
             }
         }
         Ok(round.work(&mut state, &places, problems).await)

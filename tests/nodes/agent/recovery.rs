@@ -102,6 +102,8 @@ async fn a_key_that_is_revealed_in_the_middle_of_a_rotation_waits_too() {
         lost.agent("run --once", 4);
         assert_eq!(lost.status()["question"], "new-passphrase");
     }
+    lost.agent("rotate", 4);
+    assert_eq!(lost.status()["question"], "new-passphrase");
 
     assert!(device.on_terminal("rotate", &[&key, NEW_PASSPHRASE, NEW_PASSPHRASE], "").status.success());
     assert!(!device.opens("revealed") && device.opens_with(NEW_PASSPHRASE));
@@ -188,14 +190,46 @@ async fn no_key_file_counts_for_the_volume_that_grub_opens_or_while_the_mounts_a
     let device = laptop(&test, "LNX-1", "luks1", KEY_FILE);
     device.agent("run --once", 0);
     device.recover(&test).await;
-    device.sh(r#"mv bin/findmnt .; cp listed system; sed -i 's|"/"|"/boot"|' listed"#);
-    device.program("findmnt", "echo plain");
-    device.agent("run --once", 4);
-    device.program("findmnt", "exit 1");
-    device.sh("mv system listed");
-    device.agent("run --once", 4);
-    assert!(device.opens("revealed"));
+    device.sh("mv bin/findmnt .");
+    for findmnt in ["case $4 in /boot) echo system ;; *) echo plain ;; esac", "exit 1"] {
+        device.program("findmnt", findmnt);
+        device.agent("run --once", 4);
+        assert!(device.opens("revealed"));
+    }
     device.sh("mv findmnt bin");
     device.agent("run --once", 0);
     assert!(!device.opens("revealed"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_state_does_not_end_a_recovery_and_an_outage_does_not_end_an_order() {
+    let mut test = one_node().await;
+    let device = taken_over(&test, "LNX-1", "luks2");
+    device.recover(&test).await;
+    device.sh("rm state/agent-state.json");
+    device.agent("run --once", 4);
+    assert!(device.opens("revealed") && device.status()["question"] == "new-passphrase");
+
+    test.cluster.kill(1).await.expect("killed");
+    device.agent("rotate --timeout 1", 75);
+    test.cluster.start(1).await.expect("started");
+    test.cluster.wait_settled(&[1]).await.expect("settled");
+    device.agent("run --once", 0);
+    assert!(!device.opens("revealed") && device.slots() == 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_who_authorises_with_an_old_recovery_key_is_offered_a_passphrase() {
+    let test = one_node().await;
+    let device = taken_over(&test, "LNX-1", "luks2");
+    let key = device.recover(&test).await;
+    // The header is restored from a backup.
+    device.sh("cp disk old");
+    device.agent("rotate", 0);
+    device.sh("cp old disk");
+    device.restart();
+    assert_eq!(device.on_terminal("rotate", &[&key], "").status.code(), Some(4));
+    assert!(device.opens("revealed") && device.status()["question"] == "new-passphrase");
+    assert!(device.on_terminal("rotate", &[&key, NEW_PASSPHRASE, NEW_PASSPHRASE], "").status.success());
+    assert!(!device.opens("revealed") && device.opens_with(NEW_PASSPHRASE));
 }

@@ -90,19 +90,13 @@ impl<'a> VolumeWork<'a> {
 
     async fn replace_key_if_due(&mut self) -> Result<(), AgentError> {
         self.drop_unusable_next().await?;
-        let in_use = self.volume().key.as_ref().filter(|key| key.opens).map(|key| key.id);
-        match (in_use, self.volume().next.is_some()) {
-            (Some(key_id), false) => self.volume_mut().must_rotate |= self.is_unfit(key_id).await?,
-            (None, false) => {}
-            (_, true) => {
-                // The machine may have been started with the old key since this replacement began.
-                if let Some(key_id) = in_use
-                    && self.round.uplink.pending_keys().await?.contains(&key_id)
-                {
-                    self.begin_recovery(key_id);
-                }
-                self.replace_key().await?;
-            }
+        let in_use = self.volume().key.as_ref().filter(|key| key.opens && self.volume().next.is_none());
+        match in_use.map(|key| key.id) {
+            Some(key_id) => self.volume_mut().must_rotate |= self.is_unfit(key_id).await?,
+            None => self.look_for_recovery().await?,
+        }
+        if self.volume().next.is_some() {
+            self.replace_key().await?;
         }
         if self.is_due() {
             self.replace_key().await?;
@@ -298,6 +292,7 @@ impl<'a> VolumeWork<'a> {
         self.next_mut().step = step;
         tracing::info!(device = %self.cryptsetup.device.display(), key_id = %self.next().id, ?step, "step finished");
         if step == KeyStep::Confirmed {
+            self.round.keys.set_urgent(self.volume().volume, false)?;
             let volume = self.volume_mut();
             (volume.key, volume.has_asked, volume.luks.own_key) = (volume.next.take(), false, None);
             let key_id = volume.key.as_ref().map(|key| key.id);

@@ -48,11 +48,7 @@ impl VolumeWork<'_> {
             None => {
                 self.luks().own_key = None;
                 // The last free slot is for the next recovery key, unless an older own key gives one back.
-                let has_room = header.free_slots().count() > 1
-                    || header
-                        .tokens
-                        .values()
-                        .any(|token| token.is_of_own_key() && token.slots().next().is_some());
+                let has_room = header.free_slots().count() > 1 || header.agent_keys(true).next().is_some();
                 let slot = header.free_slots().next().filter(|_| has_room);
                 let (Some(slot), Some(unlocker)) = (slot, self.silent_unlocker(&header).await?) else {
                     return Ok(());

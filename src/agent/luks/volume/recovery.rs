@@ -16,6 +16,7 @@ use crate::luks::header::LuksHeader;
 use crate::luks::key_files::KeyFile;
 use crate::now;
 use crate::state::Recovery;
+use crate::uplink::Cluster as _;
 
 /// What the new secret of this topic must look like, if it has one. A passphrase must withstand guessing by a thief,
 /// and the TPM limits the guesses of a PIN.
@@ -39,12 +40,25 @@ impl VolumeWork<'_> {
         }
     }
 
+    /// Asks whether an older key on the volume was revealed: in the middle of its replacement, or while the state was lost.
+    pub(super) async fn look_for_recovery(&mut self) -> Result<(), AgentError> {
+        let (header, next) =
+            (self.cryptsetup.header().await?, self.volume().next.as_ref().map(|next| next.id));
+        let older = Vec::from_iter(header.agent_keys(false).map(|(id, _)| id).filter(|id| Some(*id) != next));
+        if !older.is_empty() {
+            let known = self.round.uplink.known_keys(&[]).await?;
+            let seen = known.iter().filter(|key| key.seen_at.is_some() && older.contains(&key.id));
+            seen.max_by_key(|key| key.escrowed_at).inspect(|key| self.begin_recovery(key.id));
+        }
+        Ok(())
+    }
+
     /// Fails while a recovery waits for its user.
     pub(super) async fn wait_for_recovery(&mut self) -> Result<(), AgentError> {
         let days = self.round.settings.recovery_days;
         let has_time = self.luks().recovery.as_mut().is_some_and(|recovery| recovery.may_wait(days));
         if has_time
-            && !self.round.order.is_urgent
+            && !self.round.keys.is_urgent(self.volume().volume)
             && let Some(topic) = self.recovery_topic().await?
         {
             return Err(self.needs_person(topic));
@@ -55,13 +69,15 @@ impl VolumeWork<'_> {
     /// What the user needs in order to boot without the revealed key, if anything.
     pub(super) async fn recovery_topic(&self) -> Result<Option<Topic>, AgentError> {
         let volume = self.volume();
-        let is_open = |recovery: &Recovery| {
-            !recovery.is_over && volume.opening_keys().any(|key| key.id == recovery.key_id)
+        let Some(Recovery { key_id, is_over: false, .. }) = volume.luks.recovery else { return Ok(None) };
+        let header = self.cryptsetup.header().await?;
+        let opens = match volume.key.iter().chain(&volume.next).find(|key| key.id == key_id) {
+            Some(known) => known.opens,
+            None => header.agent_keys(false).any(|(id, _)| id == key_id),
         };
-        if !volume.luks.recovery.as_ref().is_some_and(is_open) {
+        if !opens {
             return Ok(None);
         }
-        let header = self.cryptsetup.header().await?;
         let has_user = self.is_system()
             || header.protectors().any(|(_, protector)| protector != Protector::RecoveryPassword);
         if !has_user || self.opens_by_itself(&header).await? {
@@ -105,13 +121,18 @@ impl VolumeWork<'_> {
             return Ok(Outcome::Failed);
         }
         let header = self.cryptsetup.header().await?;
-        let (key, is_recovery_key) = match self.as_recovery_key(&header, proof).await? {
-            Some(key) => (Some(key), true),
-            None if is_asked => (self.try_secret(proof).await?, false),
-            None => (None, false),
+        let (key, recovery_slot) = match self.as_recovery_key(&header, proof).await? {
+            Some((key, slot)) => (Some(key), Some(slot)),
+            None if is_asked => (self.try_secret(proof).await?, None),
+            None => (None, None),
         };
         let Some(key) = key else { return Ok(Outcome::Wrong) };
-        if topic != Topic::Authorise {
+        let is_recovery_key = recovery_slot.is_some();
+        if topic == Topic::Authorise {
+            // The user may know nothing but this key, which the next rotation would remove.
+            let typed = header.agent_keys(false).find(|(_, slot)| Some(*slot) == recovery_slot);
+            typed.inspect(|(id, _)| self.begin_recovery(*id));
+        } else {
             header.check_may_change()?;
             // Who knows a passphrase needs no new one.
             let new = match (rule_of(topic).filter(|_| is_recovery_key), new) {
@@ -138,7 +159,10 @@ impl VolumeWork<'_> {
             self.end_recovery(is_recovery_key);
         }
         self.luks().close_question();
-        self.save()?;
+        // The answer has taken effect on the volume, also if the disk is full.
+        if let Err(error) = self.save() {
+            tracing::warn!("the question will come again: {error}");
+        }
         kill_switch("answer-stored");
         // Before any node is asked. The next round tries again, and reports a failure.
         let _ = self.keep_own_key().await;
@@ -148,11 +172,11 @@ impl VolumeWork<'_> {
     /// The cluster may not have told of the reveal yet. But a key that somebody has typed was seen.
     fn end_recovery(&mut self, was_key_typed: bool) {
         let key_id = self.volume().key.as_ref().map(|key| key.id);
-        if let Some(key_id) = key_id.filter(|_| was_key_typed) {
+        if let Some(key_id) = key_id.filter(|_| was_key_typed && self.volume().luks.recovery.is_none()) {
             self.begin_recovery(key_id);
-            self.volume_mut().must_rotate = true;
         }
-        self.luks().end_recovery();
+        self.volume_mut().must_rotate |= was_key_typed;
+        self.luks().recovery.iter_mut().for_each(|recovery| recovery.is_over = true);
     }
 
     /// The forgotten passphrase stays: its slot cannot be told from those of other people. Only if slots run out does
@@ -171,36 +195,41 @@ impl VolumeWork<'_> {
             |(slot, digest): &(u8, String)| header.slot_digest(&device, *slot) == Ok(Some(digest.clone()));
         self.luks().passphrases.retain(is_unchanged);
         // One slot is for the next recovery key.
-        if header.free_slots().count() < 2 {
-            let (oldest, _) = self.volume().luks.passphrases.first().ok_or_else(|| {
-                Failed.because(
-                    "no key slot is free for a new passphrase; free one with `cryptsetup luksKillSlot`",
-                )
-            })?;
-            self.cryptsetup.remove_slot(*oldest, Some(&by)).await?;
-            self.luks().passphrases.remove(0);
+        if header.free_slots().count() + self.volume().luks.passphrases.len() < 2 {
+            return Err(Failed.because(
+                "no key slot is free for a new passphrase; free one with `cryptsetup luksKillSlot`",
+            ));
         }
-        let free = Vec::from_iter(self.cryptsetup.header().await?.free_slots());
+        let slot = self.make_room(&by).await?;
         self.cryptsetup.add_key(&Unlocker::Key(by), &new, None).await?;
-        let header = self.cryptsetup.header().await?;
-        for slot in header.slots_with(Protector::Password).filter(|slot| free.contains(slot)) {
-            if self.cryptsetup.opens(&new, Some(slot)).await? {
-                self.luks()
-                    .passphrases
-                    .extend(header.slot_digest(&device, slot)?.map(|digest| (slot, digest)));
-                tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
-                return Ok(());
-            }
+        let digest = self.cryptsetup.header().await?.slot_digest(&device, slot)?;
+        if digest.is_none() || !self.cryptsetup.opens(&new, Some(slot)).await? {
+            return Err(Failed.because("the new passphrase does not open the volume"));
         }
-        Err(Failed.because("the new passphrase does not open the volume"))
+        tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
+        self.make_room(&new).await?;
+        self.luks().passphrases.extend(digest.map(|digest| (slot, digest)));
+        Ok(())
     }
 
-    /// `typed` as a file, if it is a recovery key of the volume.
+    /// Returns the first free slot, which `cryptsetup` takes next. `remaining` opens a slot that stays.
+    async fn make_room(&mut self, remaining: &KeyFile) -> Result<u8, AgentError> {
+        if let Some(free) = self.cryptsetup.header().await?.free_slots().next() {
+            return Ok(free);
+        }
+        let oldest = self.volume().luks.passphrases.first().map(|(slot, _)| *slot);
+        let oldest = oldest.ok_or_else(|| Failed.because("all key slots are taken"))?;
+        self.cryptsetup.remove_slot(oldest, Some(remaining)).await?;
+        self.luks().passphrases.remove(0);
+        Ok(oldest)
+    }
+
+    /// `typed` as a file, with its slot, if it is a recovery key of the volume.
     async fn as_recovery_key(
         &self,
         header: &LuksHeader,
         typed: &Secret,
-    ) -> Result<Option<KeyFile>, AgentError> {
+    ) -> Result<Option<(KeyFile, u8)>, AgentError> {
         let Ok(key) = canonical(SecretKind::LuksRecovery, typed) else { return Ok(None) };
         let key = self.round.keys.temporary(key.expose())?;
         // The token of a key in escrow may be lost.
@@ -210,7 +239,7 @@ impl VolumeWork<'_> {
             .filter_map(|key| key.slot.filter(|slot| header.is_slot_of(*slot, key.id)));
         for slot in header.slots_with(Protector::RecoveryPassword).chain(in_escrow) {
             if self.cryptsetup.opens(&key, Some(slot)).await? {
-                return Ok(Some(key));
+                return Ok(Some((key, slot)));
             }
         }
         Ok(None)

@@ -31,6 +31,10 @@ impl TpmSlot {
         slots.filter(|slot| slot.needs_pin == needs_pin).collect()
     }
 
+    pub fn is_in(token: &LuksToken) -> bool {
+        Self::of(0, token).is_some()
+    }
+
     /// `None` for a signed policy too: a slot that is made again without it would be weaker.
     fn of(number: u8, token: &LuksToken) -> Option<Self> {
         let has = |field| token.rest.get(field).is_some_and(|value| *value != false && !value.is_null());

@@ -13,12 +13,12 @@ use uuid::Uuid;
 use zeroize::Zeroizing;
 
 use super::VolumeWork;
+use super::tpm::TpmSlot;
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::{Away, NeedsPerson};
 use crate::luks::asking::{Asking, reason};
 use crate::luks::cryptsetup::Unlocker;
-use crate::luks::disks::UsedVolume;
-use crate::luks::header::{LuksHeader, volume_on};
+use crate::luks::header::{LuksHeader, LuksToken, volume_on};
 use crate::luks::key_files::KeyFile;
 use crate::luks::program;
 use crate::luks::report::machine_type;
@@ -65,7 +65,12 @@ impl VolumeWork<'_> {
 
     /// Whether the machine starts without anybody typing a key of this volume. In doubt it does not.
     pub(super) async fn opens_by_itself(&self, header: &LuksHeader) -> Result<bool, AgentError> {
-        if !self.round.knows_disks() || self.used().is_some_and(UsedVolume::has_boot_files) {
+        // GRUB opens the volume of /boot, and only with what is typed.
+        let has_boot_files = match self.used() {
+            Some(used) => used.holds(Path::new("/boot")).await == Some(true),
+            None => false,
+        };
+        if has_boot_files || !self.round.knows_disks() {
             return Ok(false);
         }
         let mut outside = Vec::new();
@@ -76,12 +81,11 @@ impl VolumeWork<'_> {
             }
         }
         // At the boot prompt the keyring is empty, and a laptop may not reach the server of clevis.
-        let works_at_boot = |kind: &str| match kind {
-            "luks2-keyring" => false,
+        let works_at_boot = |token: &LuksToken| match token.kind.as_str() {
             "clevis" => machine_type() != MachineType::Portable,
-            _ => true,
+            _ => TpmSlot::is_in(token),
         };
-        let counts = |kind: &str| !self.is_system() || works_at_boot(kind);
+        let counts = |token: &LuksToken| !self.is_system() || works_at_boot(token);
         Ok(self.try_files_and_tokens(outside, header, counts).await?.is_some())
     }
 
@@ -134,14 +138,14 @@ impl VolumeWork<'_> {
         &self,
         files: Vec<PathBuf>,
         header: &LuksHeader,
-        counts: impl Fn(&str) -> bool,
+        counts: impl Fn(&LuksToken) -> bool,
     ) -> Result<Option<Unlocker>, AgentError> {
         for content in files.into_iter().filter_map(|file| KeyFile::from(file).read().ok()) {
             if let Some(key) = self.try_secret(&content).await? {
                 return Ok(Some(Unlocker::Key(key)));
             }
         }
-        for (number, token) in header.tokens.iter().filter(|(_, token)| counts(&token.kind)) {
+        for (number, token) in header.tokens.iter().filter(|(_, token)| counts(token)) {
             match (token.kind.as_str(), token.slots().next()) {
                 ("systemd-tpm2" | "luks2-keyring", Some(_))
                     if !token.needs_pin() && self.cryptsetup.token_opens(*number).await? =>
@@ -164,8 +168,9 @@ impl VolumeWork<'_> {
     }
 
     fn advice(&self) -> String {
+        let answer = if self.volume().encrypt.is_none() { "`strongroom agent answer`, or " } else { "" };
         format!(
-            "Run `sudo strongroom agent rotate {}` in a terminal, or with --unlock-key-file",
+            "Run {answer}`sudo strongroom agent rotate {}` in a terminal or with --unlock-key-file",
             self.cryptsetup.device.display()
         )
     }
