@@ -282,7 +282,7 @@ impl AgentState {
         [organisation, contact]
             .into_iter()
             .filter(|part| !part.is_empty())
-            .reduce(|one, two| format!("{one}: {two}"))
+            .reduce(|one, two| format!("{one}, {two}"))
     }
 
     /// The warning about the first volume that has a key of another machine, with the remedy.
@@ -436,8 +436,8 @@ mod tests {
                 .whom_to_call()
         };
         assert_eq!(line("", ""), None);
-        assert_eq!(line("\"Acme\"\\", "call\n4357").unwrap(), "Acme: call 4357");
+        assert_eq!(line("\"Acme\"\\", "call\n4357").unwrap(), "Acme, call 4357");
         let long = line(&"ä".repeat(200), "call 4357").unwrap();
-        assert!(long.len() <= 200 && long.ends_with(": call 4357"), "{long}");
+        assert!(long.len() <= 200 && long.ends_with(", call 4357"), "{long}");
     }
 }
