@@ -12,7 +12,8 @@ ESCAPES = re.compile(r"\x1b\[[0-9;?!]*[A-Za-z]|\x1b[()][A-Z0-9]|\x1b[A-Za-z]|[\r
 class Console:
     """QEMU reads the FIFO `NAME.in`, and writes the file `NAME.out`."""
 
-    def __init__(self, path):
+    def __init__(self, path, has_stopped):
+        self.has_stopped = has_stopped
         self.path, self.input, self.output = path, Path(f"{path}.in"), Path(f"{path}.out")
         self.seen = len(self.text()) if self.output.exists() else 0
 
@@ -39,6 +40,8 @@ class Console:
 
     def expect(self, pattern, seconds=PATIENCE_SECONDS):
         """Waits for `pattern`, and returns all that was shown up to its end."""
-        found = wait_for(repr(pattern), lambda: re.search(pattern, self.unread()), seconds)
+        wait_for(repr(pattern), lambda: self.has_stopped() or re.search(pattern, self.unread()), seconds)
+        if not (found := re.search(pattern, self.unread())):
+            raise RuntimeError(f"QEMU has ended before {pattern!r}; see qemu.log")
         self.seen += found.end()
         return found.string[: found.end()]

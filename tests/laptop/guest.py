@@ -34,7 +34,8 @@ class Guest:
         """`image` is the folder of make-disk."""
         self.folder, self.image = Path(folder).resolve(), Path(image).resolve()
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.screen, self.shell = Console(self.folder / "screen"), Console(self.folder / "shell")
+        self.screen = Console(self.folder / "screen", self._has_stopped)
+        self.shell = Console(self.folder / "shell", self._has_stopped)
         self.initramfs = self.image / "initrd.img"
         self.ports = []
         self.process = None
@@ -157,7 +158,7 @@ class Guest:
         self.process.wait(PATIENCE_SECONDS)
 
     def pull_plug(self):
-        if self.process and self.process.poll() is None and "root-shell-ready" in self.shell.text():
+        if self.process and not self._has_stopped() and "root-shell-ready" in self.shell.text():
             self._save_journal()
         self._kill()
 
@@ -165,7 +166,7 @@ class Guest:
         try:
             self.shell.type("\x03")
             said = self.run("journalctl --boot --unit 'strongroom*'", check=False, seconds=60)
-        except (OSError, TimeoutError) as error:
+        except (OSError, RuntimeError) as error:
             said = f"no journal: {error}"
         with open(self.folder / "journal.log", "a") as journal:
             print(said, file=journal)
@@ -173,7 +174,11 @@ class Guest:
     def _qemu(self, *options):
         self.screen.reset()
         command = [*QEMU.split(), "-serial", f"pipe:{self.screen.path}", *options]
-        self.process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL)
+        with open(self.folder / "qemu.log", "a") as log:
+            self.process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL, stderr=log)
+
+    def _has_stopped(self):
+        return self.process and self.process.poll() is not None
 
     def _start_tpm(self):
         """Returns the options for QEMU. The TPM ends with the guest, and keeps its state."""
