@@ -9,7 +9,7 @@
 //! | `account` | the roles of a caller |
 //! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
 //! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
-//! | `pages` | the portal, made from `templates/` and `texts.toml`; sessions |
+//! | `pages` | the portal, made from `templates/` and `texts`; sessions |
 //! | `api` | the JSON API and its OpenAPI document; the check-in of Crypt's clients |
 //! | `health` | tells a load balancer whether this node can reveal |
 //! | `failure` | errors as HTTP statuses |

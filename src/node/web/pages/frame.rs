@@ -36,6 +36,11 @@ impl PageRequest {
         self.language.text(key)
     }
 
+    /// The text for a value, in the visitor's language.
+    pub fn word(&self, section: &str, value: impl Display) -> Text {
+        self.language.word(section, value)
+    }
+
     /// Path and name of each page for the visitor's roles.
     pub fn pages(&self) -> Vec<(&'static str, Text)> {
         let all = [

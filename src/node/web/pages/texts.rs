@@ -1,4 +1,9 @@
-//! The texts of the portal, in the language that the browser asks for. All of them are in `texts.toml`.
+//! The texts of the portal, in English, German, French, Spanish and Japanese. They are in the folder `texts`, and the
+//! translations are made by a model.
+//!
+//! Names in braces are filled in after the text is escaped. No text needs a plural form. The pages say computer, disk,
+//! recovery key, show, store and majority, where the rest of Strongroom says machine, volume, secret, reveal, escrow and
+//! quorum.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -11,9 +16,21 @@ use crate::service::now;
 
 const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];
 
+macro_rules! files {
+    ($($name:literal),+) => { concat!($(include_str!(concat!("../texts/", $name, ".toml"))),+) };
+}
+
+/// The texts that pages name by their keys.
+const PAGE_TEXTS: &str = files! {
+    "access", "approvals", "ask", "audit", "cluster", "common", "enrolment", "evidence", "exemptions", "fleet", "key",
+    "machine", "policy", "search", "sign_in"
+};
+/// The texts for [`Language::word`].
+const WORDS: &str = files!("words", "words_audit");
+
 /// By section, name and language.
 pub(super) static TEXTS: LazyLock<toml::Table> =
-    LazyLock::new(|| include_str!("../texts.toml").parse().expect("a test reads this file"));
+    LazyLock::new(|| [PAGE_TEXTS, WORDS].concat().parse().expect("a test reads these files"));
 
 /// One of [`LANGUAGES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,10 +57,16 @@ impl Language {
 
     /// The text with this key, `section.name`.
     pub fn text(self, key: &'static str) -> Text {
-        let found = key
-            .split_once('.')
-            .and_then(|(section, name)| TEXTS.get(section)?.get(name)?.get(self.0)?.as_str());
-        Text::of(found.unwrap_or(key))
+        Text::of(key.split_once('.').and_then(|(section, name)| self.find(section, name)).unwrap_or(key))
+    }
+
+    /// The text for a value, such as `non-compliant` in the section `status`. A value of a newer release stays as it is.
+    pub fn word(self, section: &str, value: impl Display) -> Text {
+        self.find(section, &value.to_string()).map_or_else(|| Text::quote(value), Text::of)
+    }
+
+    fn find(self, section: &str, name: &str) -> Option<&'static str> {
+        TEXTS.get(section)?.get(name)?.get(self.0)?.as_str()
     }
 }
 
@@ -172,22 +195,29 @@ mod tests {
     #[test]
     fn the_pages_use_exactly_the_texts_that_exist() {
         let mut used = BTreeSet::new();
-        for folder in ["web/pages", "web/templates"] {
+        let words: toml::Table = WORDS.parse().unwrap();
+        let is_of_pages =
+            |key: &str| key.split_once('.').is_some_and(|(section, _)| !words.contains_key(section));
+        for folder in ["web/pages", "web/pages/oversight", "web/templates", "web/templates/oversight"] {
             for file in fs::read_dir(format!("{}/{folder}", env!("CARGO_MANIFEST_DIR"))).unwrap() {
-                // The pages in folders of their own are not translated.
                 let Ok(source) = fs::read_to_string(file.unwrap().path()) else { continue };
                 let is_word = |word: &str| {
                     !word.is_empty()
                         && word.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_')
                 };
                 let is_key = |text: &&str| {
-                    text.split_once('.')
-                        .is_some_and(|(section, name)| is_word(section) && is_word(name) && name != "html")
+                    text.split_once('.').is_some_and(|(section, name)| {
+                        TEXTS.contains_key(section)
+                            && is_word(name)
+                            && !["html", "csv", "json"].contains(&name)
+                    })
                 };
-                used.extend(source.split('"').filter(is_key).map(str::to_owned));
+                used.extend(
+                    source.split('"').filter(is_key).filter(|key| is_of_pages(key)).map(str::to_owned),
+                );
             }
         }
-        let known: BTreeSet<String> = texts().into_keys().collect();
+        let known: BTreeSet<String> = texts().into_keys().filter(|key| is_of_pages(key)).collect();
         assert_eq!(used.symmetric_difference(&known).collect::<Vec<_>>(), [""; 0]);
     }
 
