@@ -18,6 +18,10 @@ pub mod bitlocker;
 mod error;
 #[cfg(unix)]
 mod luks;
+#[cfg(not(unix))]
+mod luks {
+    pub(crate) mod state;
+}
 mod report;
 mod round;
 mod route;
@@ -40,12 +44,11 @@ use uuid::Uuid;
 pub use self::error::{AgentError, AgentErrorKind};
 #[cfg(unix)]
 use self::luks::host_name;
+pub use self::luks::state::{LuksVolume, Recovery};
 #[cfg(unix)]
 pub use self::luks::{Asking, UsersKey, has_cryptsetup};
 pub use self::round::RoundOutcome;
-pub use self::state::{
-    AgentKey, AgentState, EncryptOrder, KeyStep, LuksVolume, ManagedVolume, OtherKey, Recovery,
-};
+pub use self::state::{AgentKey, AgentState, EncryptOrder, KeyStep, ManagedVolume, OtherKey};
 pub use self::uplink::{ENROLMENT_KEY_FILE, KeyStanding, Uplink};
 #[cfg(windows)]
 use self::windows::host_name;

@@ -6,6 +6,7 @@
 //! | `asking` | the questions of a command |
 //! | `round` | finds the volumes |
 //! | `volume` | the steps of a key: take over, encrypt, rotate, prove, end a recovery |
+//! | `state` | its part of the state file |
 //! | `key_files`, `own_keys` | secrets: on a memory file system, and inside the volume |
 //! | `cryptsetup`, `header`, `luks1` | a LUKS volume |
 //! | `plain` | a device that is not encrypted yet |
@@ -24,6 +25,7 @@ mod program;
 mod report;
 mod round;
 mod service;
+pub(crate) mod state;
 mod volume;
 
 use std::path::{Path, PathBuf};

@@ -24,10 +24,11 @@ use super::disks::UsedVolume;
 use super::header::{LuksHeader, LuksToken};
 use super::key_files::{KeyFile, random_key};
 use super::round::{AgentRound, Order, is_same_device};
+use super::state::LuksVolume;
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::{Away, Failed, NeedsPerson};
 use crate::now;
-use crate::state::{AgentKey, AgentState, KeyStep, LuksVolume, ManagedVolume};
+use crate::state::{AgentKey, AgentState, KeyStep, ManagedVolume};
 use crate::uplink::KeyStanding;
 
 /// The work of one round on one volume of the state.

@@ -14,8 +14,8 @@ use crate::error::AgentErrorKind::Failed;
 use crate::luks::cryptsetup::Unlocker;
 use crate::luks::header::LuksHeader;
 use crate::luks::key_files::KeyFile;
+use crate::luks::state::Recovery;
 use crate::now;
-use crate::state::Recovery;
 use crate::uplink::Cluster as _;
 
 /// What the new secret of this topic must look like, if it has one. A passphrase must withstand guessing by a thief,
