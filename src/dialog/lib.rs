@@ -22,6 +22,8 @@ mod wrap;
 
 pub use self::question::{Answer, Outcome, Question, Questions, SecretRule, Topic, Typed};
 #[cfg(unix)]
-pub use self::unix::{SOCKET, answer_on_terminal, notice, serve, watch};
+pub use self::unix::{
+    SOCKET, SeatedUser, answer_on_terminal, notice, read_line, seated_users, serve, watch, without_echo,
+};
 #[cfg(windows)]
 pub use self::windows::{change_pin, serve, watch};

@@ -13,7 +13,6 @@ use strongroom_domain::ids::{LOCAL_DOMAIN, UserName};
 
 use super::disks::UsedVolume;
 use super::header::{LuksHeader, sha256, volume_on};
-use super::program;
 use super::round::{AgentRound, is_same_device};
 use crate::report::{Description, MachineFacts, reportable};
 use crate::state::{AgentState, ManagedVolume};
@@ -141,24 +140,13 @@ fn serial_number() -> String {
     fact("/sys/class/dmi/id/product_serial")
 }
 
-/// The people who are signed in at the screen. A user on record may see the machine's keys, so a remote session
-/// does not count.
-pub(super) async fn seated_users() -> Vec<UserName> {
-    let listed =
-        program::stdout(program::command("loginctl").args(["list-sessions", "--no-legend", "--full"])).await;
-    seated_in(&String::from_utf8_lossy(&listed.unwrap_or_default()))
-}
-
-fn seated_in(sessions: &str) -> Vec<UserName> {
-    // Below and between these ranges are the accounts of the system, such as that of the login screen.
-    let is_person = |uid: &str| matches!(uid.parse::<u32>(), Ok(1_000..=60_513 | 65_536..));
-    let user = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, uid, name, seat, ..] if is_person(uid) && seat.starts_with("seat") => {
-            UserName::typed(name, Some(LOCAL_DOMAIN)).ok()
-        }
-        _ => None,
-    };
-    sessions.lines().filter_map(user).take(USERS_MAX).collect()
+/// The people who are signed in at the screen. They may get the machine's keys, so nobody counts if logind does not
+/// answer.
+pub(super) async fn seated_people() -> Vec<UserName> {
+    let seated = strongroom_dialog::seated_users().await.unwrap_or_default();
+    // Below and between these ranges are the accounts of the system.
+    let people = seated.iter().filter(|user| matches!(user.id, 1_000..=60_513 | 65_536..));
+    people.filter_map(|user| UserName::typed(&user.name, Some(LOCAL_DOMAIN)).ok()).take(USERS_MAX).collect()
 }
 
 /// By the chassis types of SMBIOS.
@@ -175,19 +163,4 @@ pub(super) fn machine_type() -> MachineType {
 
 fn fact(path: &str) -> String {
     reportable(&fs::read_to_string(path).unwrap_or_default(), TEXT_MAX_BYTES)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_people_at_the_screen_are_users() {
-        let sessions = "c1 120 gdm seat0 tty1\nc2 60578 gdm-greeter seat0 tty1\n 2 1000 user1 seat0 tty2\n\
-                        5 1001 user2  pts/0\n6 1001 user2 - 4711 user\n7 712401105 user3@corp.example seat0 tty3\n";
-        assert_eq!(
-            seated_in(sessions).iter().map(ToString::to_string).collect::<Vec<_>>(),
-            [r".\user1", r"corp.example\user3"]
-        );
-    }
 }

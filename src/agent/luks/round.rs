@@ -59,7 +59,7 @@ impl<'a> AgentRound<'a> {
         state.volumes.iter_mut().for_each(locate);
         state.note_hardware(report::hardware());
         let users =
-            if settings.users.is_empty() { report::seated_users().await } else { settings.users.clone() };
+            if settings.users.is_empty() { report::seated_people().await } else { settings.users.clone() };
         Ok((
             Self {
                 settings,

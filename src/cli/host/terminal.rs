@@ -1,17 +1,12 @@
 //! Questions to the person at the terminal. Only the commands that work without a node ask any.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+use strongroom_dialog::{read_line, without_echo};
 use strongroom_domain::secret::Secret;
-use zeroize::Zeroizing;
 
 use crate::cli::input::stdin_unbuffered;
-
-/// Longest answer, in bytes: a terminal takes no longer line.
-const ANSWER_MAX_BYTES: usize = 4_096;
-const CTRL_C: u8 = 3;
 
 /// The terminal of this process.
 pub(super) struct Terminal(File);
@@ -35,13 +30,8 @@ impl Terminal {
 
     /// Asks for one line without echo. Lines that it `skips` are read and dropped.
     pub(super) fn ask_hidden(&self, question: &str, skips: impl Fn(&str) -> bool) -> io::Result<Secret> {
-        let before = tcgetattr(&self.0)?;
-        let mut hidden = before.clone();
-        // Ctrl-C ends the line instead of the process, which would leave the terminal without echo.
-        hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
-        hidden.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
-        tcsetattr(&self.0, OptionalActions::Now, &hidden)?;
-        let answer = self.say(question).and_then(|()| {
+        let answer = without_echo(&self.0, || {
+            self.say(question)?;
             loop {
                 let line = self.read_line()?;
                 if !line.expose_text().is_some_and(&skips) {
@@ -49,8 +39,6 @@ impl Terminal {
                 }
             }
         });
-        // The rest of a paste is dropped. The shell would run it, and keep it in its history.
-        tcsetattr(&self.0, OptionalActions::Flush, &before)?;
         self.say("\n").and(answer)
     }
 
@@ -59,16 +47,8 @@ impl Terminal {
         (&self.0).write_all(text.as_bytes()).or_else(|_| io::stderr().write_all(text.as_bytes()))
     }
 
-    /// Byte by byte, so that no buffer keeps a copy.
     fn read_line(&self) -> io::Result<Secret> {
-        let (mut line, mut byte) = (Zeroizing::new(Vec::with_capacity(ANSWER_MAX_BYTES)), [0]);
-        while line.len() < ANSWER_MAX_BYTES {
-            match ((&self.0).read(&mut byte)?, byte) {
-                (0, _) | (_, [CTRL_C]) => return Err(io::Error::other("the input was cancelled")),
-                (_, [b'\n']) => return Ok(Secret::new(std::mem::take(&mut *line))),
-                (_, [byte]) => line.push(byte),
-            }
-        }
-        Err(io::Error::other(format!("the line has more than {ANSWER_MAX_BYTES} bytes")))
+        let mut line = read_line(&self.0)?.ok_or_else(|| io::Error::other("the input was cancelled"))?;
+        Ok(Secret::new(std::mem::take(&mut *line)))
     }
 }

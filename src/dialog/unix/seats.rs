@@ -3,7 +3,6 @@
 //! A desktop starts its programs as user units, which are in no session. So a caller is judged by the sessions of its
 //! user. While a user is signed in at a seat, that user's SSH logins count too. A serial console is not a seat.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -17,10 +16,19 @@ const LOOKUP_KEPT: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_SESSIONS_AT_SEATS: usize = 64;
 
+/// A user with a session at a seat.
+#[derive(Debug)]
+pub struct SeatedUser {
+    /// The numeric id.
+    pub id: u32,
+    /// The name of the account.
+    pub name: String,
+}
+
 /// The result of the last lookup.
 #[derive(Default)]
 pub struct Seats {
-    users: BTreeSet<u32>,
+    users: Vec<SeatedUser>,
     looked_up: Option<Instant>,
     has_warned: bool,
 }
@@ -29,28 +37,33 @@ impl Seats {
     /// If logind does not answer, nobody is at a seat.
     pub async fn has(&mut self, user: u32) -> bool {
         if self.looked_up.is_none_or(|at| at.elapsed() >= LOOKUP_KEPT) {
-            self.users = within(LOOKUP_TIMEOUT, look_up()).await.unwrap_or_else(|error| {
+            self.users = seated_users().await.unwrap_or_else(|error| {
                 // Any user can cause a lookup, and must not fill the log.
                 if !std::mem::replace(&mut self.has_warned, true) {
                     tracing::warn!(
                         "loginctl does not say who is at the computer, so only root can answer: {error}"
                     );
                 }
-                BTreeSet::new()
+                Vec::new()
             });
             self.looked_up = Some(Instant::now());
         }
-        self.users.contains(&user)
+        self.users.iter().any(|seated| seated.id == user)
     }
 }
 
-async fn look_up() -> io::Result<BTreeSet<u32>> {
+/// The user of each session at a seat, in the order of logind.
+pub async fn seated_users() -> io::Result<Vec<SeatedUser>> {
+    within(LOOKUP_TIMEOUT, look_up()).await
+}
+
+async fn look_up() -> io::Result<Vec<SeatedUser>> {
     let list = loginctl(["list-sessions", "--no-legend"]).await?;
     let sessions = candidates(&list);
     if sessions.is_empty() {
-        return Ok(BTreeSet::new());
+        return Ok(Vec::new());
     }
-    let show = ["show-session", "-pUser", "-pSeat", "-pRemote", "-pClass", "-pState", "--"];
+    let show = ["show-session", "-pUser", "-pName", "-pSeat", "-pRemote", "-pClass", "-pState", "--"];
     Ok(users_at_seats(&loginctl(show.into_iter().chain(sessions)).await?))
 }
 
@@ -70,7 +83,7 @@ fn candidates(list: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split_whitespace().next()).take(MAX_SESSIONS_AT_SEATS).collect()
 }
 
-fn users_at_seats(sessions: &str) -> BTreeSet<u32> {
+fn users_at_seats(sessions: &str) -> Vec<SeatedUser> {
     let user = |session: &str| {
         let value = |name: &str| session.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         // The login screen has another class. A session is closing if processes are left after its user has gone.
@@ -78,7 +91,7 @@ fn users_at_seats(sessions: &str) -> BTreeSet<u32> {
             && value("Remote")? == "no"
             && value("Class")?.starts_with("user")
             && value("State")? != "closing";
-        value("User").filter(|_| is_at_seat)?.parse().ok()
+        is_at_seat.then_some(SeatedUser { id: value("User")?.parse().ok()?, name: value("Name")?.to_owned() })
     };
     sessions.split("\n\n").filter_map(user).collect()
 }
@@ -106,6 +119,7 @@ mod tests {
             "User=6\nSeat=seat0\nRemote=no\nClass=user\nState=closing",
             "User=7\nRemote=no\nClass=user\nState=active",
         ];
-        assert_eq!(users_at_seats(&sessions.join("\n\n")), [1, 2].into());
+        let users = users_at_seats(&sessions.map(|session| format!("Name=ada\n{session}")).join("\n\n"));
+        assert_eq!(Vec::from_iter(users.iter().map(|user| user.id)), [1, 2]);
     }
 }

@@ -1,14 +1,12 @@
 //! The questions for a user without a desktop.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
-use zeroize::Zeroizing;
-
-use super::conversation::{Conversation, Ending, MAX_TYPED_BYTES, Prompt, Screen, in_columns};
+use super::conversation::{Conversation, Ending, Prompt, Screen, in_columns};
+use super::keyboard::{read_line, without_echo};
 use super::socket;
 use crate::page::Page;
 use crate::protocol::within;
@@ -18,7 +16,6 @@ use crate::{Outcome, Topic, Typed};
 /// A login waits for the notice.
 const NOTICE_TIMEOUT: Duration = Duration::from_millis(3500);
 const COLUMNS: usize = 78;
-const CTRL_C: u8 = 3;
 
 /// Two lines about the open question, without a final newline. `None` if there is none, or on any failure.
 pub async fn notice(socket: &Path) -> Option<String> {
@@ -81,17 +78,11 @@ impl Screen for Terminal {
         if let Some(mistake) = prompt.mistake {
             self.say(self.language.of(mistake))?;
         }
-        let before = tcgetattr(&self.file)?;
-        let mut hidden = before.clone();
-        // Ctrl-C ends the line instead of the process, which would leave the terminal without echo.
-        hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
-        hidden.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
-        tcsetattr(&self.file, OptionalActions::Now, &hidden)?;
-        let typed =
-            self.file.write_all(self.language.of(prompt.label).as_bytes()).and_then(|()| self.read_line());
-        // The rest of a paste is dropped. The shell would run it, and keep it in its history.
-        tcsetattr(&self.file, OptionalActions::Flush, &before)?;
-        self.say("").and(typed)
+        let typed = without_echo(&self.file, || {
+            (&self.file).write_all(self.language.of(prompt.label).as_bytes())?;
+            read_line(&self.file)
+        });
+        Ok(self.say("").and(typed)?.map(|line| Typed(String::from_utf8_lossy(&line).into_owned())))
     }
 
     async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T {
@@ -107,18 +98,5 @@ impl Screen for Terminal {
 impl Terminal {
     fn say(&self, text: &str) -> io::Result<()> {
         writeln!(&self.file, "{}", in_columns(text, COLUMNS))
-    }
-
-    /// Byte by byte, so that no buffer keeps a copy. `None` after Ctrl-C or Ctrl-D.
-    fn read_line(&self) -> io::Result<Option<Typed>> {
-        let (mut line, mut byte) = (Zeroizing::new(Vec::with_capacity(MAX_TYPED_BYTES)), [0]);
-        while line.len() < MAX_TYPED_BYTES {
-            match ((&self.file).read(&mut byte)?, byte) {
-                (0, _) | (_, [CTRL_C]) => return Ok(None),
-                (_, [b'\n']) => return Ok(Some(Typed(String::from_utf8_lossy(&line).into_owned()))),
-                (_, [byte]) => line.push(byte),
-            }
-        }
-        Err(io::Error::other(format!("the line has more than {MAX_TYPED_BYTES} bytes")))
     }
 }

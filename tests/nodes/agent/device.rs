@@ -1,4 +1,4 @@
-//! A device for tests: a disk in a file, a clock that can be set, and stand-ins for `lsblk` and for the person.
+//! A device for tests: a disk in a file, a clock that can be set, and stand-ins for `lsblk`, `loginctl` and the person.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -43,6 +43,8 @@ impl Device {
         device.sh("mkdir bin profile state; seq -f 'plaintext %g' 100000 >plain; cp plain disk; printf 'my own' >own");
         // The agent must never find the disks of the machine that runs the tests.
         device.program("lsblk", "cat listed || true");
+        // Nor its users.
+        device.program("loginctl", r#"cat "$1" || true"#);
         device.program("systemd-ask-password", r#"echo "$*" >>asked; cat answer"#);
         device
     }
