@@ -102,48 +102,48 @@ struct UnlockArgs {
 
 impl AgentCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        if matches!(self.action, AgentAction::Answer | AgentAction::Dialog { .. }) {
-            // A user may not be allowed to read the configuration.
-            let socket = self.agent(global).map_or_else(|_| SOCKET.into(), |agent| agent.socket());
-            return as_user(&self.action, &socket, printer).await;
-        }
-        let agent = self.agent(global)?;
-        let is_service = matches!(self.action, AgentAction::Run { .. });
+        let agent = self.agent(global);
+        // A user may not be allowed to read the configuration.
+        let socket = agent.as_ref().map_or_else(|_| SOCKET.into(), Agent::socket);
+        let is_service =
+            matches!(self.action, AgentAction::Run { .. } | AgentAction::Dialog { notice: false });
         if is_service || printer.is_watched() {
             telemetry::init(LevelFilter::INFO).map_err(|error| Failure::new(Exit::Invalid, chain(&error)))?;
         }
         match self.action {
-            AgentAction::Status => status::print(&AgentState::read(agent.settings.state_dir())?, printer),
+            AgentAction::Answer => answer(&socket).await,
+            AgentAction::Dialog { notice: true } => match strongroom_dialog::notice(&socket).await {
+                Some(notice) => printer.result(&json!({ "notice": notice }), || notice.clone()),
+                None => Ok(()),
+            },
+            AgentAction::Dialog { notice: false } => strongroom_dialog::watch(&socket).await.map_err(failed),
+            AgentAction::Status => status::print(&AgentState::read(agent?.settings.state_dir())?, printer),
             AgentAction::Encrypt { device, cancel: true, .. } => {
-                agent.cancel_encryption(&device).await?;
+                agent?.cancel_encryption(&device).await?;
                 let device = device.display().to_string();
                 printer.result(&json!({ "cancelled": device }), || format!("{device} will not be encrypted"))
             }
             AgentAction::TakeOver { device, unlock_key_file } => {
-                let key = read_key("unlock_key_file", &unlock_key_file)?;
+                let (agent, key) = (agent?, read_key("unlock_key_file", &unlock_key_file)?);
                 finish_with_a_volume(agent.take_over(device.as_deref(), key).await?, printer)
             }
-            AgentAction::Answer | AgentAction::Dialog { .. } => unreachable!("they have returned above"),
-            _ if agent.endpoints.is_empty() => {
-                Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given").with_hint(format!(
-                    "give --endpoints HOST:PORT,… or set endpoints in {AGENT_CONFIG_FILE}"
-                )))
+            AgentAction::Run { once: false } => match with_nodes(agent?)?.serve().await {},
+            AgentAction::Run { once: true } => {
+                finish(with_nodes(agent?)?.round(Asking::Once).await?, printer)
             }
-            AgentAction::Run { once: false } => match agent.serve().await {},
-            AgentAction::Run { once: true } => finish(agent.round(Asking::Once).await?, printer),
             AgentAction::RemoveOtherKeys { device, unlock } => {
-                finish(agent.remove_other_keys(&device, unlock.asking()?).await?, printer)
+                finish(with_nodes(agent?)?.remove_other_keys(&device, unlock.asking()?).await?, printer)
             }
             AgentAction::Rotate { device, new_hardware, unlock } => {
-                let asking = unlock.asking()?;
+                let (agent, asking) = (with_nodes(agent?)?, unlock.asking()?);
                 if new_hardware {
                     agent.accept_hardware().await?;
                 }
                 finish_with_a_volume(agent.rotate(device.as_deref(), asking).await?, printer)
             }
             AgentAction::Encrypt { device, new_key_file, new_passphrase, unlock, .. } => {
-                encrypt(&agent, &device, users_key(new_key_file, new_passphrase)?, unlock.asking()?, printer)
-                    .await
+                let (agent, key) = (with_nodes(agent?)?, users_key(new_key_file, new_passphrase)?);
+                encrypt(&agent, &device, key, unlock.asking()?, printer).await
             }
         }
     }
@@ -180,22 +180,25 @@ impl UnlockArgs {
     }
 }
 
-/// The commands that talk to the service.
-async fn as_user(action: &AgentAction, socket: &Path, printer: Printer) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| Failure::new(Exit::Failed, error.to_string());
-    match action {
-        AgentAction::Dialog { notice: true } => match strongroom_dialog::notice(socket).await {
-            Some(notice) => printer.result(&json!({ "notice": notice }), || notice.clone()),
-            None => Ok(()),
-        },
-        AgentAction::Dialog { notice: false } => strongroom_dialog::watch(socket).await.map_err(failed),
-        _ => match strongroom_dialog::answer_on_terminal(socket).await.map_err(failed)? {
-            None | Some(Outcome::Done | Outcome::Noted) => Ok(()),
-            Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the answer has changed nothing")
-                .with_hint("`strongroom agent status` and `journalctl -u strongroom-agent` say why")),
-            Some(_) => Err(Failure::new(Exit::Denied, "the answer was not accepted")),
-        },
+fn with_nodes(agent: Agent) -> Result<Agent, Failure> {
+    if agent.endpoints.is_empty() {
+        return Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given")
+            .with_hint(format!("give --endpoints HOST:PORT,… or set endpoints in {AGENT_CONFIG_FILE}")));
     }
+    Ok(agent)
+}
+
+async fn answer(socket: &Path) -> Result<(), Failure> {
+    match strongroom_dialog::answer_on_terminal(socket).await.map_err(failed)? {
+        None | Some(Outcome::Done | Outcome::Noted) => Ok(()),
+        Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the answer has changed nothing")
+            .with_hint("`strongroom agent status` and `journalctl -u strongroom-agent` say why")),
+        Some(_) => Err(Failure::new(Exit::Denied, "the answer was not accepted")),
+    }
+}
+
+fn failed(error: std::io::Error) -> Failure {
+    Failure::new(Exit::Failed, error.to_string())
 }
 
 fn finish_with_a_volume(outcome: RoundOutcome, printer: Printer) -> Result<(), Failure> {

@@ -11,3 +11,4 @@ mod members;
 mod outages;
 mod own_key;
 mod recovery;
+mod sessions;
