@@ -91,6 +91,29 @@ async fn the_key_of_another_machine_is_removed_only_on_command() {
     second.check_is_protected(&test).await;
 }
 
+/// `cryptsetup` in a session keyring of its own, which has the passphrase.
+const WITH_KEYRING: &str = r#"PATH=${PATH#*:} exec python3 -c '
+import ctypes, os, sys
+keys, session = ctypes.CDLL("libkeyutils.so.1"), -3
+assert keys.keyctl_join_session_keyring(None) > 0 and keys.add_key(b"user", b"disk", b"my own", 6, session) > 0
+os.execvp("cryptsetup", ["cryptsetup"] + sys.argv[1:])' "$@""#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_key_does_not_pass_because_the_kernels_keyring_has_the_right_one() {
+    let test = one_node().await;
+    let device = Device::certified(&test, "LNX-1", "").encrypted();
+    device.program("cryptsetup", WITH_KEYRING);
+    if device.sh("PATH=bin:$PATH cryptsetup --version || true").is_empty() {
+        return println!("SKIPPED: this process cannot make a keyring");
+    }
+    device.sh("cryptsetup token add --key-description disk --key-slot 0 disk
+        PATH=bin:$PATH cryptsetup open --test-passphrase --disable-external-tokens -d listed disk");
+    // The agent uses the token. If it took the wrong key for right, it would offer that to `luksAddKey`, and fail.
+    device.agent("rotate --unlock-key-file listed", 0);
+    device.reveal(&test, "key").await;
+    assert!(device.opens("revealed") && !device.opens("listed"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn two_volumes_keep_their_keys_until_the_schedule_replaces_them() {
     let test = one_node().await;
