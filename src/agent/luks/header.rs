@@ -63,7 +63,7 @@ impl LuksToken {
         Self { kind: "systemd-recovery".to_owned(), owner, help, ..Self::own_key(slot, key_id) }
     }
 
-    /// The token of the agent's own key. It has no owner: the key is inside the volume, and moves with it.
+    /// The token of the agent's own key. It has no owner: an installer adds it before the machine has a name.
     pub fn own_key(slot: u8, key_id: KeyId) -> Self {
         let (kind, keyslots) = (OWN_KEY_TOKEN.to_owned(), vec![slot.to_string()]);
         Self { kind, keyslots, key_id: Some(key_id), ..Self::default() }

@@ -1,5 +1,7 @@
 //! A laptop's user is asked once. From then on the agent has a key of its own.
 
+use serde_json::json;
+
 use super::crashes::kill;
 use super::device::*;
 use super::laptop::*;
@@ -123,4 +125,56 @@ async fn a_slot_that_grub_cannot_open_is_replaced() {
     device.agent("run --once", 0);
     assert_eq!(hashes(), "0\n");
     device.check_is_protected(&test).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_of_cryptsetup_leaves_no_slot_without_its_file() {
+    let test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks2", "");
+    let fail_after = |action: &str| {
+        let script =
+            format!(r#"PATH=${{PATH#*:}}; [ $1 = luksAddKey ] || exec cryptsetup "$@"; {action}; exit 1"#);
+        device.program("cryptsetup", &script);
+    };
+    let files = || device.sh("ls state/own-keys | grep -v TAG || true").lines().count();
+    fail_after("true");
+    device.agent("take-over --unlock-key-file own", 1);
+    assert_eq!((device.slots(), files()), (1, 0));
+    fail_after(r#"cryptsetup "$@""#);
+    device.agent("take-over --unlock-key-file own", 0);
+    assert_eq!((device.slots(), files()), (2, 1));
+    device.sh("cryptsetup luksDump disk | grep strongroom-agent");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_key_of_a_swap_volume_is_stored_on_the_system_volume() {
+    let test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks2", "");
+    device.sh("cp disk swap; cryptsetup luksUUID -q --uuid 00000000-0000-4000-8000-000000000001 swap");
+    let volumes = [("disk", "system", "/"), ("swap", "swap", "[SWAP]")].map(|(name, uuid, at)| {
+        json!({"name": device.path(name), "fstype": "crypto_LUKS", "children": [{"uuid": uuid, "mountpoints": [at]}]})
+    });
+    std::fs::write(device.path("listed"), json!({ "blockdevices": volumes }).to_string()).unwrap();
+    device.agent("take-over --unlock-key-file own", 0);
+    device.agent("take-over swap --unlock-key-file own", 2);
+    device.agent("rotate --unlock-key-file own", 0);
+    let files = device.sh("ls state/own-keys | grep -v TAG");
+    assert!(files.lines().count() == 1 && !files.starts_with("00000000-"), "{files}");
+    device.sh("cryptsetup luksDump swap | grep systemd-recovery");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_that_share_a_disk_keep_their_own_keys() {
+    let test = one_node().await;
+    let (first, second) = (taken_over(&test, "LNX-1", "luks2"), laptop(&test, "LNX-2", "luks2", ""));
+    let plug = |from: &Device, to: &Device| to.sh(&format!("cp {} .", from.path("disk").display()));
+    plug(&first, &second);
+    second.agent("rotate --unlock-key-file own", 0);
+    assert_eq!(second.slots(), 5);
+    plug(&second, &first);
+    first.restart();
+    first.agent("rotate", 0);
+    assert_eq!(first.slots(), 5);
+    first.agent("remove-other-keys disk", 0);
+    assert_eq!(first.slots(), 3);
 }

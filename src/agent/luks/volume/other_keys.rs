@@ -36,18 +36,33 @@ impl VolumeWork<'_> {
                 }
             }
         }
-        self.prove().await
+        self.prove().await?;
+        // The own keys of those machines go too.
+        Box::pin(self.keep_own_key()).await
     }
 }
 
 /// The keys of other machines in `header`. Before its first receipt, the agent does not know its name in tokens.
 pub(super) fn other_keys(header: &LuksHeader, volume: &ManagedVolume) -> Vec<OtherKey> {
-    let own = || volume.next.iter().chain(&volume.key);
-    let Some(own_name) = own().find_map(AgentKey::owner) else { return Vec::new() };
+    if own_name(volume).is_some() { possibly_others(header, volume) } else { Vec::new() }
+}
+
+/// Whether another machine may use the volume too.
+pub(super) fn may_be_shared(header: &LuksHeader, volume: &ManagedVolume) -> bool {
+    !possibly_others(header, volume).is_empty()
+}
+
+fn own_name(volume: &ManagedVolume) -> Option<String> {
+    volume.next.iter().chain(&volume.key).find_map(AgentKey::owner)
+}
+
+/// The recovery keys of agents that are not known to be of this machine.
+fn possibly_others(header: &LuksHeader, volume: &ManagedVolume) -> Vec<OtherKey> {
+    let (own, own_name) = (|| volume.next.iter().chain(&volume.key), own_name(volume));
     let mut found = Vec::new();
     for token in header.tokens.values() {
         let (Some(key_id), Some(owner)) = (token.key_id, &token.owner) else { continue };
-        if *owner == own_name || own().any(|key| key.id == key_id) {
+        if token.owner == own_name || own().any(|key| key.id == key_id) {
             continue;
         }
         // Anybody who had the disk could write this text.

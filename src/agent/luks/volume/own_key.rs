@@ -1,16 +1,17 @@
 //! The agent's own key, with which a rotation needs nobody. It is never escrowed.
 //!
-//! A volume has one. It is replaced with each recovery key, so a copy of the machine does not keep it for long. No
-//! step needs a node, and each can be repeated.
+//! A volume has one for each machine that uses it. It is replaced with each recovery key, so a copy of the machine does
+//! not keep it for long. No step needs a node, and each can be repeated.
 
-use strongroom_domain::compliance::words::VolumeKind;
 use strongroom_domain::ids::KeyId;
 use uuid::Uuid;
 
+use super::other_keys::may_be_shared;
 use super::{VolumeWork, kill_switch};
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::{Failed, Invalid};
 use crate::luks::cryptsetup::Unlocker;
+use crate::luks::disks::UsedVolume;
 use crate::luks::header::{LuksHeader, LuksToken};
 use crate::luks::key_files::{KeyFile, random_key};
 use crate::luks::own_keys::OwnKeys;
@@ -18,6 +19,10 @@ use crate::luks::own_keys::OwnKeys;
 impl VolumeWork<'_> {
     /// Adds the own key, or says why the volume can have none.
     pub async fn take_over(&mut self) -> Result<(), AgentError> {
+        // An installer must not fail because the machine has swap.
+        if self.round.order.device.is_none() && self.used().is_some_and(UsedVolume::has_only_swap) {
+            return Ok(());
+        }
         let header = self.cryptsetup.header().await?;
         header.check_may_change()?;
         if self.own_keys(&header).await.is_none() && !self.is_opened_by_crypttab() {
@@ -48,7 +53,9 @@ impl VolumeWork<'_> {
             None => {
                 self.luks().own_key = None;
                 // The last free slot is for the next recovery key, unless an older own key gives one back.
-                let has_room = header.free_slots().count() > 1 || header.agent_keys(true).next().is_some();
+                let goes = |id| folder.read(id).is_some() || !may_be_shared(&header, self.volume());
+                let has_room =
+                    header.free_slots().count() > 1 || header.agent_keys(true).any(|(id, _)| goes(id));
                 let slot = header.free_slots().next().filter(|_| has_room);
                 let (Some(slot), Some(unlocker)) = (slot, self.silent_unlocker(&header).await?) else {
                     return Ok(());
@@ -80,14 +87,19 @@ impl VolumeWork<'_> {
         self.save()?;
         folder.write(id, &key)?;
         kill_switch("own-key-written");
-        self.cryptsetup
-            .add_key(by, &self.round.keys.temporary(key.expose())?, Some((id, slot)))
-            .await
-            .inspect_err(|_| drop(folder.remove(id)))?;
+        let result =
+            self.cryptsetup.add_key(by, &self.round.keys.temporary(key.expose())?, Some((id, slot))).await;
         kill_switch("own-key-added");
+        // `cryptsetup` may fail after it has written the slot. Without the file, that slot would pass for a passphrase.
+        let header = self.cryptsetup.header().await?;
+        if !header.is_slot_of(slot, id) {
+            let removed = folder.remove(id);
+            result.and(removed)?;
+        }
+        let added = self.opening_own_key(&header, folder, [id]).await?;
+        let added = added.ok_or_else(|| Failed.because("the agent's own key does not open the volume"))?;
         tracing::info!(device = %self.cryptsetup.device.display(), slot, "added the agent's own key");
-        let added = self.opening_own_key(&self.cryptsetup.header().await?, folder, [id]).await?;
-        added.ok_or_else(|| Failed.because("the agent's own key does not open the volume"))
+        Ok(added)
     }
 
     /// A slot goes before its token and its file, either of which tells it.
@@ -108,7 +120,12 @@ impl VolumeWork<'_> {
         let header = self.cryptsetup.header().await?;
         for (number, token) in header.tokens.iter().filter(|(_, token)| token.is_of_own_key()) {
             let Some(id) = token.key_id.filter(|id| *id != kept) else { continue };
-            for slot in token.slots().filter(|slot| header.is_slot_of(*slot, id)) {
+            let slots = Vec::from_iter(token.slots().filter(|slot| header.is_slot_of(*slot, id)));
+            // Its file is lost, or in a place that only the other machine sees.
+            if !slots.is_empty() && may_be_shared(&header, self.volume()) {
+                continue;
+            }
+            for slot in slots {
                 self.cryptsetup.remove_slot(slot, Some(key)).await?;
             }
             self.cryptsetup.remove_token(*number).await?;
@@ -135,13 +152,10 @@ impl VolumeWork<'_> {
     }
 
     /// `None` if the volume has no place for the key, or no need of one.
+    ///
+    /// Swap has no place. Its key must not be on another volume: after a hibernation, swap holds the keys of all.
     async fn own_keys(&self, header: &LuksHeader) -> Option<OwnKeys> {
-        let mut shelter = self.used().filter(|_| header.hides_all_data() && !self.is_opened_by_crypttab())?;
-        // Swap has no files, and holds nothing that the system does not know.
-        if shelter.has_only_swap() {
-            shelter = self.round.used().find(|used| used.kind == VolumeKind::Os && used.is_luks)?;
-            self.round.cryptsetup(&shelter.device).header().await.ok().filter(LuksHeader::hides_all_data)?;
-        }
+        let shelter = self.used().filter(|_| header.hides_all_data() && !self.is_opened_by_crypttab())?;
         OwnKeys::in_shelter(shelter, &self.round.dir.path, self.volume().volume).await
     }
 
