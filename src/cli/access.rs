@@ -29,6 +29,9 @@ pub(super) enum AccessCommand {
         /// helpdesk, helpdesk-advanced, auditor, officer, operator, importer or self-service. May be repeated.
         #[arg(long = "role", value_name = "ROLE", required = true, num_args = 1.., value_delimiter = ',')]
         roles: Vec<Role>,
+        /// Limit a help desk to the machines in this group of the policy. May be repeated.
+        #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
+        groups: Vec<String>,
         #[command(flatten)]
         how: InviteArgs,
     },
@@ -68,9 +71,10 @@ impl AccessCommand {
         };
         match self {
             Self::Approve { id } => changed(global.client()?.approve_invitation(&id.to_string()).await?),
-            Self::Invite { name, roles, how } => {
+            Self::Invite { name, roles, groups, how } => {
                 let roles = roles.iter().map(ToString::to_string).collect();
-                how.invite(InviteRequest { name, roles, ..InviteRequest::default() }, global, printer).await
+                how.invite(InviteRequest { name, roles, groups, ..InviteRequest::default() }, global, printer)
+                    .await
             }
             Self::List => {
                 let list = global.client()?.list_access().await?;
@@ -114,12 +118,19 @@ impl InviteArgs {
 }
 
 fn invitee(invitation: &Invitation) -> String {
-    let Invitation { name, roles, nodes, learner, replaces, .. } = invitation;
+    let Invitation { name, roles, groups, nodes, learner, replaces, .. } = invitation;
     match (nodes, replaces, if *learner { "learner" } else { "voter" }) {
-        (0, ..) => format!("{name} as {}", roles.join(", ")),
+        (0, ..) => format!("{name} as {}", rights(roles, groups)),
         (_, Some(old), _) => format!("one node in the place of node {old}"),
         (1, _, seat) => format!("one {seat}"),
         (nodes, _, seat) => format!("{nodes} {seat}s"),
+    }
+}
+
+fn rights(roles: &[String], groups: &[String]) -> String {
+    match groups {
+        [] => roles.join(", "),
+        _ => format!("{} for {}", roles.join(", "), groups.join(", ")),
     }
 }
 
@@ -127,7 +138,12 @@ fn list_text(AccessList { profiles, invitations }: &AccessList) -> String {
     // Without the scheme and the cluster.
     let by = |identity: &str| identity.splitn(4, '/').last().unwrap_or_default().to_owned();
     let rows = profiles.iter().map(|one| {
-        vec![one.name.clone(), one.roles.join(", "), Timestamp(one.since_ms).to_string(), by(&one.invited_by)]
+        vec![
+            one.name.clone(),
+            rights(&one.roles, &one.groups),
+            Timestamp(one.since_ms).to_string(),
+            by(&one.invited_by),
+        ]
     });
     let profiles = match profiles.as_slice() {
         [] => "nobody has logged in with a token".to_owned(),

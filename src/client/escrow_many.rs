@@ -324,6 +324,7 @@ pub(super) fn imported_request(request_id: String, key: &ImportedDeposit, label:
         notes: Some(label.notes.into()),
         serial: label.serial.clone(),
         machine_name: label.name.clone(),
+        machine_unit: label.unit.clone(),
         machine_domain: machine_domain.clone(),
         made_at_ms: made_at.map(|at| at.0),
         ..escrow_request(request_id, deposit)

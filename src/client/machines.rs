@@ -96,6 +96,7 @@ fn message((imported, label): (ImportedMachine, Label)) -> proto::ImportedMachin
         r#type: description.machine_type.to_string(),
         os: description.os,
         serial: label.serial,
+        unit: label.unit,
         notes: Some(label.notes.into()),
         users: users.into_iter().map(String::from).collect(),
     }
@@ -112,6 +113,7 @@ pub(super) fn read(answer: MachineAnswer) -> MachineNoted {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
+    use strongroom_domain::access::labels::UNIT_MAX_BYTES;
     use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX};
     use strongroom_domain::compliance::words::MachineType;
     use strongroom_domain::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
@@ -138,7 +140,10 @@ mod tests {
         };
         longest.check().unwrap();
         let machines = vec![
-            message((longest, Label { serial: text(), name: text(), ..Label::default() }));
+            message((
+                longest,
+                Label { serial: text(), name: text(), unit: "x".repeat(UNIT_MAX_BYTES), ..Label::default() }
+            ));
             MACHINES_PER_MESSAGE_MAX
         ];
         assert!(ImportMachinesRequest { machines }.encoded_len() < API_MESSAGE_MAX_BYTES);

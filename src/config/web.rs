@@ -8,12 +8,16 @@ use std::path::PathBuf;
 use http::Uri;
 use serde::{Serialize, Serializer};
 use strongroom_domain::ids::{Invalid, Role};
+use strongroom_domain::scope::SCOPED_ROLES;
 
 use super::read::FieldReader;
 use super::{Advertise, CheckinSettings, Listen, check_host_and_port, clash, proxies};
 
 /// Default port of the portal and the JSON API (HTTPS).
 pub const WEB_PORT: u16 = 7443;
+
+/// In a value that gives a help desk its role, this stands for the group that the role is limited to.
+pub const GROUP_PLACEHOLDER: &str = "{group}";
 
 /// From a second to a day.
 const SESSION_MS: RangeInclusive<u64> = 1_000..=86_400_000;
@@ -95,7 +99,8 @@ pub struct OidcSettings {
     pub api_scope: Option<String>,
     /// The provider's page for signing out there too.
     pub logout_url: Option<String>,
-    /// For each role, the values of the claim that give it. `*` gives `self-service` to everybody.
+    /// For each role, the values of the claim that give it. `*` gives `self-service` to everybody. A value with
+    /// [`GROUP_PLACEHOLDER`] gives a help desk the machines of that group alone.
     #[serde(serialize_with = "by_field_name")]
     pub roles: BTreeMap<Role, Vec<String>>,
 }
@@ -236,6 +241,14 @@ fn roles(reader: &mut FieldReader<'_>) -> BTreeMap<Role, Vec<String>> {
         let values = [reader.texts(&field), reader.texts(&format!("web.oidc.roles.{role}"))].concat();
         if role != Role::SelfService && values.iter().any(|value| value == "*") {
             reader.refuse(&field, "names of roles or groups; only self_service can be given to everybody");
+        }
+        let most = usize::from(SCOPED_ROLES.contains(&role));
+        if values
+            .iter()
+            .any(|value| value.matches(GROUP_PLACEHOLDER).count() > most || value == GROUP_PLACEHOLDER)
+        {
+            let expected = "once, beside other text, and only for helpdesk and helpdesk_advanced";
+            reader.refuse(&field, format!("values that have {GROUP_PLACEHOLDER} at most {expected}"));
         }
         if !values.is_empty() {
             roles.insert(role, values);

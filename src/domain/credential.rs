@@ -1,5 +1,5 @@
 //! What a node has seen of a caller beyond its identity: which device or profile it is, or which account at the
-//! identity provider.
+//! identity provider, and the [scope](super::scope) that the provider gave its role.
 //!
 //! Commands, journal entries and audit records have a released layout without a field for this. So it follows the
 //! network address in their [`Source`], after a space. Nodes add it from [`FeatureLevel::VERSION_0_2`] on.
@@ -12,12 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{DeviceId, Invalid, is_plain};
 use super::records::Source;
+use super::scope::Scope;
 
 /// Longest subject with its issuer, in bytes. OpenID Connect allows 255 for the subject alone.
 pub const SUBJECT_MAX_BYTES: usize = 512;
 
 const DEVICE_MARK: &str = " device=";
 const PROFILE_MARK: &str = " profile=";
+/// It comes before the subject, which may contain anything.
+const SCOPE_MARK: &str = " scope=";
 const SUBJECT_MARK: &str = " subject=";
 
 /// An account at an identity provider, as `ISSUER#SUBJECT`. Unlike a name, it is never given to another person.
@@ -84,21 +87,41 @@ impl Source {
         Self { address: format!("{}{SUBJECT_MARK}{subject}", self.network_address()), ..self }
     }
 
-    /// This source without a profile, whose id means nothing to the readers of the audit trail.
+    /// This source, for a call of `subject` in a role that is limited to `scope`.
     #[must_use]
-    pub fn without_profile(&self) -> Self {
-        if self.profile().is_some() { self.for_audit() } else { self.clone() }
+    pub fn with_subject_in(self, subject: &Subject, scope: &Scope) -> Self {
+        if !scope.is_limited() {
+            return self.with_subject(subject);
+        }
+        Self {
+            address: format!("{}{SCOPE_MARK}{scope}{SUBJECT_MARK}{subject}", self.network_address()),
+            ..self
+        }
+    }
+
+    /// The text of the scope, if the identity provider gave one.
+    pub(super) fn scope(&self) -> Option<&str> {
+        self.address[self.network_address().len()..].strip_prefix(SCOPE_MARK)?.split(' ').next()
+    }
+
+    /// The form in a journal entry: without a profile or a scope, which mean nothing to the readers of the audit trail.
+    pub(super) fn for_journal(&self) -> Self {
+        if self.profile().is_some() || self.scope().is_some() { self.for_audit() } else { self.clone() }
     }
 
     /// The form in an audit record. A device or a profile is left out, so that programs of 0.1.0 can check its records.
     pub(super) fn for_audit(&self) -> Self {
-        let address =
-            if self.device().or(self.profile()).is_some() { self.network_address() } else { &self.address };
-        Self { node: self.node, address: address.to_owned() }
+        let credential = if self.device().or(self.profile()).is_some() { "" } else { self.after_scope() };
+        Self { node: self.node, address: [self.network_address(), credential].concat() }
     }
 
     fn credential(&self, mark: &str) -> Option<&str> {
-        self.address[self.network_address().len()..].strip_prefix(mark)
+        self.after_scope().strip_prefix(mark)
+    }
+
+    fn after_scope(&self) -> &str {
+        let scope = self.scope().map_or(0, |scope| SCOPE_MARK.len() + scope.len());
+        &self.address[self.network_address().len() + scope..]
     }
 }
 
@@ -114,6 +137,10 @@ mod tests {
         let person = source.clone().with_subject(&subject);
         assert_eq!((person.subject(), person.device()), (Some(subject), None));
         assert_eq!((person.network_address(), person.for_audit()), ("192.0.2.7:4000", person.clone()));
+        let limited =
+            source.clone().with_subject_in(&person.subject().unwrap(), &Scope::new(["b", "A"]).unwrap());
+        assert_eq!((limited.scope(), limited.subject()), (Some("a,b"), person.subject()));
+        assert_eq!([limited.for_audit(), limited.for_journal()], [person.clone(), person]);
         let laptop = source.clone().with_device(device);
         assert_eq!((laptop.subject(), laptop.device(), laptop.for_audit()), (None, Some(device), source));
         for wrong in ["", "a\nb", &"x".repeat(SUBJECT_MAX_BYTES)] {

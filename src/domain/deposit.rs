@@ -52,6 +52,8 @@ pub struct Label {
     pub serial: String,
     /// The name that its users know.
     pub name: String,
+    /// The path of its organisational unit.
+    pub unit: String,
     /// What the system knows beyond that, and how its word counts.
     pub notes: RowNotes,
 }

@@ -2,7 +2,7 @@
 //!
 //! [`decide`] reads the state, the policy and the request, and changes nothing. Apply uses it, and so does a
 //! node that has lost its quorum. The rules are checked in this order, and the first one that fails gives the
-//! answer: role, key, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
+//! answer: role, key, scope, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
 //! key or its machine than the caller may know.
 
 mod denial;
@@ -25,6 +25,7 @@ use super::policy::patterns::PatternTargets;
 use super::policy::{Operation, allows, must_name_user};
 use super::records::{Approval, KeyRecord, MachineRecord, RevealTally};
 use super::rotation::MachineKeyState;
+use super::scope::Members;
 use super::sources::{KeySources, SecretRecord};
 use super::state::{Rows, StateError};
 use super::tally::{DAY_MS, HOUR_MS, Slots};
@@ -91,6 +92,8 @@ pub struct Granted {
 pub struct RevealGrounds<'a> {
     /// The policy in force.
     pub policy: &'a Policy,
+    /// The machines that the caller's role reaches.
+    pub members: Members,
     /// Recent reveals to the caller.
     pub person: RevealTally,
     /// Recent reveals to everybody.
@@ -189,9 +192,12 @@ pub fn decide<R: Rows>(
     let denied = |refusal, machine| Ok(Disclosure::Denied { refusal, machine, is_no_fault: false });
     let may = allows(role, Operation::Recover);
     let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
-        let refusal = if may { unknown(asked) } else { Denial::Role(role).into() };
+        let refusal = if may { unknown(asked, &grounds.members) } else { Denial::Role(role).into() };
         return denied(refusal, None);
     };
+    if let Some(denial) = check_scope(rows, &grounds.members, &key)? {
+        return denied(denial.into(), Some(key.machine));
+    }
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
     let assigned =
         asked.beneficiary().map(|user| assigned_since(rows, grounds.policy, &key, &user, asked.at));
@@ -235,6 +241,35 @@ fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, S
         ids.extend(lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine));
     }
     ids.iter().filter_map(|id| lookup::machine(rows, id).transpose()).collect()
+}
+
+/// The denial for a key that opens a machine outside `members`.
+fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<Option<Denial>, StateError> {
+    if !members.is_limited() {
+        return Ok(None);
+    }
+    if !members.has(rows, &key.machine)? {
+        return Ok(Some(Denial::NotInGroups));
+    }
+    for machine in opened_by(rows, key)? {
+        if !members.has(rows, &machine.id)? {
+            return Ok(Some(Denial::AlsoOutsideGroups));
+        }
+    }
+    Ok(None)
+}
+
+impl Members {
+    /// Whether they include every machine that a key opens. Only then may an approver with this scope decide about it.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn may_decide<R: Rows>(&self, rows: &R, key: KeyId) -> Result<bool, StateError> {
+        if !self.is_limited() {
+            return Ok(true);
+        }
+        lookup::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
+    }
 }
 
 fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
@@ -293,9 +328,11 @@ pub(super) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
         && approval.reason == asked.reason
 }
 
-/// The refusal for a key that does not exist. An end user must not learn whether somebody else's key exists.
-fn unknown(asked: &RevealRequest<'_>) -> Refusal {
+/// The refusal for a key that does not exist. An end user or a limited desk must not learn whether somebody else's key
+/// exists.
+fn unknown(asked: &RevealRequest<'_>, members: &Members) -> Refusal {
     match asked.by.role {
+        _ if members.is_limited() => Denial::NotInGroups.into(),
         Role::SelfService => Denial::NotYourMachine.into(),
         _ => Refusal::NotFound(format!("no key {} is kept", asked.key_id)),
     }

@@ -66,7 +66,7 @@ impl FeatureLevel {
     /// The lowest level that allows `command`.
     pub fn required_by(command: &Command) -> Self {
         match &command.action {
-            _ if !command.by.is_plain() => Self::VERSION_0_2,
+            _ if !command.by.is_plain() || command.source.scope().is_some() => Self::VERSION_0_2,
             Action::Access(_) | Action::ChangeRecipients(..) | Action::Filing(..) | Action::ExpireAudit => Self::VERSION_0_2,
             Action::SetPolicy(set) if Policy::from_json(&set.policy).is_ok_and(|policy| !policy.is_released()) => {
                 Self::VERSION_0_2

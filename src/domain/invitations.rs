@@ -11,6 +11,7 @@ use super::lookup;
 use super::policy::Operation;
 use super::records::{ClusterRecord, KeyringRecord};
 use super::rows::ONLY_ROW;
+use super::scope::Scope;
 use super::state::{Rows, StateError};
 use super::tally::DAY_MS;
 
@@ -72,6 +73,8 @@ pub enum Invitee {
         name: String,
         /// Its roles, in the order of [`PROFILE_ROLES`].
         roles: Vec<Role>,
+        /// The groups that its roles are limited to.
+        groups: Scope,
     },
     /// New members.
     Nodes {
@@ -126,6 +129,8 @@ pub struct ProfileRecord {
     pub name: String,
     /// Its roles, in the order of [`PROFILE_ROLES`]. Its certificates name the first.
     pub roles: Vec<Role>,
+    /// The groups that its roles are limited to.
+    pub groups: Scope,
     /// The invitation that it came from.
     pub invitation: RequestId,
     /// Who made that.

@@ -20,6 +20,7 @@
 //! | [`lookup`] | reading the state, and finding keys |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`disclosure`] | the rules of a reveal |
+//! | [`scope`] | the groups of machines that a desk is limited to |
 //! | [`access`] | the users and devices of a machine, and which keys they get |
 //! | [`people`] | the names of a person, and their account at the identity provider |
 //! | [`credential`] | the device or the account behind a command |
@@ -82,6 +83,7 @@ pub mod reports;
 pub mod revocation;
 pub mod rotation;
 pub mod rows;
+pub mod scope;
 pub mod secret;
 pub mod secrets;
 pub mod sources;

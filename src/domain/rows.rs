@@ -102,62 +102,65 @@ pub struct RequestSlot {
     pub request: RequestId,
 }
 
-/// Declares the table and the key of a type of row.
+/// Declares the table and the key of a type of row, and the field with its machine if it belongs to one.
 macro_rules! row {
-    ($row:ty, $table:ident, $key:expr) => {
+    ($row:ty, $table:ident, $key:expr $(, of $($machine:ident).+)?) => {
         impl Row for $row {
             const TABLE: Table = Table::$table;
             fn key(&self) -> Vec<u8> {
                 let key: fn(&Self) -> Vec<u8> = $key;
                 key(self)
             }
+            $(fn machine(&self) -> Option<&MachineId> {
+                Some(&self.$($machine).+)
+            })?
         }
     };
 }
 
-row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()));
+row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()), of machine);
 row!(AuditExpiry, AuditExpiry, |_| ONLY_ROW.to_vec());
 row!(AuditRecord, Audit, |record| number_key(record.sequence));
 row!(BackupRecord, Backup, |record| number_key(record.node));
 row!(ClusterRecord, Cluster, |_| ONLY_ROW.to_vec());
-row!(ComplianceChange, ComplianceChange, |change| Self::row_key(&change.machine, change.moment()));
+row!(ComplianceChange, ComplianceChange, |change| Self::row_key(&change.machine, change.moment()), of machine);
 row!(CompliancePolicyRecord, CompliancePolicy, |_| ONLY_ROW.to_vec());
-row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key());
+row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key(), of report.machine);
 row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
 row!(DepartedNode, DepartedNode, |node| number_key(node.id));
 row!(DeviceRecord, Device, |device| Self::row_key(&device.machine));
 row!(EnrolmentKeyRecord, EnrolmentKey, |key| key.id.0.as_bytes().to_vec());
-row!(Exemption, Exemption, |exemption| exemption.machine.row_key());
+row!(Exemption, Exemption, |exemption| exemption.machine.row_key(), of machine);
 row!(ExemptionTally, ExemptionTally, |tally| DenialTally::row_key(&tally.person));
 row!(FeatureLevelRecord, FeatureLevel, |_| ONLY_ROW.to_vec());
 row!(Heads, Heads, |_| ONLY_ROW.to_vec());
-row!(HistoryIndex, HistoryIndex, |index| index.machine.row_key());
+row!(HistoryIndex, HistoryIndex, |index| index.machine.row_key(), of machine);
 row!(ImportLog, Import, |import| import.id.row_key());
 row!(IndexProgress, IndexProgress, |_| ONLY_ROW.to_vec());
-row!(InventoryRecord, Inventory, |record| record.machine.row_key());
+row!(InventoryRecord, Inventory, |record| record.machine.row_key(), of machine);
 row!(InvitationRecord, Invitation, |invitation| invitation.id.row_key());
 row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
 row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
-row!(KeyRecord, Key, |key| key.id.row_key());
+row!(KeyRecord, Key, |key| key.id.row_key(), of machine);
 row!(KeySources, KeySources, |sources| sources.key_id.row_key());
 row!(KeyringRecord, Keyring, |_| ONLY_ROW.to_vec());
 row!(KnownAuthority, KnownAuthority, |known| known.holder.0.as_bytes().to_vec());
-row!(LastContact, LastContact, |contact| contact.machine.row_key());
+row!(LastContact, LastContact, |contact| contact.machine.row_key(), of machine);
 row!(Lineage, Lineage, |_| ONLY_ROW.to_vec());
 row!(ListPart, RevocationPart, |part| Self::row_key(&part.list, part.place));
 row!(ListRecord, RevocationList, |record| record.scope.to_vec());
-row!(MachineAccess, Access, |access| access.machine.row_key());
-row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id));
+row!(MachineAccess, Access, |access| access.machine.row_key(), of machine);
+row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
 row!(MachineName, MachineName, |row| {
     let mut key = Self::prefix(&row.host, row.is_told);
     key.extend_from_slice(row.machine.as_str().as_bytes());
     key
-});
-row!(MachineRecord, Machine, |machine| machine.id.row_key());
+}, of machine);
+row!(MachineRecord, Machine, |machine| machine.id.row_key(), of id);
 row!(NodeKeyRecord, NodeKey, |node| number_key(node.id));
 row!(NodeRecord, Node, |node| number_key(node.id));
 row!(OfflineRecipients, OfflineRecipients, |_| ONLY_ROW.to_vec());
-row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number));
+row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
 row!(Person, Person, |person| person.id.0.as_bytes().to_vec());
 row!(PersonIndex, PersonIndex, |row| row.key.as_bytes().to_vec());
 row!(PolicyRecord, Policy, |_| ONLY_ROW.to_vec());
@@ -172,7 +175,7 @@ row!(SecretRecord, Secret, |secret| secret.fingerprint.0.to_vec());
 row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());
 row!(UsedApproval, UsedApproval, |used| used.approval.row_key());
 row!(UsedCertificates, UsedCertificates, |used| used.name.to_vec());
-row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine));
+row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);
 
 /// The row key of a number: a node, an audit record, a slot.
 pub fn number_key(number: u64) -> Vec<u8> {

@@ -5,6 +5,8 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::ids::MachineId;
+
 /// A failure of the storage, never a fault of the command. The replica must stop applying.
 #[derive(Debug, thiserror::Error)]
 #[error("reading the state: {0}")]
@@ -136,6 +138,10 @@ pub trait Row: Serialize + DeserializeOwned {
     const TABLE: Table;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
+    /// The machine that it belongs to. A [scope](super::scope) without that machine hides it.
+    fn machine(&self) -> Option<&MachineId> {
+        None
+    }
 }
 
 /// Read access to the state at one applied index.

@@ -51,6 +51,8 @@ pub enum ImportColumn {
     TpmOwner,
     /// The type of machine.
     Type,
+    /// The organisational unit of the machine.
+    Unit,
     User,
     Volume,
     VolumeType,
@@ -58,7 +60,7 @@ pub enum ImportColumn {
 
 use ImportColumn::{
     Class, Created, Date, Device, DistinguishedName, Domain, KeyId, Kind, Machine, Make, Model, Name, Note,
-    Os, Package, Parent, Protector, Secret, Serial, Time, TpmOwner, Type, User, Volume, VolumeType,
+    Os, Package, Parent, Protector, Secret, Serial, Time, TpmOwner, Type, Unit, User, Volume, VolumeType,
 };
 
 /// Names of a column without case, spaces and punctuation, our own first.
@@ -113,7 +115,7 @@ const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
 
 /// The columns of a table of machines.
 #[rustfmt::skip]
-const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 11] = [
+const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 12] = [
     (Machine, &[
         "machine", "computername", "pscomputername", "machinename", "devicename", "computer", "hostname", "pcname",
         "serialnumber", "serial", "netbiosname0", "name0", "systemname", "endpointname", "assetname",
@@ -126,6 +128,7 @@ const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 11] = [
     (Model, &["model"]),
     (Type, &["type", "machinetype", "devicetype"]),
     (Os, &["os", "operatingsystem"]),
+    (Unit, &["ou", "organizationalunit", "organisationalunit", "orgunitpath"]),
     (User, USERS),
     (Serial, SERIALS),
 ];

@@ -1,6 +1,7 @@
 //! Distinguished names in Active Directory: of a recovery object, `CN=<time>{<key id>},CN=<computer>,…`, and
 //! of the computer above it.
 
+use strongroom_domain::access::labels::usable_unit;
 use strongroom_domain::ids::Invalid;
 use uuid::Uuid;
 
@@ -68,6 +69,9 @@ pub(super) struct ComputerName {
     pub(super) name: String,
     /// `corp.example` for `DC=corp,DC=example`. Empty if the name has no such parts.
     pub(super) domain: String,
+    /// `corp.example/Sites/Berlin` for `OU=Berlin,OU=Sites,DC=corp,DC=example`. Empty without a domain, and for a deleted
+    /// computer.
+    pub(super) unit: String,
 }
 
 impl RecoveryName {
@@ -96,9 +100,22 @@ impl ComputerName {
 
     fn of(mut names: impl Iterator<Item = String>) -> Option<Self> {
         let name = names.next().and_then(common_name)?;
-        let domain: Vec<String> = names.filter_map(|name| value_of("dc", &name)).collect();
-        Some(Self { name, domain: domain.join(".") })
+        let above: Vec<String> = names.collect();
+        let domain = above.iter().filter_map(|name| value_of("dc", name)).collect::<Vec<_>>().join(".");
+        let units =
+            above.iter().rev().filter_map(|name| value_of("ou", name).or_else(|| value_of("cn", name)));
+        let units: Vec<String> = units.map(|unit| unit.replace('/', "-")).collect();
+        let is_placed =
+            !domain.is_empty() && !units.iter().any(|unit| unit.eq_ignore_ascii_case(DELETED_OBJECTS));
+        let path = if is_placed { [vec![domain.clone()], units].concat().join("/") } else { String::new() };
+        Some(Self { name, domain, unit: usable_unit(&path).to_owned() })
     }
+}
+
+/// The path of a unit that is given as a path, or as its distinguished name.
+pub(super) fn unit_of(text: &str) -> String {
+    let named = ComputerName::parse(&format!("CN=,{text}")).unwrap_or_default();
+    if text.contains('=') { named.unit } else { usable_unit(text).to_owned() }
 }
 
 /// The value of `CN=value`. In the name of a deleted object, a line end and more follow.
@@ -182,6 +199,22 @@ mod tests {
         for dn in ["", "OU=Laptops,DC=corp", r"CN=PC,DC=\2"] {
             assert_eq!(ComputerName::parse(dn).unwrap_err().field, "dn", "{dn}");
         }
+    }
+
+    #[test]
+    fn the_name_of_a_computer_has_its_unit() {
+        let deep = format!("CN=PC,OU={},OU=Sites,DC=corp", "x".repeat(300));
+        for (dn, unit) in [
+            ("CN=PC,OU=New York,ou=Sites,DC=corp,DC=example", "corp.example/Sites/New York"),
+            ("CN=PC,CN=Computers,DC=corp", "corp/Computers"),
+            ("CN=PC,OU=R/D,DC=corp", "corp/R-D"),
+            (r"CN=PC\0ADEL:1,CN=Deleted Objects,DC=corp", ""),
+            ("CN=PC,OU=Sites", ""),
+            (&deep, "corp/Sites"),
+        ] {
+            assert_eq!(ComputerName::parse(dn).unwrap().unit, unit, "{dn}");
+        }
+        assert_eq!(["OU=Berlin,DC=corp", " /corp/Berlin/"].map(unit_of), ["corp/Berlin"; 2]);
     }
 
     #[test]

@@ -34,6 +34,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use strongroom_client::Label;
 use strongroom_domain::ids::{Invalid, KeyId};
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::SecretKind;
@@ -336,7 +337,8 @@ impl DirectoryObject {
             os: os.trim(),
             ..MachineFields::default()
         };
-        Ok(ImportRow { notes, ..fields.checked(self.line, defaults, remarks)? })
+        let label = Label { unit: computer.unit.clone(), ..Label::default() };
+        Ok(ImportRow { label, notes, ..fields.checked(self.line, defaults, remarks)? })
     }
 
     fn into_key(mut self, defaults: &ImportDefaults) -> Result<ImportRow, Invalid> {
@@ -370,7 +372,8 @@ impl DirectoryObject {
             user: "",
         };
         let notes = SourceNotes { is_retired: is_deleted, ..SourceNotes::default() };
-        Ok(ImportRow { notes, ..fields.checked(self.line, defaults, remarks)? })
+        let label = Label { unit: computer.unit.clone(), ..Label::default() };
+        Ok(ImportRow { label, notes, ..fields.checked(self.line, defaults, remarks)? })
     }
 
     /// A GUID, which is in the byte order of Windows.

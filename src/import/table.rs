@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 pub(super) use self::keys::{is_other_protector, missing_secret};
 use super::cells::is_placeholder;
 use super::columns::{ImportColumn, TableHeader, TableKind};
-use super::dn::DirectoryName;
+use super::dn::{DirectoryName, unit_of};
 use super::fields::{MachineFields, Remarks, shown_text};
 use super::guid::ByteOrder;
 use super::lines::LINE_MAX_BYTES;
@@ -195,7 +195,11 @@ impl RowReader {
     fn label(&self) -> Label {
         let [serial, name] = [ImportColumn::Serial, ImportColumn::Name]
             .map(|column| shown_text("", self.lossy(column), &mut Remarks::default()).unwrap_or_default());
-        Label { serial, name, ..Label::default() }
+        let unit = match self.lossy(ImportColumn::Unit) {
+            "" => self.directory_name().computer.unit,
+            unit => unit_of(unit),
+        };
+        Label { serial, name, unit, ..Label::default() }
     }
 
     fn notes(&self, name: &DirectoryName) -> SourceNotes {

@@ -106,6 +106,9 @@ pub(super) struct Machines {
     /// Only machines in this domain.
     #[arg(long, value_name = "DOMAIN")]
     domain: Option<String>,
+    /// Only machines in this group of the policy.
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
     /// Only machines that report this user.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
@@ -229,12 +232,13 @@ impl ReportCommand {
 
 impl Machines {
     fn filter(self) -> proto::ReportFilter {
-        let Self { status, finding, machine, domain, user, after } = self;
+        let Self { status, finding, machine, domain, group, user, after } = self;
         proto::ReportFilter {
             statuses: status.iter().map(ToString::to_string).collect(),
             findings: finding.iter().map(ToString::to_string).collect(),
             machine: machine.unwrap_or_default(),
             domain: domain.unwrap_or_default(),
+            group: group.unwrap_or_default(),
             user: user.map(String::from).unwrap_or_default(),
             after: after.map(String::from).unwrap_or_default(),
             ..Default::default()

@@ -1,4 +1,4 @@
-//! The serial number of a machine, the state of its TPM, and every name that it has had.
+//! The serial number of a machine, the state of its TPM, its organisational unit, and every name that it has had.
 //!
 //! A serial number tells two machines of one name apart. It never joins two names: cloned virtual machines and cheap
 //! boards share their serial numbers.
@@ -19,6 +19,8 @@ use crate::typed::lower;
 
 /// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
+/// Longest path of an organisational unit, in bytes.
+pub const UNIT_MAX_BYTES: usize = 256;
 
 /// What a device or an importer says is written on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,8 @@ pub struct MachineLabel {
     pub serial: Option<MachineId>,
     /// The state of its TPM.
     pub tpm: TpmState,
+    /// Its organisational unit; may be empty. It counts only from an importer.
+    pub unit: String,
 }
 
 impl MachineLabel {
@@ -46,12 +50,19 @@ impl MachineLabel {
             name: name.to_owned(),
             serial: MachineId::of_serial(serial),
             tpm: TpmState::Unknown,
+            unit: String::new(),
         }
+    }
+
+    /// This label, with the path of an organisational unit.
+    #[must_use]
+    pub fn in_unit(self, path: &str) -> Self {
+        Self { unit: usable_unit(path).to_owned(), ..self }
     }
 
     /// Whether it says nothing beyond the machine's id.
     pub fn is_blank(&self) -> bool {
-        self.name.is_empty() && self.serial.is_none() && self.tpm == TpmState::Unknown
+        self.name.is_empty() && self.unit.is_empty() && self.serial.is_none() && self.tpm == TpmState::Unknown
     }
 
     /// Checks the bounds.
@@ -59,6 +70,7 @@ impl MachineLabel {
     /// # Errors
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
+        check_text("unit", &self.unit, UNIT_MAX_BYTES)?;
         check_text("domain", &self.domain, TEXT_MAX_BYTES).and(check_text("name", &self.name, TEXT_MAX_BYTES))
     }
 
@@ -98,6 +110,7 @@ impl MachineAccess {
             || is_new_serial
             || self.takes_name(device, &label.name)
             || self.takes_tpm(device, label.tpm)
+            || (!label.unit.is_empty() && label.unit != self.unit)
     }
 
     /// The name of the TPM's state, if a device has reported it.
@@ -163,6 +176,19 @@ impl MachineAccess {
         }
         Ok(names)
     }
+}
+
+/// The path of a unit. If it is too long or cannot be stored, that of a unit above it.
+pub fn usable_unit(path: &str) -> &str {
+    let mut unit = path.trim().trim_matches('/');
+    if unit.len() > UNIT_MAX_BYTES {
+        let last = unit.as_bytes()[..=UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
+        unit = &unit[..last.unwrap_or(0)];
+    }
+    while check_text("unit", unit, UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
+        unit = unit.rsplit_once('/').map_or("", |(above, _)| above);
+    }
+    unit
 }
 
 fn bound(names: &mut Vec<String>, policy: &Policy) -> Vec<String> {

@@ -89,6 +89,8 @@ pub struct MachineAccess {
     pub life: MachineLife,
     /// The state of its TPM, as last received.
     pub tpm: TpmState,
+    /// Its organisational unit by the last import that gave one, such as `corp.example/Sites/Berlin`; may be empty.
+    pub unit: String,
 }
 
 impl MachineAccess {
@@ -115,6 +117,7 @@ impl MachineAccess {
             used_again: Vec::new(),
             life: MachineLife::default(),
             tpm: TpmState::Unknown,
+            unit: String::new(),
         }
     }
 
@@ -195,6 +198,9 @@ impl MachineAccess {
         self.claimed_names.extend(other.claimed_names);
         other.names.iter().for_each(|name| self.note_name(name));
         self.serial = self.serial.take().or(other.serial);
+        if self.unit.is_empty() {
+            self.unit = other.unit;
+        }
         if self.tpm == TpmState::Unknown {
             self.tpm = other.tpm;
         }

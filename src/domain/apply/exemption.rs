@@ -8,6 +8,7 @@ use crate::ids::{Invalid, Timestamp, is_plain};
 use crate::lookup;
 use crate::policy::Operation;
 use crate::records::AuditEvent;
+use crate::scope::Members;
 use crate::state::{Row, State};
 use crate::tally::HOUR_MS;
 
@@ -25,7 +26,8 @@ pub(super) fn apply<S: State>(
         return Ok(reply);
     }
     check_until(context, asked.until)?;
-    if lookup::machine(context.state, &asked.machine)?.is_none() {
+    let members = Members::of(context.state, &context.command.source)?;
+    if lookup::machine(&members.over(context.state), &asked.machine)?.is_none() {
         return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
     }
     count(context)?;

@@ -15,6 +15,7 @@ use crate::lookup;
 use crate::policy::Operation;
 use crate::records::{AuditEvent, ClusterRecord};
 use crate::rows::{ONLY_ROW, number_key};
+use crate::scope::SCOPED_ROLES;
 use crate::state::{Row as _, State};
 use crate::tally::HOUR_MS;
 
@@ -107,14 +108,21 @@ fn invite<S: State>(
 
 fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> Result<(), ApplyError> {
     match invitee {
-        Invitee::Person { name, roles } => {
+        Invitee::Person { name, roles, groups } => {
             if roles.is_empty() || !PROFILE_ROLES.iter().filter(|role| roles.contains(role)).eq(roles) {
                 let names = PROFILE_ROLES.map(Role::as_str).join(", ");
                 return Err(Invalid::new("role", format!("one or more of {names}")).into());
             }
             for role in roles {
                 Identity::new(context.by().cluster.clone(), *role, name)?;
+                if groups.is_limited() && !SCOPED_ROLES.contains(role) {
+                    let expected =
+                        format!("left out for the role {role}: only a help desk can be limited to groups");
+                    return Err(Invalid::new("group", expected).into());
+                }
             }
+            groups.check()?;
+            groups.check_known(&lookup::policy(context.state)?)?;
         }
         Invitee::Nodes { count, seat: Seat::Replaces(old) } => {
             check_range("nodes", *count, 1)?;
@@ -189,7 +197,7 @@ fn redeem<S: State>(
 ) -> Result<(), ApplyError> {
     let id = invitation.id;
     let node = match &invitation.invitee {
-        Invitee::Person { name, roles } => {
+        Invitee::Person { name, roles, groups } => {
             match ProfileRecord::read(context.state, DeviceId::of(public_key))? {
                 Some(known) if known.invitation == id => return Ok(()),
                 Some(known) if known.name != *name => {
@@ -209,6 +217,7 @@ fn redeem<S: State>(
                 public_key: *public_key,
                 name: name.clone(),
                 roles: roles.clone(),
+                groups: groups.clone(),
                 invitation: id,
                 invited_by: invitation.created_by.clone(),
                 since: context.at,

@@ -81,6 +81,7 @@ use super::ids::{Identity, Invalid, RequestId, Timestamp};
 use super::policy::{Operation, allows};
 use super::records::{AuditEvent, AuditRecord, ClusterRecord, KeyState, LogPosition, Source};
 use super::rows::{Heads, ONLY_ROW};
+use super::scope::Scope;
 use super::state::{State, StateError};
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
@@ -258,6 +259,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
 
 /// Checks the bounds of a source and of its subject.
 fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {
+    Scope::stated(source.scope()).check()?;
     let fits = match source.subject() {
         Some(subject) => {
             source.network_address().len() <= SOURCE_ADDRESS_MAX_BYTES

@@ -13,6 +13,7 @@ use crate::legacy;
 use crate::lookup;
 use crate::policy::{Operation, allows};
 use crate::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
+use crate::scope::Members;
 use crate::state::{State, StateError};
 
 /// Longest reason, in bytes.
@@ -44,6 +45,7 @@ pub(super) fn apply<S: State>(
     denials::admit(context)?;
     let grounds = RevealGrounds {
         policy: &policy,
+        members: Members::of(context.state, &context.command.source)?,
         person: lookup::reveals(context.state, Some(context.by().person()))?,
         cluster: lookup::reveals(context.state, None)?,
         always_approve: false,

@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::{CompliancePolicy, check_cipher, check_days, check_set};
 use super::words::{Cipher, Protector, VolumeKind};
-use crate::ids::{Invalid, MachineId};
-use crate::inventory::InventoryRecord;
+use crate::ids::Invalid;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
 
@@ -78,21 +77,17 @@ impl CompliancePolicy {
         Ok(())
     }
 
-    /// The first of the listed groups that has `machine`. `imported` is its row in the inventory.
-    pub fn group_of(
-        &self,
-        machine: &MachineId,
-        imported: Option<&InventoryRecord>,
-    ) -> Option<&GroupSettings> {
+    /// The first of the listed groups that has a machine. Its `targets` are asked for only if there are groups.
+    pub fn group_of(&self, targets: impl FnOnce() -> PatternTargets) -> Option<&GroupSettings> {
         if self.groups.is_empty() {
             return None;
         }
-        let targets = PatternTargets::without_reports(machine, imported);
+        let targets = targets();
         self.groups.iter().find(|settings| settings.members.matches(&targets))
     }
 
-    /// The policy for `machine`, with the settings of its group. Reports and agents both get it here.
-    pub fn for_machine(&self, machine: &MachineId, imported: Option<&InventoryRecord>) -> Cow<'_, Self> {
+    /// The policy for a machine, with the settings of its group. Reports and agents both get it here.
+    pub fn for_machine(&self, targets: impl FnOnce() -> PatternTargets) -> Cow<'_, Self> {
         if self.groups.is_empty() {
             return Cow::Borrowed(self);
         }
@@ -103,7 +98,7 @@ impl CompliancePolicy {
             groups: Vec::new(),
             ..*self
         };
-        if let Some(settings) = self.group_of(machine, imported) {
+        if let Some(settings) = self.group_of(targets) {
             settings.write_into(&mut policy);
         }
         Cow::Owned(policy)

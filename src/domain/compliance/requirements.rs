@@ -4,6 +4,7 @@ use super::policy::{CompliancePolicy, DriveSetting};
 use super::words::{Cipher, Protector};
 use crate::ids::{MachineId, Timestamp};
 use crate::lookup;
+use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 
 /// The requirements for one machine.
@@ -38,15 +39,16 @@ impl Requirements {
         machine: &MachineId,
         at: Timestamp,
     ) -> Result<(Self, Option<String>), StateError> {
-        let (policy, imported) = (lookup::compliance_policy(rows)?, lookup::inventory(rows, machine)?);
-        let mut requirements = Self::of(policy.for_machine(machine, imported.as_ref()).into_owned());
+        let policy = lookup::compliance_policy(rows)?;
+        let targets = PatternTargets::read_without_reports(rows, machine)?;
+        let mut requirements = Self::of(policy.for_machine(|| targets.clone()).into_owned());
         requirements.is_exempt =
             lookup::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());
         if requirements.organisation.is_empty() {
             requirements.organisation =
                 lookup::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
         }
-        let group = policy.group_of(machine, imported.as_ref()).map(|settings| settings.group.clone());
+        let group = policy.group_of(|| targets).map(|settings| settings.group.clone());
         Ok((requirements, group))
     }
 

@@ -20,6 +20,10 @@ pub(super) enum Denial {
     Lost,
     #[error("there is no key of this id on a machine that you are recorded as a user of")]
     NotYourMachine,
+    #[error("there is no key of this id in your groups")]
+    NotInGroups,
+    #[error("this key also opens a machine that is not in your groups: ask a desk that has all machines")]
+    AlsoOutsideGroups,
     #[error(r"role {0} reveals a key only to a user of its machine, named as DOMAIN\NAME")]
     NeedsUser(Role),
     #[error("no user was named: {}", Self::NeedsUser(*.0))]
@@ -56,6 +60,8 @@ pub enum DenialCause {
     User,
     /// The machine has no registered users, so no name can help.
     NoUsers,
+    /// The role is limited to groups, and the key is not only of those.
+    Scope,
     /// There were too many reveals or denials. The next request can succeed at this time.
     Limit(Timestamp),
 }
@@ -68,6 +74,9 @@ impl DenialCause {
         }
         if refusal.starts_with("no user is on record") {
             return Some(Self::NoUsers);
+        }
+        if refusal.contains(" in your groups") {
+            return Some(Self::Scope);
         }
         if refusal.contains("a user of") {
             return Some(Self::User);
@@ -91,6 +100,8 @@ mod tests {
             (Denial::NeedsUser(role), DenialCause::User),
             (Denial::NoUserNamed(role), DenialCause::User),
             (Denial::WrongUser(role), DenialCause::User),
+            (Denial::NotInGroups, DenialCause::Scope),
+            (Denial::AlsoOutsideGroups, DenialCause::Scope),
             (Denial::NoUsers, DenialCause::NoUsers),
             (
                 Denial::Limit { who: "you have revealed", limit: 2, span: "a day", again },

@@ -14,6 +14,7 @@ use crate::ids::{Identity, MachineId, RequestId, Timestamp};
 use crate::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};
 use crate::records::{Approval, LogPosition, RevealTally, Source};
+use crate::scope::Members;
 use crate::state::{Rows, StateError};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.
@@ -49,7 +50,7 @@ pub struct Circumstances<'a> {
     pub request: RequestId,
     /// A random id, by which the second person names the request if it needs approval.
     pub drawn: RequestId,
-    /// The deciding node, and the caller's network address.
+    /// The deciding node, and the caller's network address and credential.
     pub source: &'a Source,
     /// Milliseconds since this node last knew of a quorum.
     pub quorum_age_ms: Option<u64>,
@@ -113,6 +114,7 @@ pub fn decide_reveal<R: Rows>(
     let asked = RevealRequest { at: grounds.at, ..*asked };
     let reveal_grounds = RevealGrounds {
         policy: &grounds.policy,
+        members: Members::of(rows, circumstances.source)?,
         person: grounds.tally(rows, Some(asked.by.person()))?,
         cluster: grounds.tally(rows, None)?,
         always_approve: grounds.policy.without_quorum == WithoutQuorum::Approve,
@@ -123,7 +125,7 @@ pub fn decide_reveal<R: Rows>(
             request: circumstances.request,
             at: grounds.at,
             by: asked.by.clone(),
-            source: circumstances.source.clone(),
+            source: circumstances.source.for_journal(),
             key_id: asked.key_id,
             machine,
             user: asked.user.cloned(),
@@ -184,7 +186,8 @@ pub fn decide_approval<R: Rows>(
         return Ok(Err(DegradedOutcome::Refused(refusal)));
     }
     let open = open_approvals(rows, pending.own, grounds.at)?;
-    let denied = match open.iter().find(|asked| asked.id == decide.approval) {
+    let is_in_scope = Members::of(rows, circumstances.source)?.may_decide(rows, known.key_id)?;
+    let denied = match open.iter().find(|asked| asked.id == decide.approval && is_in_scope) {
         None => Some(gone(decide.approval)),
         Some(asked) => match grounds.policy.may_approve(by, &asked.asked_by.person()) {
             Err(refusal) => Some(refusal),
@@ -199,7 +202,7 @@ pub fn decide_approval<R: Rows>(
         request: circumstances.request,
         at: grounds.at,
         by: by.clone(),
-        source: circumstances.source.clone(),
+        source: circumstances.source.for_journal(),
         approval: decide.approval,
         key_id: known.key_id,
         asked_by: known.by.clone(),
@@ -383,7 +386,7 @@ impl<'a> Grounds<'a> {
             request: circumstances.request,
             at: self.at,
             by: asked.by.clone(),
-            source: circumstances.source.clone(),
+            source: circumstances.source.for_journal(),
             approval: circumstances.drawn,
             key_id: asked.key_id,
             machine,

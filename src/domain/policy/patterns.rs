@@ -1,13 +1,17 @@
-//! The patterns of groups and approvals. One with `\` or `@` stands for people, and any other for machines.
+//! The patterns of groups and approvals. One with `\` or `@` stands for people. Any other stands for machines: with `/`
+//! for those in an organisational unit and below it, such as `corp.example/Sites/Berlin`, and otherwise by their names.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use wildmatch::WildMatchPattern;
 
 use super::document::{PATTERN_MAX_BYTES, Policy};
 use crate::access::MachineAccess;
+use crate::access::labels::UNIT_MAX_BYTES;
 use crate::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
 use crate::inventory::InventoryRecord;
+use crate::lookup;
 use crate::names::real_domain;
 use crate::people::UserNames;
 use crate::state::{Rows, StateError};
@@ -21,6 +25,8 @@ const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;
 pub struct PatternTargets {
     machine_names: Vec<String>,
     user_names: Vec<String>,
+    /// Its organisational unit, and those above it.
+    units: Vec<String>,
 }
 
 impl PatternTargets {
@@ -46,11 +52,25 @@ impl PatternTargets {
             }
         }
         let names = [access.all_names(rows)?, access.claimed_names.clone()].concat();
-        Ok(Self { machine_names: names.iter().flat_map(|name| forms(name)).collect(), user_names })
+        let machine_names = names.iter().flat_map(|name| forms(name)).collect();
+        Ok(Self { machine_names, user_names, units: units(&access.unit) })
     }
 
-    /// The names that no report of a device changes: the id, and the domain and the name in the inventory.
-    pub(crate) fn without_reports(machine: &MachineId, imported: Option<&InventoryRecord>) -> Self {
+    /// What no report of a device changes: the id, the domain and the name in the inventory, and the unit.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read_without_reports<R: Rows>(rows: &R, machine: &MachineId) -> Result<Self, StateError> {
+        let (imported, access) = (lookup::inventory(rows, machine)?, lookup::access(rows, machine)?);
+        Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))
+    }
+
+    /// As [`PatternTargets::read_without_reports`], from rows that were read.
+    pub(crate) fn without_reports(
+        machine: &MachineId,
+        imported: Option<&InventoryRecord>,
+        access: Option<&MachineAccess>,
+    ) -> Self {
         let (host, own_domain) = machine.parts();
         let mut machine_names = vec![folded(machine.as_str()), folded(host)];
         if let Some(InventoryRecord { description, .. }) = imported {
@@ -60,12 +80,13 @@ impl PatternTargets {
             machine_names.extend(forms(&description.name).filter(|name| !name.is_empty()));
         }
         machine_names.dedup();
-        Self { machine_names, user_names: Vec::new() }
+        Self { machine_names, user_names: Vec::new(), units: units(access.map_or("", |access| &access.unit)) }
     }
 
     /// Whether `pattern` matches the machine or one of its people.
     pub fn matches(&self, pattern: &str) -> bool {
         let (pattern, names) = match pattern.rsplit_once('@') {
+            _ if is_of_units(pattern) => (folded_unit(pattern), &self.units),
             _ if !is_of_people(pattern) => (folded(pattern), &self.machine_names),
             Some((name, domain)) if !pattern.contains('\\') => {
                 (folded_user(&format!(r"{domain}\{name}")), &self.user_names)
@@ -77,33 +98,54 @@ impl PatternTargets {
     }
 }
 
-/// Patterns for machines, prepared once for a pass over the fleet.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct MachinePatterns {
+/// Patterns for machines, prepared once for a pass over the fleet. Cheap to clone.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct MachinePatterns(Arc<[PreparedPatterns; 2]>);
+
+impl MachinePatterns {
+    /// Leaves out the patterns for people.
+    pub fn new<'a>(patterns: impl Iterator<Item = &'a String>) -> Self {
+        let (units, names): (Vec<_>, Vec<_>) =
+            patterns.filter(|text| !is_of_people(text)).partition(|text| is_of_units(text));
+        let names = PreparedPatterns::new(names.into_iter().map(|text| folded(text)));
+        Self(Arc::new([names, PreparedPatterns::new(units.into_iter().map(|text| folded_unit(text)))]))
+    }
+
+    /// Whether one of them matches a name or a unit of the machine.
+    pub fn matches(&self, targets: &PatternTargets) -> bool {
+        let [names, units] = &*self.0;
+        names.match_one_of(&targets.machine_names) || units.match_one_of(&targets.units)
+    }
+}
+
+#[derive(Debug, Default, PartialEq)]
+struct PreparedPatterns {
     /// Those without wildcards. A group may list thousands.
-    names: BTreeSet<String>,
+    exact: BTreeSet<String>,
     wild: Vec<WildMatchPattern<'*', '?'>>,
 }
 
-impl Eq for MachinePatterns {}
+impl Eq for PreparedPatterns {}
 
-impl MachinePatterns {
-    pub fn new<'a>(patterns: impl Iterator<Item = &'a String>) -> Self {
-        let (wild, names): (BTreeSet<_>, _) =
-            patterns.map(|text| folded(text)).partition(|text| text.contains(['*', '?']));
-        Self { names, wild: wild.iter().map(|pattern| WildMatchPattern::new(pattern)).collect() }
+impl PreparedPatterns {
+    fn new(folded: impl Iterator<Item = String>) -> Self {
+        let (wild, exact): (BTreeSet<_>, _) = folded.partition(|text| text.contains(['*', '?']));
+        Self { exact, wild: wild.iter().map(|pattern| WildMatchPattern::new(pattern)).collect() }
     }
 
-    /// Whether one of them matches a name of the machine.
-    pub fn matches(&self, targets: &PatternTargets) -> bool {
-        let fits = |name: &String| {
-            self.names.contains(name) || self.wild.iter().any(|pattern| pattern.matches(name))
-        };
-        targets.machine_names.iter().any(fits)
+    fn match_one_of(&self, texts: &[String]) -> bool {
+        texts
+            .iter()
+            .any(|text| self.exact.contains(text) || self.wild.iter().any(|pattern| pattern.matches(text)))
     }
 }
 
 impl Policy {
+    /// The groups that have a pattern for machines, each with all its patterns.
+    pub fn machine_groups(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
+        self.groups.iter().filter(|(_, patterns)| patterns.iter().any(|pattern| !is_of_people(pattern)))
+    }
+
     /// The patterns that demand a second person.
     pub fn approval_patterns(&self) -> impl Iterator<Item = &String> {
         let grouped = self.approval.groups.iter().filter_map(|group| self.groups.get(group)).flatten();
@@ -117,25 +159,29 @@ impl Policy {
 
     /// Whether any pattern matches this name of a machine.
     pub fn lists_name(&self, name: &str) -> bool {
-        let targets = PatternTargets { machine_names: forms(name).collect(), user_names: Vec::new() };
+        let targets = PatternTargets { machine_names: forms(name).collect(), ..PatternTargets::default() };
         self.patterns().any(|pattern| targets.matches(pattern))
     }
 }
 
 /// Checks a pattern for the setting `field`.
 pub(super) fn check(field: &str, pattern: &str) -> Result<(), Invalid> {
-    let max = if is_of_people(pattern) { PERSON_PATTERN_MAX_BYTES } else { PATTERN_MAX_BYTES };
-    // These make a list in the place of one pattern. Only the names of people need spaces.
+    let max = match pattern {
+        _ if is_of_people(pattern) => PERSON_PATTERN_MAX_BYTES,
+        _ if is_of_units(pattern) => UNIT_MAX_BYTES,
+        _ => PATTERN_MAX_BYTES,
+    };
+    // These make a list in the place of one pattern. Only the names of people and units need spaces.
     if (1..=max).contains(&pattern.len())
         && is_plain(pattern)
         && pattern.trim() == pattern
         && !pattern.contains([',', ';'])
-        && (is_of_people(pattern) || !pattern.contains(char::is_whitespace))
+        && (is_of_people(pattern) || is_of_units(pattern) || !pattern.contains(char::is_whitespace))
     {
         return Ok(());
     }
     let expected = format!(
-        r"the name of one machine in 1 to {PATTERN_MAX_BYTES} bytes, with - for a space, or of one person as DOMAIN\NAME or NAME@DOMAIN, with * and ? as wildcards"
+        r"the name of one machine in 1 to {PATTERN_MAX_BYTES} bytes, with - for a space, of one unit as DOMAIN/UNIT/UNIT, or of one person as DOMAIN\NAME or NAME@DOMAIN, with * and ? as wildcards"
     );
     Err(Invalid::new(field, expected))
 }
@@ -149,6 +195,22 @@ pub(super) fn is_released(pattern: &str) -> bool {
 /// Whether `pattern` stands for people.
 pub fn is_of_people(pattern: &str) -> bool {
     pattern.contains(['\\', '@'])
+}
+
+/// Whether `pattern` stands for organisational units.
+pub fn is_of_units(pattern: &str) -> bool {
+    pattern.contains('/') && !is_of_people(pattern)
+}
+
+/// A unit and those above it, up to the domain.
+fn units(unit: &str) -> Vec<String> {
+    let unit = if unit.is_empty() { String::new() } else { folded_unit(unit) };
+    unit.match_indices('/').map(|(place, _)| unit[..=place].to_owned()).collect()
+}
+
+/// It ends in a slash, so that `corp.example/` is the whole domain.
+fn folded_unit(unit: &str) -> String {
+    unit.split('/').filter(|part| !part.is_empty()).map(|part| folded(part) + "/").collect()
 }
 
 /// A name as it is, and without its domain.

@@ -5,6 +5,7 @@ use crate::access::MachineAccess;
 use crate::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
 use crate::inventory::InventoryRecord;
 use crate::lookup;
+use crate::policy::patterns::PatternTargets;
 use crate::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
 use crate::rotation::{MachineKeyState, all_keys_of};
 use crate::state::{Rows, StateError};
@@ -49,6 +50,11 @@ impl Bundle {
             changes: lookup::compliance_changes(rows, &machine.id)?,
             machine,
         })
+    }
+
+    /// What decides about the groups of the machine.
+    pub fn targets(&self) -> PatternTargets {
+        PatternTargets::without_reports(&self.machine.id, self.inventory.as_ref(), self.access.as_ref())
     }
 }
 

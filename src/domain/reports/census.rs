@@ -32,6 +32,7 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
 ];
 
 /// Counts machines at one time, and at the same time of each week before.
+#[derive(Clone)]
 pub struct Census {
     /// The policy that judges them.
     pub policy: CompliancePolicy,
@@ -127,7 +128,7 @@ impl Census {
     pub fn add(&mut self, bundle: &Bundle) -> Option<MachineLine> {
         let mut last = None;
         // The group is looked up once for all weeks.
-        let policy = self.policy.for_machine(&bundle.machine.id, bundle.inventory.as_ref());
+        let policy = self.policy.for_machine(|| bundle.targets());
         for (query, counts) in &mut self.course {
             last = JudgedMachine::new(bundle, query, &policy).filter(JudgedMachine::is_counted);
             if let Some(judged) = &last {
@@ -139,6 +140,16 @@ impl Census {
             *self.findings.entry(kind).or_default() += 1;
         }
         Some(line)
+    }
+
+    /// Adds the figures of other machines, counted at the same times.
+    pub(super) fn absorb(&mut self, other: &Self) {
+        fn add<K: Ord + Copy>(sum: &mut BTreeMap<K, u64>, part: &BTreeMap<K, u64>) {
+            part.iter().for_each(|(key, count)| *sum.entry(*key).or_default() += count);
+        }
+        let Self { policy: _, course, findings } = other;
+        self.course.iter_mut().zip(course).for_each(|((_, sum), (_, part))| add(sum, part));
+        add(&mut self.findings, findings);
     }
 }
 

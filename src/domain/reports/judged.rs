@@ -47,7 +47,7 @@ impl<'a> JudgedMachine<'a> {
         let facts = |known: &MachineKeyState| KeyFacts::of(&known.key, query.key_state(known)?);
         let keys: Vec<KeyFacts> = bundle.keys.iter().filter_map(facts).collect();
         let rotation_owed_since = machine.rotation_owed_since.filter(|since| *since <= at);
-        let policy = policy.for_machine(&machine.id, bundle.inventory.as_ref());
+        let policy = policy.for_machine(|| bundle.targets());
         let evidence = Evidence {
             at,
             policy: &policy,

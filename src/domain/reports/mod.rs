@@ -27,6 +27,7 @@ pub mod census;
 mod computer;
 mod enterprise;
 mod findings;
+pub mod groups;
 pub(super) mod judged;
 mod migration;
 pub mod query;

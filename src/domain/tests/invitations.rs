@@ -20,7 +20,7 @@ fn id(number: u128) -> RequestId {
 }
 
 fn person(name: &str, roles: &[Role]) -> Invitee {
-    Invitee::Person { name: name.to_owned(), roles: roles.to_vec() }
+    Invitee::Person { name: name.to_owned(), roles: roles.to_vec(), groups: Default::default() }
 }
 
 fn voters(count: u32) -> Invitee {

@@ -13,6 +13,7 @@ use strongroom_domain::lookup;
 use strongroom_domain::names::find_by_name;
 use strongroom_domain::people::Person;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::scope::Members;
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
@@ -35,10 +36,10 @@ impl Service {
         caller: &Caller,
         request: ShowMachineRequest,
     ) -> Result<MachineFacts, ServiceError> {
-        self.authorize(caller, Operation::ReadAssignments)?;
+        let members = self.authorize_within(caller, Operation::ReadAssignments)?;
         self.catch_up().await;
-        let id = self.meant_machine(&request.machine)?;
-        let facts = self.machine_facts(id.clone()).await?;
+        let id = self.meant_machine(&members, &request.machine)?;
+        let facts = self.machine_facts(members, id.clone()).await?;
         facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")))
     }
 
@@ -54,7 +55,11 @@ impl Service {
         let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run } = request;
         // What cannot be taken back needs a name of the machine, and not only something that a search finds.
         let is_final = matches!(change.as_str(), "merge" | "purge");
-        let mut id = if is_final { self.known_machine(&machine)? } else { self.meant_machine(&machine)? };
+        let mut id = if is_final {
+            self.known_machine(&machine)?
+        } else {
+            self.meant_machine(&Members::default(), &machine)?
+        };
         let action = if is_correction {
             let correction = self.correction_of(id.clone(), &change, &target, &reason)?;
             if let Correction::Rename { machine, to: result } | Correction::Merge { machine, into: result } =
@@ -62,7 +67,7 @@ impl Service {
             {
                 // The same request again: the old name finds the new machine now.
                 if machine == result
-                    && let Some(facts) = self.machine_facts(id.clone()).await?
+                    && let Some(facts) = self.machine_facts(Members::default(), id.clone()).await?
                 {
                     return Ok(facts);
                 }
@@ -100,9 +105,20 @@ impl Service {
         caller: &Caller,
         request: ShowPersonRequest,
     ) -> Result<PersonFacts, ServiceError> {
-        self.authorize(caller, Operation::ReadAssignments)?;
+        let members = self.authorize_within(caller, Operation::ReadAssignments)?;
         self.catch_up().await;
-        let facts = self.person_facts(self.meant_person(&request.name)?).await?;
+        let meant = self.meant_person(&request.name);
+        if members.is_limited() {
+            // Any other error could name the people of another desk.
+            let unknown = || {
+                ServiceError::not_found(
+                    r"nobody with this name has a machine in your groups: try DOMAIN\NAME",
+                )
+            };
+            let facts = self.person_facts(members, meant.map_err(|_| unknown())?).await?;
+            return if facts.assignments.is_empty() { Err(unknown()) } else { Ok(facts) };
+        }
+        let facts = self.person_facts(members, meant?).await?;
         if facts.assignments.is_empty()
             && facts.names.iter().all(|name| ["", "policy"].contains(&name.source.as_str()))
         {
@@ -126,7 +142,7 @@ impl Service {
         let action = AccessAction::ReleasePerson { name: name.clone(), keeps_machines: keep_machines };
         let command = caller.command(request, Action::Access(action));
         while self.commit_and_wait(&command).await? == Reply::Unfinished {}
-        Ok(self.person_facts(name).await?)
+        Ok(self.person_facts(Members::default(), name).await?)
     }
 
     /// Stores which names belong to one person. Each person is answered separately.
@@ -187,8 +203,9 @@ impl Service {
     }
 
     /// The machine of this name, or else the only one that a search for it finds.
-    pub(super) fn meant_machine(&self, name: &str) -> Result<MachineId, ServiceError> {
-        let (id, view) = (self.known_machine(name)?, self.node.view()?);
+    pub(super) fn meant_machine(&self, members: &Members, name: &str) -> Result<MachineId, ServiceError> {
+        let (id, view) = (self.known_machine_among(members, name)?, self.node.view()?);
+        let view = members.over(&view);
         if lookup::machine(&view, &id)?.is_some() {
             return Ok(id);
         }
@@ -236,12 +253,16 @@ impl Service {
         Ok(bound.filter(|bound| names.contains(bound)).unwrap_or_else(|| first.clone()))
     }
 
-    async fn machine_facts(&self, id: MachineId) -> Result<Option<MachineFacts>, NodeError> {
-        self.read_state(move |view| Ok(facts::machine(view, &id, now())?)).await
+    async fn machine_facts(
+        &self,
+        members: Members,
+        id: MachineId,
+    ) -> Result<Option<MachineFacts>, NodeError> {
+        self.read_state(move |view| Ok(facts::machine(&members.over(view), &id, now())?)).await
     }
 
-    async fn person_facts(&self, name: UserName) -> Result<PersonFacts, NodeError> {
-        self.read_state(move |view| Ok(facts::person(view, &name, now())?)).await
+    async fn person_facts(&self, members: Members, name: UserName) -> Result<PersonFacts, NodeError> {
+        self.read_state(move |view| Ok(facts::person(&members.over(view), &name, now())?)).await
     }
 }
 

@@ -10,6 +10,7 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{DeviceId, Identity, RequestId, Role};
 use strongroom_domain::policy::{self, Operation};
 use strongroom_domain::records::Source;
+use strongroom_domain::scope::{Members, SCOPED_ROLES};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use strongroom_store::quarantine::Cause;
@@ -80,18 +81,38 @@ impl Service {
         Source { node: self.node_id(), address: address.to_string() }
     }
 
-    /// Checks that the role of `caller` may do `operation`.
+    /// Checks that the role of `caller` may do `operation` for all machines. So an operation that knows nothing of
+    /// scopes is closed to a desk that is limited to groups.
     ///
     /// # Errors
     /// `PERMISSION_DENIED` if the role may not, or the certificate has expired or been revoked since the
     /// handshake; `UNAVAILABLE` if this node is stopping, was removed, is quarantined or belongs to no
     /// cluster yet. The client can then try other nodes.
     pub fn authorize(&self, caller: &Caller, operation: Operation) -> Result<(), ServiceError> {
-        self.authorize_or_deny(caller, operation)?.map_or(Ok(()), Err)
+        if self.authorize_within(caller, operation)?.is_limited() {
+            let denied = ServiceError::permission_denied(
+                "this is about all machines, and your role is limited to groups",
+            );
+            return Err(denied.with_cause(DenialCause::Scope));
+        }
+        Ok(())
     }
 
-    /// As [`Service::authorize`], for operations whose denials are audited: a denial by role is returned as a
-    /// value. Pass it to [`Service::record_denial`], then answer with it.
+    /// As [`Service::authorize`], for an operation that keeps to the machines that this returns.
+    ///
+    /// # Errors
+    /// As [`Service::authorize`].
+    pub fn authorize_within(&self, caller: &Caller, operation: Operation) -> Result<Members, ServiceError> {
+        self.authorize_or_deny(caller, operation)?.map_or(Ok(()), Err)?;
+        // The status says nothing about any machine, and is given even if the state cannot be read.
+        if !SCOPED_ROLES.contains(&caller.identity.role) || operation == Operation::Status {
+            return Ok(Members::default());
+        }
+        Ok(Members::of(&self.node.view()?, &caller.source)?)
+    }
+
+    /// As [`Service::authorize_within`], for operations whose denials are audited: a denial by role is returned as a
+    /// value. Pass it to [`Service::record_denial`], then answer with it. The domain checks their scope.
     ///
     /// # Errors
     /// As [`Service::authorize`], except for the role.

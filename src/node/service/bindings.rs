@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::command::{Action, Refusal, Reply};
 use strongroom_domain::credential::Subject;
-use strongroom_domain::ids::UserName;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Role, UserName};
 use strongroom_domain::people::{Person, taken};
+use strongroom_domain::scope::Scope;
 use strongroom_util::mutex::lock;
 
 use super::authz::Caller;
@@ -30,6 +32,9 @@ pub struct SignIn {
     pub name: UserName,
     /// The names in further claims.
     pub claimed: Vec<UserName>,
+    /// The roles that are limited to groups.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scopes: BTreeMap<Role, Scope>,
 }
 
 /// The sign-ins that are not committed yet, by subject. Clones share them.
@@ -46,7 +51,11 @@ impl Service {
         caller: Caller,
         sign_in: &SignIn,
     ) -> Result<Result<UserName, Refusal>, ServiceError> {
-        let SignIn { subject, name, claimed } = sign_in;
+        let SignIn { subject, name, claimed, scopes } = sign_in;
+        if !scopes.is_empty() {
+            // A member of an older release would take the session for one without a limit.
+            self.require_level(FeatureLevel::VERSION_0_2)?;
+        }
         if self.has_assignments() {
             let changes = Person::after_sign_in(&self.node.view()?, (subject, name, claimed), now())?;
             if !changes.as_ref().is_ok_and(Vec::is_empty) {
@@ -68,7 +77,7 @@ impl Service {
         caller: Caller,
         sign_in: &SignIn,
     ) -> Result<Result<UserName, Refusal>, NodeError> {
-        let SignIn { subject, name, claimed } = sign_in;
+        let SignIn { subject, name, claimed, .. } = sign_in;
         if !self.has_assignments() {
             return Ok(Ok(name.clone()));
         }

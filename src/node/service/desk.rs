@@ -7,6 +7,7 @@ use strongroom_domain::ids::{Identity, Role, VolumeId};
 use strongroom_domain::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::scope::Members;
 use strongroom_domain::tally::DAY_MS;
 use tokio::time::timeout;
 
@@ -45,9 +46,9 @@ impl Service {
     /// # Errors
     /// As [`Service::authorize`], for [`Operation::Recover`].
     pub async fn own_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
-        self.authorize(caller, Operation::Recover)?;
+        let members = self.authorize_within(caller, Operation::Recover)?;
         let own = caller.identity.clone();
-        let mut listed = self.list_requests(Some(own.clone())).await?;
+        let mut listed = self.list_requests(Some(own.clone()), members).await?;
         for ListedRequest { request, volume, .. } in &mut listed {
             // An end user must not learn whether somebody else's key exists.
             if own.role == Role::SelfService && request.state == RequestState::Denied {
@@ -62,23 +63,32 @@ impl Service {
     /// # Errors
     /// As [`Service::authorize`], for [`Operation::Approve`].
     pub async fn approval_requests(&self, caller: &Caller) -> Result<Vec<ListedRequest>, ServiceError> {
-        self.authorize(caller, Operation::Approve)?;
-        self.list_requests(None).await
+        let members = self.authorize_within(caller, Operation::Approve)?;
+        self.list_requests(None, members).await
     }
 
     /// The requests of one identity, or else all with an approval.
-    async fn list_requests(&self, of: Option<Identity>) -> Result<Vec<ListedRequest>, ServiceError> {
+    async fn list_requests(
+        &self,
+        of: Option<Identity>,
+        members: Members,
+    ) -> Result<Vec<ListedRequest>, ServiceError> {
         let journal = self.node.maintenance.degraded_reveals.own_entries();
         let listed = self.read_state(move |view| {
             let (at, policy) = (now(), lookup::policy(view)?);
             let (mut listed, mut ended) = (Vec::new(), 0);
-            for request in key_requests::recent(view, &journal, at)? {
-                let is_wanted = of.as_ref().map_or(request.approval.is_some(), |own| request.by == *own);
+            for mut request in key_requests::recent(view, &journal, at)? {
+                let is_wanted = match &of {
+                    Some(own) => request.by == *own,
+                    None => request.approval.is_some() && members.may_decide(view, request.key_id)?,
+                };
                 if !is_wanted || (!request.state.is_open() && ended == ENDED_MAX) {
                     continue;
                 }
                 ended += usize::from(!request.state.is_open());
-                let key = lookup::key(view, request.key_id)?;
+                let key = lookup::key(&members.over(view), request.key_id)?;
+                // A denied request knows the machine of another desk's key.
+                request.machine.take_if(|_| members.is_limited() && key.is_none());
                 let named = key.as_ref().zip(request.user.as_ref());
                 let assigned =
                     named.map(|(key, user)| assigned_since(view, &policy, key, user, at)).transpose()?;

@@ -8,12 +8,14 @@ use strongroom_domain::ids::{Identity, Timestamp, UserName};
 use strongroom_domain::lookup;
 use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
 use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::scope::Members;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::proto::{Freshness, RecoverResponse};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };
 
+use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
 use crate::raft::{Consensus, NodeError};
@@ -42,7 +44,7 @@ impl Service {
     /// The reason why the key does not open; another node may be able to open it.
     pub(super) async fn check_opens(
         &self,
-        by: &Identity,
+        caller: &Caller,
         reveal: &Reveal,
         wants_package: bool,
     ) -> Result<(), NodeError> {
@@ -52,16 +54,17 @@ impl Service {
             Some(key) => key.open().map(drop),
         });
         let Err(failure) = opened else { return Ok(()) };
-        if self.would_deny(by, reveal).await? { Ok(()) } else { Err(failure) }
+        if self.would_deny(caller, reveal).await? { Ok(()) } else { Err(failure) }
     }
 
     /// Whether this replica lacks the key of a reveal, or the right to it. Limits are not looked at.
-    pub(super) async fn would_deny(&self, by: &Identity, reveal: &Reveal) -> Result<bool, NodeError> {
-        let (by, reveal) = (by.clone(), reveal.clone());
+    pub(super) async fn would_deny(&self, caller: &Caller, reveal: &Reveal) -> Result<bool, NodeError> {
+        let (Caller { identity: by, source, .. }, reveal) = (caller.clone(), reveal.clone());
         let denied = self.read_state(move |view| {
             let none = RevealTally::none(None);
             let grounds = RevealGrounds {
                 policy: &lookup::policy(view)?,
+                members: Members::of(view, &source)?,
                 person: none.clone(),
                 cluster: none,
                 always_approve: false,

@@ -12,6 +12,7 @@ use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::Source;
 use strongroom_domain::rows::number_key;
+use strongroom_domain::scope::Scope;
 use strongroom_domain::state::{Rows as _, StateError};
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
@@ -130,10 +131,13 @@ impl Service {
         self.catch_up().await;
         let list = self.read_state(|view| {
             let mut list = AccessList::default();
-            for ProfileRecord { name, roles, invited_by, since, .. } in view.rows(&[], None, PROFILES_MAX)? {
+            for ProfileRecord { name, roles, groups, invited_by, since, .. } in
+                view.rows(&[], None, PROFILES_MAX)?
+            {
                 list.profiles.push(Profile {
                     name,
                     roles: names(&roles),
+                    groups: group_names(&groups),
                     invited_by: invited_by.to_string(),
                     since_ms: since.0,
                 });
@@ -290,14 +294,14 @@ impl Service {
 }
 
 fn invitee(request: &InviteRequest) -> Result<Invitee, Invalid> {
-    let InviteRequest { name, roles, nodes, learner, replaces, .. } = request;
+    let InviteRequest { name, roles, groups, nodes, learner, replaces, .. } = request;
     let seat = match (learner, replaces) {
         (false, None) => Seat::Voter,
         (true, None) => Seat::Learner,
         (false, Some(old)) => Seat::Replaces(*old),
         (true, Some(_)) => return Err(Invalid::new("learner", "either a learner or a replacement")),
     };
-    if name.is_empty() && roles.is_empty() {
+    if name.is_empty() && roles.is_empty() && groups.is_empty() {
         return Ok(Invitee::Nodes { count: *nodes, seat });
     }
     if *nodes > 0 || seat != Seat::Voter {
@@ -306,7 +310,7 @@ fn invitee(request: &InviteRequest) -> Result<Invitee, Invalid> {
     let mut roles = roles.iter().map(|role| role.parse()).collect::<Result<Vec<Role>, _>>()?;
     roles.sort_by_key(|role| PROFILE_ROLES.iter().position(|known| known == role));
     roles.dedup();
-    Ok(Invitee::Person { name: name.clone(), roles })
+    Ok(Invitee::Person { name: name.clone(), roles, groups: Scope::new(groups)? })
 }
 
 fn facts(view: &View, record: InvitationRecord) -> Result<Invitation, StateError> {
@@ -321,7 +325,9 @@ fn facts(view: &View, record: InvitationRecord) -> Result<Invitation, StateError
         ..Invitation::default()
     };
     Ok(match record.invitee {
-        Invitee::Person { name, roles } => Invitation { name, roles: names(&roles), ..invitation },
+        Invitee::Person { name, roles, groups } => {
+            Invitation { name, roles: names(&roles), groups: group_names(&groups), ..invitation }
+        }
         Invitee::Nodes { count, seat: Seat::Replaces(old) } => {
             Invitation { nodes: count, replaces: Some(old), ..invitation }
         }
@@ -333,4 +339,8 @@ fn facts(view: &View, record: InvitationRecord) -> Result<Invitation, StateError
 
 fn names(roles: &[Role]) -> Vec<String> {
     roles.iter().map(ToString::to_string).collect()
+}
+
+fn group_names(scope: &Scope) -> Vec<String> {
+    scope.groups().map(str::to_owned).collect()
 }

@@ -31,14 +31,16 @@ impl Service {
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
         let (mut refusals, mut notes) = (Vec::new(), Vec::new());
         for message in messages {
-            let (serial, noted) = (message.serial.clone(), wire::row_notes(message.notes));
+            let (serial, unit, noted) =
+                (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
             if noted.overrules {
                 self.require_level(FeatureLevel::VERSION_0_2)?;
             }
             refusals.push(match self.read_machine(message) {
                 Ok(machine) => {
                     let label =
-                        MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial);
+                        MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial)
+                            .in_unit(&unit);
                     labels.extend(Some((machines.len(), label)).filter(|(_, label)| !label.is_blank()));
                     machines.push(machine);
                     notes.push(noted);

@@ -6,6 +6,7 @@ use strongroom_domain::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::lookup;
 use strongroom_domain::names::{resolve, sealed_for, speaks_for, with_domain};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::scope::Members;
 
 use super::authz::Caller;
 use super::{Service, ServiceError};
@@ -32,10 +33,19 @@ impl Service {
 
     /// The known machine that `name` means.
     pub(super) fn known_machine(&self, name: &str) -> Result<MachineId, ServiceError> {
+        self.known_machine_among(&Members::default(), name)
+    }
+
+    /// As [`Service::known_machine`], as if there were no other machines than `members`.
+    pub(super) fn known_machine_among(
+        &self,
+        members: &Members,
+        name: &str,
+    ) -> Result<MachineId, ServiceError> {
         let name = MachineId::called(name)?;
         self.check_is_readable(&name)?;
         let view = self.node.view()?;
-        Ok(resolve(&view, &name, "").map_err(NodeError::from)?.id())
+        Ok(resolve(&members.over(&view), &name, "").map_err(NodeError::from)?.id())
     }
 
     /// All names under which audit records can mention the machine that `name` means: older releases may have

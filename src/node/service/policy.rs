@@ -25,10 +25,11 @@ impl Service {
         caller: &Caller,
         request: ShowPolicyRequest,
     ) -> Result<ShowPolicyResponse, ServiceError> {
-        self.authorize(caller, Operation::ShowPolicy)?;
+        let members = self.authorize_within(caller, Operation::ShowPolicy)?;
         let freshness = self.fresh(request.consistency).await?;
         let view = self.node.view()?;
-        let (record, policy) = (lookup::policy_record(&view)?, lookup::policy(&view)?);
+        let (record, mut policy) = (lookup::policy_record(&view)?, lookup::policy(&view)?);
+        members.scope().hide_others(&mut policy);
         Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed
@@ -73,21 +74,22 @@ impl Service {
         caller: &Caller,
         request: ListApprovalsRequest,
     ) -> Result<ListApprovalsResponse, ServiceError> {
-        self.authorize(caller, Operation::Approve)?;
+        let members = self.authorize_within(caller, Operation::Approve)?;
         let freshness = self.fresh(request.consistency).await?;
         let node = self.node.clone();
         let read = move || {
+            let alone = node.maintenance.degraded_reveals.approvals()?.into_iter().map(|alone| (alone, true));
             let view = node.view()?;
-            Ok((
-                lookup::policy(&view)?,
-                lookup::approvals(&view, now())?,
-                node.maintenance.degraded_reveals.approvals()?,
-            ))
+            let known = lookup::approvals(&view, now())?.into_iter().map(|known| (known, false));
+            let (policy, mut approvals) = (lookup::policy(&view)?, Vec::new());
+            for (asked, is_degraded) in known.chain(alone) {
+                if members.may_decide(&view, asked.key_id)? {
+                    approvals.push(approval(asked, &policy, is_degraded));
+                }
+            }
+            Ok(approvals)
         };
-        let (policy, known, alone) = on_own_thread(read).await?;
-        let known = known.into_iter().map(|known| approval(known, &policy, false));
-        let alone = alone.into_iter().map(|alone| approval(alone, &policy, true));
-        Ok(ListApprovalsResponse { approvals: known.chain(alone).collect(), freshness: Some(freshness) })
+        Ok(ListApprovalsResponse { approvals: on_own_thread(read).await?, freshness: Some(freshness) })
     }
 
     /// Grants or refuses a request for approval.

@@ -12,6 +12,7 @@ use strongroom_domain::lookup::{self, FoundKeys, Query};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::records::KeyRecord;
+use strongroom_domain::scope::Members;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::sources::KeySources;
 use strongroom_protocol::proto::{
@@ -32,7 +33,7 @@ use crate::seal::{Keyring, Part, context_of};
 impl Service {
     /// Finds keys. The answer has no secrets.
     pub async fn find(&self, caller: &Caller, request: FindRequest) -> Result<FindResponse, ServiceError> {
-        self.authorize(caller, Operation::Find)?;
+        self.authorize_within(caller, Operation::Find)?;
         self.unless_removed(self.find_keys(caller, request)).await
     }
 
@@ -53,7 +54,12 @@ impl Service {
         caller: &Caller,
         request: CustodyRequest,
     ) -> Result<CustodyResponse, ServiceError> {
-        self.authorize(caller, Operation::Custody)?;
+        let members = self.authorize_within(caller, Operation::Custody)?;
+        if members.is_limited()
+            && lookup::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
+        {
+            return Err(ServiceError::not_found("there is no key of this id in your groups"));
+        }
         self.prove_everywhere(caller, request).await
     }
 }
@@ -140,7 +146,8 @@ impl Service {
         if query.user.is_some() || query.seen_by.is_some() {
             query.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
         }
-        let found = self.run_query(query).await?;
+        let members = Members::of(&self.node.view()?, &caller.source)?;
+        let found = self.run_query(query, members).await?;
         Ok(FindResponse {
             keys: found.keys.into_iter().map(wire::key).collect(),
             truncated: found.truncated,
@@ -150,16 +157,18 @@ impl Service {
     }
 
     /// Runs a query. Most ask for one key, which takes less time than handing the query to another thread.
-    async fn run_query(&self, query: Query) -> Result<FoundKeys, NodeError> {
+    async fn run_query(&self, query: Query, members: Members) -> Result<FoundKeys, NodeError> {
         let brief = query.clone();
-        if let Some(found) = self
-            .node
-            .read_briefly(move |node| Ok(lookup::find_briefly_at(&node.view()?, &brief, now())?))
-            .await?
+        // A limited role may pass over many rows of other machines.
+        if !members.is_limited()
+            && let Some(found) = self
+                .node
+                .read_briefly(move |node| Ok(lookup::find_briefly_at(&node.view()?, &brief, now())?))
+                .await?
         {
             return Ok(found);
         }
-        self.read_state(move |view| Ok(lookup::find_at(view, &query, now())?)).await
+        self.read_state(move |view| Ok(lookup::find_at(&members.over(view), &query, now())?)).await
     }
 
     /// Audits a reveal through a quorum, then returns the key.
@@ -179,7 +188,7 @@ impl Service {
             self.record_denial(caller.clone(), request, Action::Reveal(reveal)).await;
             return Err(denied);
         }
-        self.check_opens(&caller.identity, &reveal, wants_package).await?;
+        self.check_opens(caller, &reveal, wants_package).await?;
         let command = caller.command(request, Action::Reveal(reveal.clone()));
         // Then the others are surveyed during the wait. After it, a survey may cost the client its patience.
         let is_surveyed = self.has_no_leader();
@@ -187,7 +196,7 @@ impl Service {
             Ok(committed) => committed,
             Err(no_quorum) => {
                 if hop == Hop::First
-                    && (is_surveyed || self.would_deny(&caller.identity, &reveal).await?)
+                    && (is_surveyed || self.would_deny(caller, &reveal).await?)
                     && let Some(answer) = Box::pin(self.reveal_ahead(caller, &asked, began.elapsed())).await
                 {
                     return answer;
@@ -210,7 +219,7 @@ impl Service {
                 return answer;
             }
             // A denial would contradict the record of the quorum.
-            if self.would_deny(&caller.identity, &reveal).await? {
+            if self.would_deny(caller, &reveal).await? {
                 return Err(behind.into());
             }
             return self.reveal_without_quorum(&command, wants_package, behind).await;

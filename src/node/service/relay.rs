@@ -148,7 +148,7 @@ impl Service {
         self.check_bound(&caller)?;
         let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
             Question::Find(find) => {
-                self.authorize(&caller, Operation::Find)?;
+                self.authorize_within(&caller, Operation::Find)?;
                 self.find_here(&caller, find).await.map(Answer::Found)
             }
             Question::Recover(recover) => self.reveal_sealed(&caller, recover).await,

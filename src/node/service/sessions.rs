@@ -69,7 +69,7 @@ impl Service {
         _request: SignInLinkRequest,
     ) -> Result<SignInLinkResponse, ServiceError> {
         // Every role of a person may look keys up, and no role of a machine.
-        self.authorize(caller, Operation::Find)?;
+        self.authorize_within(caller, Operation::Find)?;
         let Caller { identity, .. } = caller.clone();
         let Some(address) = &self.sessions.link_address else {
             let refused = ServiceError::failed_precondition("this node gives out no sign-in links");

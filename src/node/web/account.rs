@@ -99,7 +99,7 @@ impl Account {
     }
 
     fn acting_as(&self, name: &UserName, sign_in: &SignIn, http: &HttpRequest) -> Result<Self, Invalid> {
-        http.subject.get_or_init(|| sign_in.subject.clone());
+        http.sign_in.get_or_init(|| sign_in.clone());
         let roles: Vec<Role> = self.identities().map(|own| own.role).collect();
         Self::of_person(&self.first.cluster, name, &roles, sign_in.clone())
     }
@@ -119,13 +119,25 @@ impl Account {
 
     /// The identity for `operation`. If no role allows it, any will do: the operation denies it, and records that.
     pub fn acting(&self, operation: Operation) -> &Identity {
-        self.identities().find(|identity| allows(identity.role, operation)).unwrap_or(&self.first)
+        // The desk's own work stays with the desk: an end user or an auditor can do less of it.
+        let is_desk_work = matches!(operation, Operation::Find | Operation::Recover | Operation::Status);
+        let allowed = self.identities().filter(|identity| allows(identity.role, operation));
+        allowed.min_by_key(|identity| !is_desk_work && self.is_limited(identity)).unwrap_or(&self.first)
+    }
+
+    /// Whether the identity provider has limited this role to groups. The roles of a profile are all limited alike.
+    pub fn is_limited(&self, identity: &Identity) -> bool {
+        self.sign_in.as_ref().is_some_and(|sign_in| sign_in.scopes.contains_key(&identity.role))
     }
 
     /// The identity for a decision as the second person. The policy may accept only one of the caller's roles.
     pub fn approver(&self, service: &Service) -> Result<&Identity, ServiceError> {
         let policy = service.policy()?;
-        Ok(self.in_role(&policy.approval.approvers).unwrap_or_else(|| self.acting(Operation::Approve)))
+        let approvers =
+            self.identities().filter(|identity| policy.approval.approvers.contains(&identity.role));
+        Ok(approvers
+            .min_by_key(|identity| self.is_limited(identity))
+            .unwrap_or_else(|| self.acting(Operation::Approve)))
     }
 
     /// The caller's recent requests for keys, at the desk and as an end user; the newest first.

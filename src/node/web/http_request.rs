@@ -7,13 +7,14 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use strongroom_domain::credential::Subject;
 use strongroom_domain::ids::{DeviceId, Identity, Invalid};
 use strongroom_domain::records::Source;
+use strongroom_domain::scope::Scope;
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 
 use super::Web;
 use crate::service::authz::Caller;
+use crate::service::bindings::SignIn;
 use crate::service::{API_MESSAGE_MAX_BYTES, ServiceError};
 
 /// Longest a client may take to send a body.
@@ -52,7 +53,7 @@ pub(super) struct HttpRequest {
     pub body: Result<Bytes, Invalid>,
     pub connection: WebConnection,
     /// The caller's account at the identity provider, once a session or a token has proved it.
-    pub subject: OnceLock<Subject>,
+    pub sign_in: OnceLock<SignIn>,
     /// The caller's profile, once a session or a certificate has proved it.
     pub profile: OnceLock<DeviceId>,
 }
@@ -70,7 +71,7 @@ impl HttpRequest {
                 format!("at most {API_MESSAGE_MAX_BYTES} bytes, sent within {} s", BODY_TIMEOUT.as_secs()),
             )
         });
-        Self { web, head, id, body, connection, subject: OnceLock::new(), profile: OnceLock::new() }
+        Self { web, head, id, body, connection, sign_in: OnceLock::new(), profile: OnceLock::new() }
     }
 
     pub fn announce_long_answer(&self) {
@@ -131,8 +132,14 @@ impl HttpRequest {
     pub fn caller(&self, identity: &Identity) -> Caller {
         let service = &self.web.service;
         let certificate = self.connection.certificate.as_ref().filter(|own| own.identity == *identity);
-        let source = match self.subject.get().filter(|_| service.has_assignments()) {
-            Some(subject) => self.source().with_subject(subject),
+        let source = match self
+            .sign_in
+            .get()
+            .filter(|sign_in| service.has_assignments() || !sign_in.scopes.is_empty())
+        {
+            Some(SignIn { subject, scopes, .. }) => {
+                self.source().with_subject_in(subject, scopes.get(&identity.role).unwrap_or(&Scope::ALL))
+            }
             None => service.with_device(self.source(), certificate.and_then(|own| own.device)),
         };
         let source = self.profile.get().copied().into_iter().fold(source, Source::with_profile);

@@ -11,6 +11,7 @@ mod people;
 mod repeats;
 mod requirements;
 mod salvage;
+mod scopes;
 
 use uuid::Uuid;
 
@@ -226,8 +227,14 @@ impl Fleet {
     fn decide(&self, by: &Identity, named: Option<&UserName>, number: u128) -> Disclosure {
         let (state, none) = (&self.replica.state, RevealTally::none(None));
         let (policy, level) = (&lookup::policy(state).unwrap(), lookup::feature_level(state).unwrap());
-        let grounds =
-            RevealGrounds { policy, person: none.clone(), cluster: none, always_approve: false, level };
+        let grounds = RevealGrounds {
+            policy,
+            members: Default::default(),
+            person: none.clone(),
+            cluster: none,
+            always_approve: false,
+            level,
+        };
         let asked = RevealRequest { by, key_id: key_id(number), user: named, reason: "x", at: self.now };
         decide(state, &grounds, &asked).unwrap()
     }

@@ -135,7 +135,6 @@ impl DegradedReveals {
 
     fn decide_alone(&self, command: &Command) -> Result<DegradedOutcome, NodeError> {
         let Command { request, at, by, source, action } = command;
-        let source = &source.without_profile();
         let quorum_age = self.consensus.quorum_age();
         let quorum_age_ms = quorum_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let drawn = RequestId(Uuid::new_v4());

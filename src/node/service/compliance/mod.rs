@@ -11,6 +11,7 @@ use strongroom_domain::ids::{MachineId, RequestId, Role, Timestamp};
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind};
+use strongroom_domain::scope::Members;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest, GetComplianceResponse,
     ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest, PutComplianceResponse,
@@ -47,8 +48,8 @@ impl Service {
         caller: &Caller,
         request: GetComplianceRequest,
     ) -> Result<GetComplianceResponse, ServiceError> {
-        self.authorize(caller, Operation::ReadCompliance)?;
-        let compliance = self.compliance_of(caller.identity.role, request);
+        let members = self.authorize_within(caller, Operation::ReadCompliance)?;
+        let compliance = self.compliance_of(caller.identity.role, members, request);
         self.unless_removed(compliance).await
     }
 
@@ -58,9 +59,9 @@ impl Service {
         caller: &Caller,
         request: RequestExemptionRequest,
     ) -> Result<RequestExemptionResponse, ServiceError> {
-        self.authorize(caller, Operation::RequestExemption)?;
+        let members = self.authorize_within(caller, Operation::RequestExemption)?;
         let RequestExemptionRequest { request_id, machine, reason, until_ms } = request;
-        let machine = self.known_machine(&machine)?;
+        let machine = self.known_machine_among(&members, &machine)?;
         let until = until_ms.map(Timestamp);
         let action = Action::RequestExemption(RequestExemption { machine, reason, until });
         match self.commit_decision(&request_id, caller, action).await? {
@@ -98,15 +99,17 @@ impl Service {
         caller: &Caller,
         request: ListExemptionsRequest,
     ) -> Result<ListExemptionsResponse, ServiceError> {
-        self.authorize(caller, Operation::ReadCompliance)?;
+        let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let ListExemptionsRequest { waiting, after, limit, consistency, machine, revoked } = request;
         let filter = StateFilter { only_waiting: waiting, with_revoked: revoked };
         let limit = list_limit(limit)?;
         let after: Option<MachineId> = wire::optional(&after, str::parse)?;
         let freshness = self.fresh(consistency).await?;
         let at = now();
-        let machine = if machine.is_empty() { None } else { Some(self.known_machine(&machine)?) };
+        let machine =
+            if machine.is_empty() { None } else { Some(self.known_machine_among(&members, &machine)?) };
         let listed = self.read_state(move |view| {
+            let view = &members.over(view);
             let Some(machine) = machine else { return list(view, after, filter, limit, at) };
             let exemption = lookup::exemption(view, &machine)?;
             Ok((exemption.map(|exemption| entries(&exemption, filter, at)).unwrap_or_default(), None))
@@ -175,13 +178,14 @@ impl Service {
     async fn compliance_of(
         &self,
         role: Role,
+        members: Members,
         request: GetComplianceRequest,
     ) -> Result<GetComplianceResponse, ServiceError> {
         let as_of = request.as_of_ms.map(Timestamp);
         self.node.wait_applied(request.min_index).await?;
         let freshness = self.fresh(request.consistency).await?;
         let machine = MachineId::called(&request.machine)?;
-        let computer = self.computer(machine, as_of, names_users(role)).await?;
+        let computer = self.computer(members, machine, as_of, names_users(role)).await?;
         let Bundle { changes, contact, compliance, .. } = &*computer.bundle;
         let (record, contact) = (compliance.as_ref(), contact.as_ref());
         // Only the state is known for past times. The document is always the newest.

@@ -22,8 +22,13 @@ impl Service {
     ) -> Result<MachineRequirements, ServiceError> {
         let is_reader = allows(caller.identity.role, Operation::ReadCompliance);
         let operation = if is_reader { Operation::ReadCompliance } else { Operation::ReportCompliance };
-        self.authorize(caller, operation)?;
-        let named = self.known_machine(&request.machine)?;
+        let members = self.authorize_within(caller, operation)?;
+        let mut named = self.known_machine_among(&members, &request.machine)?;
+        if members.is_limited() {
+            // The requirements for any other name would tell of its group.
+            let own = find_by_name(&members.over(&self.node.view()?), &named)?.into_iter().next();
+            named = own.ok_or_else(|| ServiceError::not_found(format!("no machine {named} is known")))?;
+        }
         self.check_speaks_for(caller, operation, &named)?;
         // A node that has not joined yet would answer with the default policy.
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;

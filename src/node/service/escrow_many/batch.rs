@@ -79,7 +79,8 @@ impl Batch {
         self.due.get_or_insert_with(|| Instant::now() + LINGER);
         let place = self.answers.len();
         self.answers.push(None);
-        let (name, serial) = (message.machine_name.clone(), message.serial.clone());
+        let [name, serial, unit] =
+            [&message.machine_name, &message.serial, &message.machine_unit].map(String::clone);
         let notes = wire::row_notes(message.notes);
         let (request, mut key) = match read(message) {
             Ok(read) => read,
@@ -92,7 +93,8 @@ impl Batch {
             key.deposit.machine = MachineId::stand_in(&keyring.fingerprint(&key.deposit.secret).0);
             key.machine_domain.clear();
         }
-        let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial);
+        let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
+            .in_unit(&unit);
         let record = BatchRecord { place, request, key, notes };
         if label.is_blank() || label.machine.is_stand_in() || label.machine.check_is_one().is_err() {
             return self.seal(record, keyring, service);

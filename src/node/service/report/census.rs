@@ -12,8 +12,10 @@ use strongroom_domain::ids::{MachineId, Timestamp};
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{COURSE_WEEKS, Census, LineOrder, MachineLine, MachinePortrait};
+use strongroom_domain::reports::groups::{Combination, GroupCensus};
 use strongroom_domain::reports::{Bundle, MachineFilter, MachineQuery};
 use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::scope::Scope;
 use strongroom_domain::sources::SecretRecord;
 use strongroom_store::spool::SpoolFile;
 use strongroom_store::spool::machines::MachineSink;
@@ -54,8 +56,10 @@ pub struct Censuses {
 
 /// A finished census.
 pub struct KeptCensus {
-    /// The figures.
+    /// The figures of all machines.
     pub figures: Census,
+    /// Those of the groups.
+    pub groups: GroupCensus,
     /// The time that they describe.
     pub at: Timestamp,
     /// The last entry in the state that was counted.
@@ -73,6 +77,8 @@ pub struct FleetQuery {
     pub past: Option<Timestamp>,
     /// The machines in the list.
     pub filter: MachineFilter,
+    /// The only group in the figures and the list; empty for all machines of the caller.
+    pub group: String,
     /// Their order.
     pub order: LineOrder,
     /// The sort key of the last line on the page before; empty for the first page.
@@ -81,6 +87,18 @@ pub struct FleetQuery {
     pub limit: usize,
     /// Longest wait if the node keeps no census of that time.
     pub patience: Duration,
+}
+
+/// The part of a census that a caller has asked for.
+pub struct FleetPart {
+    /// The whole census.
+    pub census: Arc<KeptCensus>,
+    /// The figures of the caller's machines, or of the group in the query.
+    pub figures: Census,
+    /// The figures of each group that the caller reaches.
+    pub groups: Vec<(String, Census)>,
+    /// The page of the list.
+    pub lines: Vec<MachineLine>,
 }
 
 impl Service {
@@ -92,18 +110,25 @@ impl Service {
         &self,
         caller: &Caller,
         request: FleetQuery,
-    ) -> Result<Option<(Arc<KeptCensus>, Vec<MachineLine>)>, ServiceError> {
-        self.authorize(caller, Operation::ReadCompliance)?;
-        let role = caller.identity.role;
+    ) -> Result<Option<FleetPart>, ServiceError> {
+        let members = self.authorize_within(caller, Operation::ReadCompliance)?;
+        let (role, policy, node) = (caller.identity.role, self.policy()?, self.node.clone());
         let mut query = request;
+        let scope = members.scope().clone().narrowed(&query.group, &policy)?;
         let Some(census) = self.census(query.past, query.patience).await? else { return Ok(None) };
-        query.filter.domains = lookup::policy(&self.node.view()?)?.domains;
+        query.filter.domains = policy.domains;
         let (slot, unwanted) = (self.streams.lists.take()?, self.draining.child_token());
         let _until_the_caller_leaves = unwanted.clone().drop_guard();
         let list = move || {
-            let (mut lines, _slot) = (census.select(&query, &unwanted)?, slot);
+            let (counted, _slot) = (census.select(&query, &scope, &unwanted)?, slot);
+            let (view, mut lines) = (node.view()?, Vec::new());
+            for line in counted {
+                // A machine may have left the caller's groups since the census.
+                lines.extend(members.has(&view, &line.machine)?.then_some(line));
+            }
             lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
-            Ok(Some((census, lines)))
+            let (figures, groups) = (census.groups.figures(&scope), census.groups.by_group(members.scope()));
+            Ok(Some(FleetPart { census, figures, groups, lines }))
         };
         Ok(on_own_thread(list).await?)
     }
@@ -117,11 +142,11 @@ impl Service {
         caller: &Caller,
         request: (MachineId, Option<Timestamp>),
     ) -> Result<(MachinePortrait, Box<Bundle>), ServiceError> {
-        self.authorize(caller, Operation::ReadCompliance)?;
+        let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let role = caller.identity.role;
         let (machine, past) = request;
         let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } =
-            self.one_machine(machine).await?
+            self.one_machine(members, machine).await?
         else {
             return Err(ServiceError::internal("one machine was read as something else"));
         };
@@ -154,10 +179,14 @@ impl Service {
     /// If the state cannot be read.
     pub fn why_outdated(&self, census: &KeptCensus) -> Result<Option<String>, ServiceError> {
         let is_old = !census.is_current(self.node.applied()) && census.began.elapsed() > UNCHANGED_FOR;
-        let has_old_rules = census.figures.policy != lookup::compliance_policy(&self.node.view()?)?;
+        let has_old_rules = census.figures.policy != lookup::compliance_policy(&self.node.view()?)?
+            || !census.groups.is_by(&self.policy()?);
         Ok(match &*lock(&census.fault) {
             Some(fault) => Some(format!("the node cannot count again: {fault}")),
             None if has_old_rules => Some("the rules have changed: look again in a minute".to_owned()),
+            None if census.groups.is_cut => {
+                Some("the groups overlap in too many ways to count them all".to_owned())
+            }
             None => is_old.then(|| "newer ones are being counted: look again in a minute".to_owned()),
         })
     }
@@ -170,7 +199,10 @@ impl Service {
     ) -> Result<Option<Arc<KeptCensus>>, ServiceError> {
         let kept = || lock(&self.censuses.kept).get(&past).cloned();
         let (applied, policy) = (self.node.applied(), lookup::compliance_policy(&self.node.view()?)?);
-        let is_current = |census: &KeptCensus| census.figures.policy == policy && census.is_current(applied);
+        let reveals = self.policy()?;
+        let is_current = |census: &KeptCensus| {
+            census.figures.policy == policy && census.groups.is_by(&reveals) && census.is_current(applied)
+        };
         let patience = match kept() {
             Some(census) if is_current(&census) => return Ok(Some(census)),
             Some(census) if census.took <= QUICK => QUICK_PATIENCE,
@@ -224,12 +256,12 @@ impl Service {
             .await?;
         let draining = self.draining.clone();
         let census = on_own_thread(move || {
-            let (mut figures, mut sorter) =
-                (Census::new(&query, policy_in(&sink)?), Sorter::new(spool.clone()));
+            let mut groups = GroupCensus::new(Census::new(&query, policy_in(&sink)?), &sink.reveals()?);
+            let mut sorter = Sorter::new(spool.clone());
             for bundle in sink.bundles()? {
                 check_is_wanted(&draining)?;
-                if let Some(line) = figures.add(&bundle?) {
-                    sorter.push(&line.sort_key(LineOrder::Urgency), &format::encode(&line))?;
+                if let Some(counted) = groups.add(&bundle?) {
+                    sorter.push(&counted.1.sort_key(LineOrder::Urgency), &format::encode(&counted))?;
                 }
             }
             let mut lines = spool.file()?;
@@ -237,7 +269,8 @@ impl Service {
                 .finish()?
                 .try_for_each(|record| record.and_then(|(key, line)| lines.write(&key, &line)))?;
             Ok(KeptCensus {
-                figures,
+                figures: groups.figures(&Scope::ALL),
+                groups,
                 at: query.at,
                 index: position.index,
                 lines: lines.finish()?,
@@ -276,17 +309,20 @@ impl KeptCensus {
     fn select(
         &self,
         query: &FleetQuery,
+        scope: &Scope,
         unwanted: &CancellationToken,
     ) -> Result<Vec<MachineLine>, NodeError> {
         let (is_in_order, mut first) = (query.order == LineOrder::Urgency, BTreeMap::new());
+        let is_in_scope = self.groups.selecting(scope);
         for record in self.lines.reader() {
             check_is_wanted(unwanted)?;
             let (key, line) = record?;
             if is_in_order && key <= query.after {
                 continue;
             }
-            let line: MachineLine = format::decode(&line)?;
-            let key = line.matches(&query.filter).then(|| line.sort_key(query.order));
+            let (groups, line): (Combination, MachineLine) = format::decode(&line)?;
+            let key =
+                (is_in_scope(&groups) && line.matches(&query.filter)).then(|| line.sort_key(query.order));
             first.extend(key.filter(|key| *key > query.after).map(|key| (key, line)));
             if first.len() > query.limit {
                 first.pop_last();

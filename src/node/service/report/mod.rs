@@ -21,6 +21,7 @@ use strongroom_domain::names::find_by_name;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::reports::{Bundle, Cell, Column, MachineQuery, ReportBuilder, ReportKind};
+use strongroom_domain::scope::Members;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
@@ -36,7 +37,6 @@ use super::authz::Caller;
 use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
 use super::{Service, ServiceError, now, wire};
-use crate::raft::NodeError;
 
 /// Batches of rows that are prepared before the client asks for them.
 const BATCHES_AHEAD: usize = 2;
@@ -91,9 +91,11 @@ impl Service {
             ReportKind::RecoveryAudit => Operation::ReadAudit,
             _ => Operation::ReadCompliance,
         };
-        self.authorize(caller, operation)?;
-        let mut query = ReportQuery::read(kind, names_users(caller.identity.role), &request)?;
-        query.machines.filter.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
+        let scope = self.authorize_within(caller, operation)?.scope().clone();
+        let (policy, group) = (self.policy()?, request.filter.as_ref().map_or("", |filter| &filter.group));
+        let members = scope.narrowed(group, &policy)?.members(&policy);
+        let mut query = ReportQuery::read(kind, names_users(caller.identity.role), members, &request)?;
+        query.machines.filter.domains = policy.domains;
         let (serving, answers) = Serving::begin(self, caller, self.streams.reports.take()?, BATCHES_AHEAD);
         self.node.wait_applied(request.min_index).await?;
         let freshness = self.fresh(request.consistency).await?;
@@ -117,7 +119,7 @@ impl Service {
                 };
                 Ok(self.read_state(read).await?)
             }
-            (_, Some(machine)) => self.one_machine(machine.clone()).await,
+            (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
             (_, None) => {
                 let as_of = query.machines.as_of.then_some(query.machines.at);
                 let (sink, position) =
@@ -134,11 +136,13 @@ impl Service {
         }
     }
 
-    async fn one_machine(&self, id: MachineId) -> Result<ReportSource, ServiceError> {
+    async fn one_machine(&self, members: Members, id: MachineId) -> Result<ReportSource, ServiceError> {
         let unknown = ServiceError::not_found(format!("no machine {id} is known"));
         let read = move |view: &View| {
             // The caller may know the machine by the name that it gives itself.
-            let Some(id) = find_by_name(view, &id)?.into_iter().next() else { return Ok(None) };
+            let Some(id) = find_by_name(&members.over(view), &id)?.into_iter().next() else {
+                return Ok(None);
+            };
             let Some(machine) = lookup::machine(view, &id)? else { return Ok(None) };
             let bundle = Box::new(Bundle::read(view, machine)?);
             Ok(Some(ReportSource::of_view(SourceData::Machine(bundle), view)?))
@@ -149,11 +153,13 @@ impl Service {
     /// One machine, as in the computer report.
     pub(super) async fn computer(
         &self,
+        members: Members,
         id: MachineId,
         as_of: Option<Timestamp>,
         names_users: bool,
     ) -> Result<Computer, ServiceError> {
-        let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } = self.one_machine(id).await?
+        let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } =
+            self.one_machine(members, id).await?
         else {
             return Err(ServiceError::internal("one machine was read as something else"));
         };

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::{self, CompliancePolicy, FindingKind};
 use strongroom_domain::ids::MachineId;
-use strongroom_domain::inventory::InventoryRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
@@ -53,14 +52,14 @@ impl PolicyEffects {
         &mut self,
         policies: [&CompliancePolicy; 2],
         machine: &MachineId,
-        imported: Option<&InventoryRecord>,
+        targets: &PatternTargets,
     ) {
-        let [was, is] = policies.map(|policy| policy.for_machine(machine, imported).enforce);
+        let [was, is] = policies.map(|policy| policy.for_machine(|| targets.clone()).enforce);
         if was != is {
             self.count(PolicyEffect::Enforcement(is), machine);
         }
         let [was, is] =
-            policies.map(|policy| policy.group_of(machine, imported).map(|settings| &settings.group));
+            policies.map(|policy| policy.group_of(|| targets.clone()).map(|settings| &settings.group));
         if was != is {
             self.count(PolicyEffect::Group(is.cloned()), machine);
         }
@@ -101,7 +100,7 @@ impl Service {
                 let bundle = bundle?;
                 let lines = [&old, &request].map(|policy| MachineLine::judge(&bundle, &query, policy));
                 let [Some(before), Some(after)] = lines else { continue };
-                effects.count_settings([&old, &request], &after.machine, bundle.inventory.as_ref());
+                effects.count_settings([&old, &request], &after.machine, &bundle.targets());
                 if before.verdict.status != after.verdict.status {
                     effects.count(
                         PolicyEffect::Status(before.verdict.status, after.verdict.status),
@@ -157,8 +156,8 @@ impl Service {
                         effects.count(PolicyEffect::Approval(is), &machine.id);
                     }
                     if !compliance[0].groups.is_empty() {
-                        let imported = lookup::inventory(view, &machine.id)?;
-                        effects.count_settings(compliance.each_ref(), &machine.id, imported.as_ref());
+                        let targets = PatternTargets::read_without_reports(view, &machine.id)?;
+                        effects.count_settings(compliance.each_ref(), &machine.id, &targets);
                     }
                 }
                 Ok((effects, unmatched, page.last().map(|last| last.id.row_key())))

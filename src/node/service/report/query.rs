@@ -3,6 +3,7 @@
 use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
+use strongroom_domain::scope::Members;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 
 use super::{now, wire};
@@ -19,6 +20,8 @@ pub(super) struct ReportQuery {
     /// The filter of the recovery audit.
     pub recovery: RecoveryFilter,
     pub order: SortOrder,
+    /// The machines that the caller reaches, or those of the group in the filter.
+    pub members: Members,
 }
 
 /// The order and number of rows.
@@ -32,7 +35,12 @@ pub(super) struct SortOrder {
 }
 
 impl ReportQuery {
-    pub fn read(kind: ReportKind, names_users: bool, request: &ReportRequest) -> Result<Self, Invalid> {
+    pub fn read(
+        kind: ReportKind,
+        names_users: bool,
+        members: Members,
+        request: &ReportRequest,
+    ) -> Result<Self, Invalid> {
         let ReportRequest { machine, filter, sort, descending, limit, at_ms, as_of_ms, .. } = request;
         let nothing = ReportFilter::default();
         let filter = filter.as_ref().unwrap_or(&nothing);
@@ -78,6 +86,7 @@ impl ReportQuery {
             machine,
             machines,
             recovery,
+            members,
             order: SortOrder { column, descending: *descending, limit: *limit },
         })
     }
@@ -97,6 +106,7 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
         since_ms,
         until_ms,
         actor,
+        group,
     } = filter;
     let audit = kind == ReportKind::RecoveryAudit;
     let computer = kind == ReportKind::Computer;
@@ -105,6 +115,7 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
         ("findings", !findings.is_empty(), !audit && !computer),
         ("machine", !machine.is_empty(), !computer),
         ("domain", !domain.is_empty(), !audit && !computer),
+        ("group", !group.is_empty(), !audit && !computer),
         ("user", !user.is_empty(), !computer),
         ("after", !after.is_empty(), !audit && !computer),
         ("stale_days", *stale_days > 0, kind == ReportKind::Stale),

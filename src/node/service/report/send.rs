@@ -6,6 +6,7 @@ use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup;
 use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
+use strongroom_domain::scope::Members;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use strongroom_store::StoreError;
@@ -108,7 +109,7 @@ impl ReportSender {
             }
             machines => {
                 let mut report = ReportBuilder::new(query.machines.clone(), source.policy);
-                self.report_on_machines(machines, &mut report, &mut sorter)?;
+                self.report_on_machines(machines, &query.members, &mut report, &mut sorter)?;
             }
         }
         if let Some(RowSorter { sorter, .. }) = sorter {
@@ -126,6 +127,7 @@ impl ReportSender {
     fn report_on_machines(
         &mut self,
         data: SourceData,
+        members: &Members,
         report: &mut ReportBuilder,
         sorter: &mut Option<RowSorter>,
     ) -> Result<(), ReportError> {
@@ -141,6 +143,9 @@ impl ReportSender {
                 self.check()?;
             }
             let bundle = bundle?;
+            if !members.has_bundle(&bundle) {
+                continue;
+            }
             let rows = report.add(&bundle);
             // A page ends between two machines, because the next page begins after a machine.
             if sorter.is_none() && !rows.is_empty() && self.is_full() {

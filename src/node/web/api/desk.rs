@@ -26,6 +26,8 @@ const DETAILS_BYTES: usize = 32 * 1024;
 struct CallerAnswer {
     /// One for each role of the caller.
     identities: Vec<String>,
+    /// The groups that the caller's desk is limited to; empty if it has all machines.
+    groups: Vec<String>,
     /// How many keys the caller was shown within the last 24 hours.
     shown_today: u64,
     /// The reasons that the policy lists.
@@ -38,12 +40,13 @@ struct CallerAnswer {
 #[utoipa::path(get, path = "/api/v1/me", responses((status = OK, description = "The caller.", body = CallerAnswer)))]
 pub(super) async fn me(call: ApiCall) -> ApiResult {
     let caller = call.caller(Operation::Find);
-    call.service().authorize(&caller, Operation::Find)?;
+    let members = call.service().authorize_within(&caller, Operation::Find)?;
     call.service().catch_up().await;
     let view = call.service().node.view()?;
     let reasons = lookup::policy(&view)?.reasons;
     Ok(json_response(&CallerAnswer {
         identities: call.account.identities().map(ToString::to_string).collect(),
+        groups: members.scope().groups().map(str::to_owned).collect(),
         shown_today: lookup::reveals(&view, Some(caller.identity.person()))?.slots.within(DAY_MS, now()),
         own_reason_min_chars: reasons.free_text.then_some(reasons.min_chars),
         reasons: reasons.listed,

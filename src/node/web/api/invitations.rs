@@ -28,6 +28,9 @@ pub(super) async fn revoke_access(call: ApiCall) -> ApiResult {
 struct InviteBody {
     name: String,
     roles: Vec<String>,
+    /// The groups of the policy that a help desk is limited to.
+    #[serde(default)]
+    groups: Vec<String>,
     /// Until the token expires: 1 to 720, by default 24.
     hours: Option<u32>,
 }
@@ -43,9 +46,9 @@ struct NewInvitation {
 #[utoipa::path(post, path = "/api/v1/invitations", request_body = InviteBody,
     responses((status = OK, description = "The invitation, with its token.", body = NewInvitation)))]
 pub(super) async fn invite(call: ApiCall) -> ApiResult {
-    let InviteBody { name, roles, hours } = call.http.json()?;
+    let InviteBody { name, roles, groups, hours } = call.http.json()?;
     let (invitation, token) =
-        invitations::invite(call.overseer(), &name, roles, hours.unwrap_or(HOURS_DEFAULT)).await?;
+        invitations::invite(call.overseer(), &name, roles, groups, hours.unwrap_or(HOURS_DEFAULT)).await?;
     Ok(json_response(&NewInvitation { invitation, token }))
 }
 

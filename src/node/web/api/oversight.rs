@@ -76,6 +76,7 @@ impl IntoParams for FleetFilters {
             "Statuses as in reports, separated by commas.",
             "Findings as in reports, separated by commas.",
             r"A user of the machine: DOMAIN\NAME or NAME@DOMAIN.",
+            "A group of machines in the policy.",
         ];
         described(fleet::FILTERS, descriptions)
     }
@@ -108,7 +109,7 @@ impl IntoParams for TrailFilters {
     ),
     responses((status = OK, description = "The fleet.", body = FleetAnswer)))]
 pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<7>(and(&fleet::FILTERS, &["sort", "after"]))?;
+    let values = call.parameters::<8>(and(&fleet::FILTERS, &["sort", "after"]))?;
     let [filters @ .., sort, after] = texts(&values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);
     let answer = fleet::list(call.overseer(), filters, sort, after, COUNT_PATIENCE);

@@ -4,11 +4,14 @@
 //! as an end user. So limits and the rule of two persons hold across both ways in, and the
 //! [names of the person](strongroom_domain::people) decide which users of machines they are.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
-use strongroom_config::OidcSettings;
+use strongroom_config::{GROUP_PLACEHOLDER, OidcSettings};
 use strongroom_domain::credential::Subject;
 use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
 use strongroom_domain::people::STATED_NAMES_MAX;
+use strongroom_domain::scope::Scope;
 use strongroom_domain::typed::{composed, lower};
 
 use super::OidcError;
@@ -33,7 +36,14 @@ pub(super) fn account(
     let user = user(settings, claims)?;
     let is_staff = is_among(&settings.staff_domains, user.domain());
     let roles = PERSONAL_ROLES.into_iter().filter(|role| is_staff || *role == Role::SelfService);
-    let roles: Vec<Role> = roles.filter(|role| has_role(settings, claims, *role)).collect();
+    let mut scopes = BTreeMap::new();
+    for role in roles.clone().filter(|role| !has_role(settings, claims, *role)) {
+        let scope = Scope::new(groups(settings, claims, role))
+            .map_err(|why| OidcError::Refused(format!("the role {role} can have {}", why.expected)))?;
+        scopes.extend(scope.is_limited().then_some((role, scope)));
+    }
+    let roles: Vec<Role> =
+        roles.filter(|role| has_role(settings, claims, *role) || scopes.contains_key(role)).collect();
     // Entra names the claim here instead of sending it, beyond 200 groups.
     if claims["_claim_names"].get(&settings.roles_claim).is_some()
         && claim(claims, &settings.roles_claim).is_null()
@@ -50,7 +60,7 @@ pub(super) fn account(
         || OidcError::Refused("the id of the account is missing: see web.oidc.subject_claim".to_owned());
     let subject = Subject::new(&settings.issuer, account_id(settings, claims).ok_or_else(missing)?)
         .map_err(|why| OidcError::Refused(format!("the token's {why}")))?;
-    let sign_in = SignIn { subject, name: user.clone(), claimed: other_names(settings, claims) };
+    let sign_in = SignIn { subject, name: user.clone(), claimed: other_names(settings, claims), scopes };
     Account::of_person(cluster, &user, &roles, sign_in).map_err(unusable)
 }
 
@@ -94,10 +104,23 @@ pub(super) fn omits_auth_time(settings: &OidcSettings) -> bool {
     settings.is_entra() || settings.issuer == GOOGLE_ISSUER
 }
 
+/// Whether the claims give `role` for all machines.
 fn has_role(settings: &OidcSettings, claims: &Value, role: Role) -> bool {
     let values = values(claims, &settings.roles_claim);
-    let mut wanted = settings.roles.get(&role).into_iter().flatten();
+    let mut wanted =
+        settings.roles.get(&role).into_iter().flatten().filter(|wanted| !wanted.contains(GROUP_PLACEHOLDER));
     wanted.any(|wanted| wanted == "*" || values.iter().any(|value| value == wanted))
+}
+
+/// The groups for which the claims give `role`. A value whose variable part is no name of a group gives nothing.
+fn groups<'a>(settings: &'a OidcSettings, claims: &'a Value, role: Role) -> impl Iterator<Item = &'a str> {
+    let forms =
+        settings.roles.get(&role).into_iter().flatten().filter_map(|form| form.split_once(GROUP_PLACEHOLDER));
+    let named = forms.flat_map(|(before, after)| {
+        let values = values(claims, &settings.roles_claim).iter().filter_map(Value::as_str);
+        values.filter_map(move |value| value.strip_prefix(before)?.strip_suffix(after))
+    });
+    named.filter(|group| group.trim() == *group && Scope::new([group]).is_ok())
 }
 
 /// A name is never changed to fit: two people could end up with the same one.
@@ -204,12 +227,33 @@ mod tests {
             issuer = "{issuer}"
             client_id = "portal"
             domains = ["corp.example", "lab.example"]
-            roles = {{ helpdesk = "Desk", officer = "Officers", agent = "Devices", self_service = "*" }}
+            roles = {{ helpdesk = ["Desk", "Desk.{{group}}"], officer = "Officers", agent = "Devices", self_service = "*" }}
             {settings}"#,
             include_str!("../../../../cluster/local/node1.toml")
         );
         let Config { cluster, web, .. } = Config::parse(&config, "".as_ref()).unwrap();
         account(&web.unwrap().oidc.unwrap(), &cluster, &claims)
+    }
+
+    #[test]
+    fn a_claim_limits_a_desk_to_its_groups_unless_another_gives_all() {
+        let scope = |roles: Value| {
+            let claims = json!({"preferred_username": "ada@corp.example", "roles": roles});
+            let account =
+                signed_in("https://login.corp.example", "", &claims).map_err(|error| error.to_string())?;
+            let desk = account.in_role(&[Role::Helpdesk]).ok_or("no desk")?;
+            Ok::<_, String>(account.sign_in.as_ref().unwrap().scopes.get(&desk.role).map(ToString::to_string))
+        };
+        assert_eq!(
+            scope(json!(["Desk.Paris", "Desk.berlin", "Desk.a b"])),
+            Ok(Some("berlin,paris".to_owned()))
+        );
+        assert_eq!(scope(json!(["Desk.berlin", "Desk"])), Ok(None));
+        for none in ["Desk.", "Desk.{group}", "Desk.a,b", "Desk. berlin", "desk.berlin"] {
+            assert_eq!(scope(json!(none)), Err("no desk".to_owned()), "{none}");
+        }
+        let many: Vec<String> = (0..17).map(|site| format!("Desk.site{site}")).collect();
+        assert!(scope(json!(many)).unwrap_err().contains("at most 16 groups"));
     }
 
     #[test]

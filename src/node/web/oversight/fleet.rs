@@ -11,7 +11,7 @@ use strongroom_domain::compliance::{self, FindingKind};
 use strongroom_domain::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
-use strongroom_domain::reports::census::{BY_URGENCY, LineOrder, MachineLine};
+use strongroom_domain::reports::census::{BY_URGENCY, Census, LineOrder, MachineLine};
 use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
@@ -20,11 +20,11 @@ use utoipa::ToSchema;
 use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, past, words};
 use crate::service::ServiceError;
-use crate::service::report::census::FleetQuery;
+use crate::service::report::census::{FleetPart, FleetQuery};
 use crate::service::report::machine_filter;
 
 /// The parameters that select computers, in the order in which they are passed.
-pub const FILTERS: [&str; 5] = ["at", "name", "status", "finding", "user"];
+pub const FILTERS: [&str; 6] = ["at", "name", "status", "finding", "user", "group"];
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
 
@@ -36,12 +36,14 @@ pub struct FleetAnswer {
     pub index: u64,
     /// Why the figures are out of date, in words.
     pub outdated: Option<String>,
-    /// The number of all machines. Filters apply only to the list.
+    /// The number of the caller's machines. Of the filters, only `group` applies to the figures.
     pub total: u64,
     /// The most urgent first.
     pub findings: Vec<FindingCount>,
     /// One for each of the twelve weeks before, and then one for this time.
     pub course: Vec<StatusCounts>,
+    /// The groups of the policy that have machines and that the caller reaches.
+    pub groups: Vec<GroupFigures>,
     /// Up to 50 machines.
     pub machines: Vec<MachineSummary>,
     /// The parameter `after` of the next page.
@@ -55,6 +57,25 @@ pub struct FindingCount {
     pub machines: u64,
     /// The days after which the policy counts it.
     pub after_days: Option<u32>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct GroupFigures {
+    pub group: String,
+    pub total: u64,
+    /// The number of machines by status. A status that none has is missing.
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub machines: BTreeMap<compliance::Status, u64>,
+    /// The same by finding.
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub findings: BTreeMap<FindingKind, u64>,
+}
+
+impl GroupFigures {
+    fn of((group, mut figures): (String, Census)) -> Self {
+        let machines = figures.course.pop().map(|(_, counts)| counts).unwrap_or_default();
+        Self { group, total: machines.values().sum(), machines, findings: figures.findings }
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -105,7 +126,7 @@ impl MachineSummary {
 /// `None` if the node has not counted the fleet within `patience`. It goes on counting.
 pub async fn list(
     by: Overseer<'_>,
-    filters: [&str; 5],
+    filters: [&str; 6],
     sort: &str,
     after: &str,
     patience: Duration,
@@ -114,6 +135,7 @@ pub async fn list(
     let query = FleetQuery {
         past: past(filters[0])?,
         filter: machine_filter(&filter)?,
+        group: filter.group,
         order,
         after: BASE64URL_NOPAD
             .decode(after.as_bytes())
@@ -121,11 +143,11 @@ pub async fn list(
         limit: PAGE_LINES + 1,
         patience,
     };
-    let Some((census, lines)) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
+    let Some(FleetPart { census, figures, groups, lines }) =
+        by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
     else {
         return Ok(None);
     };
-    let figures = &census.figures;
     let count = |finding| FindingCount {
         finding,
         machines: figures.findings.get(&finding).copied().unwrap_or(0),
@@ -146,6 +168,7 @@ pub async fn list(
         total: figures.course.last().map_or(0, |(_, counts)| counts.values().sum()),
         findings: BY_URGENCY.map(count).into(),
         course: course.collect(),
+        groups: groups.into_iter().map(GroupFigures::of).collect(),
         machines: lines.iter().take(PAGE_LINES).map(MachineSummary::of).collect(),
         next: (lines.len() > PAGE_LINES)
             .then(|| BASE64URL_NOPAD.encode(&lines[PAGE_LINES - 1].sort_key(order))),
@@ -153,7 +176,7 @@ pub async fn list(
 }
 
 /// A fresh `report enterprise --details` of the selected computers.
-pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, ServiceError> {
+pub async fn export(by: Overseer<'_>, filters: [&str; 6]) -> Result<Response, ServiceError> {
     export_report(by, (ReportKind::EnterpriseDetails, "computers.csv"), filters).await
 }
 
@@ -161,7 +184,7 @@ pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, Se
 pub async fn export_report(
     by: Overseer<'_>,
     (kind, name): (ReportKind, &str),
-    filters: [&str; 5],
+    filters: [&str; 6],
 ) -> Result<Response, ServiceError> {
     let message = ReportRequest {
         report: kind.to_string(),
@@ -182,10 +205,11 @@ pub async fn export_report(
 }
 
 /// A name without wildcards is looked for anywhere in the names of computers.
-fn read_filter([_, name, status, finding, user]: [&str; 5]) -> Result<ReportFilter, Invalid> {
+fn read_filter([_, name, status, finding, user, group]: [&str; 6]) -> Result<ReportFilter, Invalid> {
     check_is_none("name", name)?;
     let list = |text: &str| text.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
     Ok(ReportFilter {
+        group: group.to_owned(),
         statuses: list(status),
         findings: list(finding),
         machine: if name.is_empty() || name.contains(['*', '?']) {

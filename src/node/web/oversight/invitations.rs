@@ -23,6 +23,7 @@ pub async fn invite(
     by: Overseer<'_>,
     name: &str,
     roles: Vec<String>,
+    groups: Vec<String>,
     hours: u32,
 ) -> Result<(Invitation, String), ServiceError> {
     let caller = by.caller(Operation::ManageAccess);
@@ -33,6 +34,7 @@ pub async fn invite(
         hours,
         name: Identity::typed_name(name)?,
         roles,
+        groups,
         ..InviteRequest::default()
     };
     let response = by.service().invite(&caller, request).await?;

@@ -123,6 +123,7 @@ fn rows_keep_decoding() {
             last_key_at: Timestamp(18),
         },
         tpm: TpmState::Ready,
+        unit: "corp/Berlin".to_owned(),
     };
     check("row access", &access);
     check("access standings", &Standing::ALL);

@@ -18,7 +18,11 @@ pub(super) const PINNED: [&str; 10] = [
 fn invitations_keep_decoding() {
     let (id, public_key, at) = (RequestId(Uuid::from_u128(3)), [7; 32], Timestamp(5));
     let (name, by) = (|| "hanna".to_owned(), || "spiffe://acme/officer/o".parse::<Identity>().unwrap());
-    let person = || Invitee::Person { name: name(), roles: vec![Role::Helpdesk, Role::Auditor] };
+    let person = || Invitee::Person {
+        name: name(),
+        roles: vec![Role::Helpdesk, Role::Auditor],
+        groups: Default::default(),
+    };
     let nodes = |seat| InvitationAction::Invite { id, invitee: Invitee::Nodes { count: 1, seat }, hours: 24 };
     let known = KnownAuthority { holder: DeviceId(Uuid::from_u128(4)), key_version: 2 };
     let actions = [
@@ -58,6 +62,7 @@ fn invitations_keep_decoding() {
         public_key,
         name: name(),
         roles: vec![Role::Officer],
+        groups: strongroom_domain::scope::Scope::new(["berlin"]).unwrap(),
         invitation: id,
         invited_by: by(),
         since: at,

@@ -33,7 +33,9 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     let outcome = match v.field("change") {
         "invite" => {
             let roles = PROFILE_ROLES.iter().map(ToString::to_string).filter(|role| v.field(role) == "yes");
-            invitations::invite(by, v.field("name"), roles.collect(), HOURS_DEFAULT).await.map(Some)
+            invitations::invite(by, v.field("name"), roles.collect(), Vec::new(), HOURS_DEFAULT)
+                .await
+                .map(Some)
         }
         "revoke" => invitations::revoke(by, v.field("person")).await.map(|()| None),
         decision => invitations::decide(by, v.field("invitation"), decision).await.map(|_| None),

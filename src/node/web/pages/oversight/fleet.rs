@@ -37,7 +37,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (fleet, problem) =
         match or_problem(fleet::list(by, filters, v.field("sort"), v.field("after"), PATIENCE).await)? {
             Ok(fleet) => (fleet, None),
-            Err(problem) => (fleet::list(by, [""; 5], "", "", PATIENCE).await?, Some(problem)),
+            Err(problem) => (fleet::list(by, [""; 6], "", "", PATIENCE).await?, Some(problem)),
         };
     let counted = fleet.map(|fleet| (FleetPictures::of(&fleet.course), fleet));
     let page = FleetPage { v, counted, problem: problem.as_ref() };

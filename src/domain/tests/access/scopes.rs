@@ -1,0 +1,197 @@
+//! Desks that are limited to groups, with a quorum and without.
+
+use super::*;
+use crate::access::labels::MachineLabel;
+use crate::command::{DecideApproval, RequestExemption};
+use crate::compliance::CompliancePolicy;
+use crate::invitations::{InvitationAction, Invitee};
+use crate::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
+use crate::journal::{JournalEntry, JournalEvent, JournalPlace};
+use crate::records::{LogPosition, MachineRecord};
+use crate::reports::census::Census;
+use crate::reports::groups::GroupCensus;
+use crate::reports::{Bundle, MachineQuery};
+use crate::scope::{Members, Scope};
+use crate::state::Rows as _;
+
+const GROUPS: &str = r#""groups": {"berlin": ["BER-*", "corp.example/Sites/Berlin"], "paris": ["*.paris.example"],
+    "all": ["corp.example/"], "board": ["CORP\\ada"]}"#;
+const NOT_IN_GROUPS: &str = "there is no key of this id in your groups";
+
+fn scope(groups: &[&str]) -> Scope {
+    Scope::new(groups).unwrap()
+}
+
+/// An advanced help desk that the identity provider has limited to `groups`.
+fn desk(name: &str, groups: &[&str]) -> Caller {
+    let Caller(by, source) = caller(Role::HelpdeskAdvanced, name);
+    Caller(
+        by,
+        source.with_subject_in(&Subject::new("https://login.corp.example", name).unwrap(), &scope(groups)),
+    )
+}
+
+/// Key 1 is in Berlin by its name, 2 by its unit, and 3 is in Paris. Key 4 is in a unit that only begins like Berlin's.
+fn sites(more: &str) -> Fleet {
+    let mut fleet = Fleet::new();
+    fleet.set_policy(&format!("{{{GROUPS}{more}}}"));
+    for (number, machine) in (1..).zip(["BER-1", "PC-2", "PC-3.paris.example", "PC-4"]) {
+        fleet.escrow(&named(machine), number, Some(ADA));
+    }
+    fleet.place(&caller(Role::Importer, "import"), "PC-2", "CORP.example/Sites/Berlin/Sales");
+    fleet.place(&caller(Role::Importer, "import"), "PC-4", "corp.example/Sites/Berlingen");
+    fleet
+}
+
+impl Fleet {
+    fn place(&mut self, by: &Caller, machine: &str, unit: &str) {
+        let label = MachineLabel::read(id(machine), "", "", "").in_unit(unit);
+        self.run(by, Action::Access(AccessAction::Label(vec![label])));
+    }
+
+    /// The keys that a desk is shown. It finds the same ones, and a node without a quorum decides alike.
+    fn shown_to(&mut self, desk: &Caller) -> Vec<u128> {
+        let mut shown = Vec::new();
+        for number in 1..=5 {
+            let JournalEvent::Reveal(alone) = self.ask_alone(desk, &[], number) else { panic!() };
+            assert!(alone.source.scope().is_none() && alone.source.profile().is_none());
+            match self.try_to(desk, reveal(number)) {
+                Reply::Refused(refusal) => assert_eq!(Some(refusal), alone.denied),
+                _ => shown.extend(alone.was_shown().then_some(number).or_else(|| panic!("{alone:?}"))),
+            }
+        }
+        let members = Members::of(&self.replica.state, &desk.1).unwrap();
+        let query = Query { user: Some(user(ADA)), ..Query::default() };
+        let found = lookup::find(&members.over(&self.replica.state), &query).unwrap().keys;
+        assert_eq!(found.iter().map(|found| found.key.id.0.as_u128()).collect::<Vec<_>>(), shown);
+        shown
+    }
+
+    fn ask_alone(&self, Caller(by, source): &Caller, own: &[JournalEntry], number: u128) -> JournalEvent {
+        let asked = RevealRequest { by, key_id: key_id(number), user: None, reason: "x", at: self.now };
+        let pending = PendingEntries { own, from_peers: &[] };
+        decide_reveal(&self.replica.state, &pending, &alone(source, 900), &asked).unwrap().unwrap()
+    }
+
+    fn refusal(&mut self, by: &Caller, action: Action) -> String {
+        let Reply::Refused(refusal) = self.try_to(by, action) else { panic!("it is allowed") };
+        refusal.to_string()
+    }
+}
+
+fn alone(source: &Source, request: u128) -> Circumstances<'_> {
+    let request = RequestId(Uuid::from_u128(request));
+    Circumstances { request, drawn: request, source, quorum_age_ms: None, position: LogPosition::default() }
+}
+
+#[test]
+fn a_desk_gets_the_keys_of_its_groups_and_cannot_tell_others_from_none() {
+    let mut fleet = sites("");
+    for (groups, keys) in [
+        (&["Berlin"][..], &[1, 2][..]),
+        (&["paris", "all"], &[2, 3, 4]),
+        (&["board"], &[]),
+        (&["gone"], &[]),
+        (&[], &[1, 2, 3, 4]),
+    ] {
+        assert_eq!(fleet.shown_to(&desk("dana", groups)), keys, "{groups:?}");
+    }
+    for number in [3, 5] {
+        assert_eq!(fleet.refusal(&desk("dana", &["berlin"]), reveal(number)), NOT_IN_GROUPS);
+    }
+    let exempt = RequestExemption { machine: id("PC-4"), reason: "x".to_owned(), until: None };
+    let refusal = fleet.refusal(&desk("dana", &["berlin"]), Action::RequestExemption(exempt));
+    assert_eq!(refusal, "no machine PC-4 is known");
+}
+
+#[test]
+fn a_device_cannot_choose_its_group_and_an_import_moves_it() {
+    let (mut fleet, berlin) = (sites(""), desk("dana", &["berlin"]));
+    fleet.rename(&named("PC-4"), "BER-4", &[ADA], &[4]);
+    fleet.label(&named("PC-4"), "PC-4", "BER-44", "BER-444");
+    fleet.place(&named("PC-4"), "PC-4", "corp.example/Sites/Berlin");
+    fleet.place(&named("PC-2"), "PC-2", "corp.example/Elsewhere");
+    assert_eq!(fleet.shown_to(&berlin), [1, 2]);
+    fleet.place(&caller(Role::Importer, "import"), "PC-2", "corp.example/Elsewhere");
+    assert_eq!(fleet.shown_to(&berlin), [1]);
+}
+
+#[test]
+fn a_key_that_also_opens_a_machine_of_another_desk_is_not_shown() {
+    let mut fleet = sites("");
+    let copy = Escrow { key_id: key_id(9), ..fleet.key("PC-4", "", 1, None) };
+    fleet.run(&named("PC-4"), Action::Escrow(copy));
+    assert!(fleet.refusal(&desk("dana", &["berlin"]), reveal(1)).contains("also opens"));
+    fleet.run(&desk("dana", &["berlin", "all"]), reveal(1));
+}
+
+#[test]
+fn only_an_approver_with_the_machine_decides() {
+    let mut fleet = sites(r#", "approval": {"groups": ["berlin"]}"#);
+    let [dana, berlin, paris] =
+        [("dana", "berlin"), ("bea", "berlin"), ("paul", "paris")].map(|(name, group)| desk(name, &[group]));
+    let what = fleet.ask_alone(&dana, &[], 2);
+    let own =
+        [JournalEntry { place: JournalPlace { journal: Uuid::nil(), sequence: 1 }, previous: [0; 32], what }];
+    for (Caller(by, source), counts) in [(&paris, false), (&berlin, true)] {
+        let decide = DecideApproval { approval: RequestId(Uuid::from_u128(900)), granted: true };
+        let pending = PendingEntries { own: &own, from_peers: &[] };
+        let decided =
+            decide_approval(&fleet.replica.state, &pending, &alone(source, 901), by, fleet.now, &decide);
+        let JournalEvent::ApprovalDecided(decision) = decided.unwrap().unwrap() else { panic!() };
+        assert_eq!(decision.denied.is_none(), counts);
+    }
+    let Reply::ApprovalAsked(asked) = fleet.run(&dana, reveal(2)) else { panic!() };
+    let grant = Action::DecideApproval(DecideApproval { approval: asked.approval, granted: true });
+    assert!(fleet.refusal(&paris, grant.clone()).starts_with("no reveal"));
+    fleet.run(&berlin, grant);
+    assert!(matches!(fleet.run(&dana, reveal(2)), Reply::Revealed(_)));
+}
+
+#[test]
+fn a_profile_has_the_groups_of_its_invitation() {
+    let (mut fleet, officer, id) = (sites(""), caller(Role::Officer, "olga"), RequestId(Uuid::from_u128(7)));
+    let invite = |role, groups: &[&str]| {
+        let invitee = Invitee::Person { name: "dana".to_owned(), roles: vec![role], groups: scope(groups) };
+        Action::Invitation(InvitationAction::Invite { id, invitee, hours: 1 })
+    };
+    assert!(fleet.refusal(&officer, invite(Role::Officer, &["paris"])).contains("only a help desk"));
+    for wrong in ["rome", "board"] {
+        assert!(fleet.refusal(&officer, invite(Role::Helpdesk, &[wrong])).contains(wrong));
+    }
+    let Caller(by, source) = caller(Role::HelpdeskAdvanced, "dana");
+    let dana = Caller(by, source.with_profile(DeviceId::of(&[7; 32])));
+    assert!(
+        Scope::of(&fleet.replica.state, &dana.1).unwrap().is_limited(),
+        "an unknown profile reaches nothing"
+    );
+    fleet.run(&officer, invite(Role::HelpdeskAdvanced, &["paris"]));
+    let redeem = InvitationAction::Redeem { id, public_key: [7; 32], peer_address: String::new() };
+    fleet.run(&caller(Role::HelpdeskAdvanced, "dana"), Action::Invitation(redeem));
+    assert_eq!(fleet.shown_to(&dana), [3]);
+}
+
+#[test]
+fn lists_and_figures_have_each_machine_of_the_scope_once() {
+    let fleet = sites("");
+    let (state, query) = (&fleet.replica.state, MachineQuery::of_all(None, fleet.now));
+    let policy = lookup::policy(state).unwrap();
+    let mut census = GroupCensus::new(Census::new(&query, CompliancePolicy::default()), &policy);
+    for machine in state.rows(&[], None, 9).unwrap() {
+        census.add(&Bundle::read(state, machine).unwrap());
+    }
+    let total = |figures: &Census| figures.course.last().unwrap().1.values().sum::<u64>();
+    for (groups, count) in [(&[][..], 4), (&["berlin", "all"], 3), (&["paris"], 1), (&["gone"], 0)] {
+        let members = scope(groups).members(&policy);
+        let listed =
+            |limit| members.over(state).rows::<MachineRecord>(&[], None, limit).unwrap().len() as u64;
+        assert_eq!([total(&census.figures(&scope(groups))), listed(9)], [count; 2], "{groups:?}");
+        assert_eq!(listed(1), count.min(1));
+    }
+    let groups = census.by_group(&scope(&["berlin", "all"]));
+    let totals: Vec<_> = groups.iter().map(|(name, figures)| (name.as_str(), total(figures))).collect();
+    assert_eq!(totals, [("all", 2), ("berlin", 2)]);
+    let [foreign, unknown] =
+        ["paris", "rome"].map(|group| scope(&["berlin"]).narrowed(group, &policy).unwrap_err());
+    assert_eq!(foreign.to_string().replace("paris", "rome"), unknown.to_string());
+}
