@@ -30,6 +30,7 @@ mod lines;
 mod machine;
 mod manual;
 mod member;
+mod notify;
 mod output;
 mod person;
 mod policy;
@@ -131,6 +132,9 @@ enum RootCommand {
     /// List members, and change the membership.
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Test the receivers of notifications, or forget one.
+    #[command(subcommand)]
+    Notify(notify::NotifyCommand),
     /// Show a person, or free the name of a leaver.
     #[command(subcommand)]
     Person(person::PersonCommand),
@@ -217,6 +221,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Machine(machine) => wait(Box::pin(machine.run(&global, printer))),
         RootCommand::Man => manual::print(),
         RootCommand::Member(member) => wait(Box::pin(member.run(&global, printer))),
+        RootCommand::Notify(notify) => wait(Box::pin(notify.run(&global, printer))),
         RootCommand::Person(person) => wait(Box::pin(person.run(&global, printer))),
         RootCommand::Policy(policy) => wait(Box::pin(policy.run(&global, printer))),
         RootCommand::Portal => wait(Box::pin(portal::run(&global, printer))),

@@ -93,6 +93,7 @@ unary! {
     }
     AuditServiceClient {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse;
+        forget_receiver(ForgetReceiverRequest) -> ForgottenReceiver;
     }
     BackupServiceClient {
         thaw(ThawRequest) -> ThawResponse;

@@ -30,6 +30,7 @@ mod invitations;
 mod keyring;
 mod machines;
 mod membership;
+mod receivers;
 mod report;
 mod rotation;
 mod salvage;

@@ -12,11 +12,13 @@ mod checkin;
 mod identity;
 mod layers;
 mod load;
+mod notify;
 mod proxies;
 mod read;
 mod tls;
 mod web;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -32,6 +34,7 @@ pub use self::checkin::{CheckinSettings, FleetKey};
 pub use self::identity::IdentityFile;
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
+pub use self::notify::{Channel, EVERY_EVENT, HostAndPort, ReceiverSettings, WebhookFormat};
 pub use self::proxies::TrustedProxies;
 use self::read::FieldReader;
 pub use self::web::{OidcSettings, WEB_PORT, WebSettings, provider_url};
@@ -100,6 +103,9 @@ pub struct Config {
     /// The schedule and the folder of backups: see [`Config::backup_settings`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSettings>,
+    /// The receivers of notifications, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub notify: BTreeMap<String, ReceiverSettings>,
 }
 
 /// The addresses a node listens on.
@@ -266,6 +272,7 @@ impl Config {
             upgrade,
             web,
             backup,
+            notify: ReceiverSettings::read_all(reader),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The proxies around a node: those in front of it, and the one on its way to the identity provider.
+//! The proxies around a node: those in front of it, and those on its way to other services.
 
 use std::net::IpAddr;
 

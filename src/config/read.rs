@@ -64,6 +64,17 @@ impl<'a> FieldReader<'a> {
             || self.overrides.keys().any(|field| field.starts_with(&format!("{section}.")))
     }
 
+    /// The names of the sections within `section`, in the file and in overrides. Ask before their fields are read.
+    pub(super) fn subsections(&mut self, section: &str) -> BTreeSet<String> {
+        self.sections.insert(section.to_owned());
+        let within = self.table.get(section).and_then(Value::as_table).into_iter().flatten();
+        let in_file = within.filter(|(_, value)| value.is_table()).map(|(name, _)| name.as_str());
+        let prefix = format!("{section}.");
+        let overridden =
+            self.overrides.keys().filter_map(|field| field.strip_prefix(&prefix)?.split_once('.'));
+        in_file.chain(overridden.map(|(name, _)| name)).map(str::to_owned).collect()
+    }
+
     /// Whether `field` is given. Ask before it is read.
     pub(super) fn has(&self, field: &str) -> bool {
         self.has_section(field) || self.overrides.contains_key(field)

@@ -15,11 +15,13 @@ use super::enrolment::EnrolmentAction;
 use super::features::FeatureLevel;
 use super::filing::{Filing, SealedCopy};
 use super::ids::{
-    ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName, VolumeId,
+    ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName,
+    VolumeId,
 };
 use super::inventory::ImportedMachine;
 use super::invitations::InvitationAction;
 use super::journal::JournalEntry;
+use super::notify::NotifyAction;
 use super::recipients::RecipientChange;
 use super::records::{
     Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
@@ -124,6 +126,10 @@ pub enum Action {
     Invitation(InvitationAction),
     /// Store the next part of a revocation list.
     StoreList(ListHeading, ListPart),
+    /// Register, move or forget the position of a receiver of notifications.
+    Notify(NotifyAction),
+    /// Record that the caller has signed in to the portal.
+    NoteSignIn(NoteSignIn),
 }
 
 impl Action {
@@ -149,6 +155,8 @@ impl Action {
                 | Self::Invitation(InvitationAction::NoteAuthority(_))
                 | Self::ImportMachines(_)
                 | Self::NoteContact(_)
+                | Self::NoteSignIn(_)
+                | Self::Notify(NotifyAction::Advance { .. })
                 | Self::ReportCompliance(_)
         )
     }
@@ -182,6 +190,8 @@ impl Action {
             Self::ImportKeys(_) => "import-keys",
             Self::Review(_) => "review",
             Self::SignOut(_) => "sign-out",
+            Self::NoteSignIn(_) => "note-sign-in",
+            Self::Notify(_) => "notify",
             Self::Enrolment(_) => "enrolment",
             Self::Backup(_) => "backup",
             Self::Access(_) => "access",
@@ -304,7 +314,7 @@ pub struct ReviewedMachine {
 pub struct Reveal {
     /// The key.
     pub key_id: KeyId,
-    /// The user it is for; required from [`Role::Helpdesk`](super::ids::Role::Helpdesk).
+    /// The user it is for; required from [`Role::Helpdesk`].
     pub user: Option<UserName>,
     /// The reason; not blank.
     pub reason: String,
@@ -409,6 +419,29 @@ pub struct Contact {
     pub at: Timestamp,
     /// [`MachineReport::digest`] of the report.
     pub digest: [u8; 32],
+}
+
+/// A sign-in at the portal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteSignIn {
+    /// The credential.
+    pub way: SignInWay,
+    /// All roles of the session.
+    pub roles: Vec<Role>,
+    /// The time, by the clock of the node. Without a quorum, the command comes much later.
+    pub at: Timestamp,
+}
+
+/// The credential of a sign-in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignInWay {
+    /// A certificate in the browser.
+    Certificate,
+    /// A link from `strongroom portal`.
+    Link,
+    /// The identity provider.
+    Provider,
 }
 
 /// An exemption to ask for.

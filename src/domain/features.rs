@@ -78,6 +78,7 @@ impl FeatureLevel {
             }
             Action::Invitation(_) => Self::VERSION_0_2,
             Action::SignOut(_) => Self::SESSIONS,
+            Action::NoteSignIn(_) | Action::Notify(_) => Self::VERSION_0_2,
             Action::Enrolment(EnrolmentAction::EnrolComputer { .. }) | Action::StoreList(..) => Self::VERSION_0_2,
             Action::Enrolment(_) => Self::ENROLMENT,
             Action::Backup(BackupAction::Inherit(_)) => Self::VERSION_0_2,

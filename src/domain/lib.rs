@@ -38,6 +38,7 @@
 //! | [`reports`] | reports for people: machine by machine, and about the audit trail |
 //! | [`audit`] | the hash chain of audit records, its exports and their check |
 //! | [`backup`] | the last verified backup and the last drill of each node |
+//! | [`notify`] | how far each receiver of notifications has come in the audit trail |
 //! | [`lineage`] | the clusters that this one has replaced |
 //! | [`recipients`] | the offline recipients of the keyring |
 //! | [`tally`] | counts of recent events, for limits |
@@ -74,6 +75,7 @@ pub mod memory;
 pub mod mutation;
 mod named;
 pub mod names;
+pub mod notify;
 pub mod people;
 pub mod policy;
 pub mod recipients;

@@ -117,6 +117,11 @@ impl UserNames {
         self.0.iter().map(|(name, _)| name)
     }
 
+    /// The names that the person still has.
+    pub fn current(&self) -> impl Iterator<Item = &UserName> {
+        self.0.iter().filter(|(_, until)| until.is_none()).map(|(name, _)| name)
+    }
+
     /// Whether `user` is one of them.
     pub fn contains(&self, user: &UserName) -> bool {
         self.iter().any(|name| name == user)

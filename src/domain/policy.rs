@@ -46,6 +46,8 @@ pub enum Operation {
     ManageAccess,
     /// Make and revoke enrolment keys, and revoke enrolled devices.
     ManageEnrolment,
+    /// Send test messages to the receivers of notifications, and forget a receiver.
+    ManageReceivers,
     /// Allow the commands of a newer release. No RPC: the leader does it once every member can apply them.
     RaiseFeatureLevel,
     /// Put on record what a node decided without a quorum. No RPC: nodes do it by themselves.
@@ -101,6 +103,7 @@ named!(Operation:
     ListImports = "list imports",
     ManageAccess = "manage access",
     ManageEnrolment = "manage enrolment",
+    ManageReceivers = "test or forget receivers",
     RaiseFeatureLevel = "raise the feature level",
     ReadAssignments = "see assignments",
     ReadAudit = "read the audit trail",
@@ -194,6 +197,7 @@ pub fn allows(role: Role, operation: Operation) -> bool {
                 | Find
                 | ManageAccess
                 | ManageEnrolment
+                | ManageReceivers
                 | ReadAssignments
                 | ReadCompliance
                 | RotateKeyring
@@ -210,6 +214,7 @@ pub fn allows(role: Role, operation: Operation) -> bool {
                 | Custody
                 | Find
                 | Initialize
+                | ManageReceivers
                 | ReadAssignments
                 | ReadCompliance
                 | RequestExemption
@@ -236,19 +241,19 @@ mod tests {
         // One column for each operation, in the order of `Operation::ALL`.
         let table = [
             // approve back-up change-assignments change recipients correct custody decide-exemption escrow escrow-many find init keep-backups
-            // list-imports access enrolment
+            // list-imports access enrolment receivers
             // raise read-assignments read-audit read-compliance reconcile recover recover-cluster report-compliance
             // report-compliance-many request-exemption reseal rotate salvage set-compliance-policy set-policy
             // show-policy status undo-import
-            (Role::Agent, "........x..............x........x."),
-            (Role::Auditor, "......x...x..x...xxx...........xx."),
-            (Role::Helpdesk, "......x...x........x.x...x.....xx."),
-            (Role::HelpdeskAdvanced, "x.....x...x......x.x.x...x.....xx."),
-            (Role::Importer, "........xx...x.........xx.......xx"),
-            (Role::Node, "...........xx...x...x.x...x.x...x."),
-            (Role::Officer, "x.x.xxxx..x..xxx.x.x.......xxxxxxx"),
-            (Role::Operator, ".x.x..x...xx.....x.x.....x.x...xx."),
-            (Role::SelfService, "..........x..........x..........x."),
+            (Role::Agent, "........x...............x........x."),
+            (Role::Auditor, "......x...x..x....xxx...........xx."),
+            (Role::Helpdesk, "......x...x.........x.x...x.....xx."),
+            (Role::HelpdeskAdvanced, "x.....x...x.......x.x.x...x.....xx."),
+            (Role::Importer, "........xx...x..........xx.......xx"),
+            (Role::Node, "...........xx....x...x.x...x.x...x."),
+            (Role::Officer, "x.x.xxxx..x..xxxx.x.x.......xxxxxxx"),
+            (Role::Operator, ".x.x..x...xx....x.x.x.....x.x...xx."),
+            (Role::SelfService, "..........x...........x..........x."),
         ];
         assert_eq!(table.map(|(role, _)| role), Role::ALL);
         for (role, row) in table {

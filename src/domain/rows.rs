@@ -20,6 +20,7 @@ use super::invitations::{InvitationRecord, KnownAuthority, NodeKeyRecord, Profil
 use super::journal::JournalPlace;
 use super::lineage::Lineage;
 use super::names::MachineName;
+use super::notify::ReceiverRecord;
 use super::people::{Person, PersonIndex};
 use super::recipients::OfflineRecipients;
 use super::records::{
@@ -162,6 +163,7 @@ row!(Person, Person, |person| person.id.0.as_bytes().to_vec());
 row!(PersonIndex, PersonIndex, |row| row.key.as_bytes().to_vec());
 row!(PolicyRecord, Policy, |_| ONLY_ROW.to_vec());
 row!(ProfileRecord, Profile, |profile| profile.id().0.as_bytes().to_vec());
+row!(ReceiverRecord, Receiver, |receiver| receiver.name.as_bytes().to_vec());
 row!(ReconciledEntry, Reconciled, |entry| Self::row_key(&entry.place, &entry.hash));
 row!(RequestRow, Request, |row| row.request.row_key());
 row!(RequestSlot, RequestSlot, |row| number_key(row.slot));

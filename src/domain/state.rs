@@ -120,6 +120,8 @@ pub enum Table {
     RevocationPart = 56,
     /// Digest of a machine name (32 bytes): the computer certificates that have enrolled it.
     UsedCertificates = 57,
+    /// Name: the position of a receiver of notifications.
+    Receiver = 80,
     /// Id (16 bytes): invitations.
     Invitation = 70,
     /// Id (16 bytes): the profiles that the cluster has issued.

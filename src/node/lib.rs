@@ -8,6 +8,8 @@
 //! | [`web`] | the web port: the portal, the JSON API, signing in |
 //! | [`grpc`] | the gRPC adapters, and the service for other nodes |
 //! | [`service`] | the operations, with their checks of roles and input, and their one error |
+//! | [`notify`] | follows the audit trail, and sends webhooks, syslog and mail |
+//! | [`https`] | a small client for calls to other services |
 //! | [`backup`] | backup files: write, verify, restore, drill, schedule |
 //! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
 //! | [`seal`] | the keyring; seals and opens secrets |
@@ -16,7 +18,9 @@
 
 pub mod backup;
 pub mod grpc;
+pub mod https;
 pub mod metrics;
+pub mod notify;
 pub mod raft;
 pub mod seal;
 pub mod server;

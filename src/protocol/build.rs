@@ -37,7 +37,7 @@ const SECRET_MESSAGES: [&str; 7] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 51] = [
     ("AccessList", &[]),
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
@@ -56,6 +56,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("EnrolmentKeyFacts", &[("machine", TEXT_OR_NULL)]),
     ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
     ("FindResponse", &[]),
+    ("ForgottenReceiver", &[]),
     ("Freshness", &[]),
     ("ImportFacts", &[]),
     ("Invitation", &[("approved_by", TEXT_OR_NULL), ("name", TEXT_OR_NULL)]),
@@ -74,6 +75,8 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("NameFacts", &[("source", TEXT_OR_NULL)]),
     ("PersonFacts", &[("acts_as", TEXT_OR_NULL), ("subject", TEXT_OR_NULL)]),
     ("Profile", &[]),
+    ("ReceiverTest", &[("fault", TEXT_OR_NULL)]),
+    ("ReceiverTests", &[]),
     ("RecipientFacts", &[("agreed_by", TEXT_OR_NULL), ("asked_by", TEXT_OR_NULL), ("plugin", TEXT_OR_NULL)]),
     ("RecipientList", &[]),
     (
@@ -94,7 +97,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("VerifyKeysResponse", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
-const API_MESSAGES: [&str; 31] = [
+const API_MESSAGES: [&str; 34] = [
     "AccessList",
     "AssignmentFacts",
     "BackupStatus",
@@ -106,6 +109,7 @@ const API_MESSAGES: [&str; 31] = [
     "DriveRequirements",
     "Exemption",
     "FindResponse",
+    "ForgottenReceiver",
     "Freshness",
     "ImportFacts",
     "Invitation",
@@ -121,6 +125,8 @@ const API_MESSAGES: [&str; 31] = [
     "NameFacts",
     "PersonFacts",
     "Profile",
+    "ReceiverTest",
+    "ReceiverTests",
     "RotationKey",
     "RotationResponse",
     "StepChange",

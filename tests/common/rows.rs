@@ -11,6 +11,7 @@ use strongroom::domain::invitations::{InvitationRecord, KnownAuthority, NodeKeyR
 use strongroom::domain::lineage::Lineage;
 use strongroom::domain::memory::Memory;
 use strongroom::domain::names::MachineName;
+use strongroom::domain::notify::ReceiverRecord;
 use strongroom::domain::people::{Person, PersonIndex};
 use strongroom::domain::recipients::OfflineRecipients;
 use strongroom::domain::records::*;
@@ -48,7 +49,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     );
     compare!(AuditExpiry, AuditRecord, RequestRow, RequestSlot, RevealTally, DenialTally, ExemptionTally);
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
-    compare!(ListRecord, ListPart, UsedCertificates);
+    compare!(ListRecord, ListPart, UsedCertificates, ReceiverRecord);
     compare!(MachineAccess, Person, PersonIndex, Lineage);
     compare!(SecretRecord, IndexProgress, KeySources, ImportLog, OfflineRecipients);
     compare!(InvitationRecord, ProfileRecord, NodeKeyRecord, KnownAuthority);

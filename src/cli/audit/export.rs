@@ -3,22 +3,30 @@
 //! Records are verified before they are written. If the trail is not genuine, or does not continue the one in
 //! the file, the export fails.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
-use strongroom_client::{AuditTrail, ClientError};
+use strongroom_client::{AuditTrail, Client, ClientError};
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::check::{Checker, Expectation, Fault};
+use strongroom_domain::audit::line::link;
 use strongroom_protocol::proto;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 
+use super::cursor::Cursor;
 use super::file::{ExportedSoFar, exported_so_far, unreadable};
 use super::{RECORDS_TEMPLATE, believed, last_expired};
 use crate::cli::args::ReadArgs;
 use crate::cli::{Exit, Failure, Global, Printer};
+
+/// With `--follow`: the pause between two requests for new records.
+const FOLLOW_EVERY: Duration = Duration::from_secs(2);
+/// With `--follow`: how often the profile is renewed if that is due, and read again.
+const RELOAD_EVERY: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportCommand {
@@ -28,59 +36,215 @@ pub(in crate::cli) struct ExportCommand {
     /// Continue the export in this file after its last record; a missing file is created.
     #[arg(long, value_name = "FILE")]
     append: Option<PathBuf>,
+    /// Remember the last exported record in this file, and continue after it. The output can then be rotated.
+    #[arg(long, value_name = "FILE")]
+    cursor: Option<PathBuf>,
+    /// Keep running and export new records as they come, also after an outage.
+    #[arg(long)]
+    follow: bool,
     #[command(flatten)]
     read: ReadArgs,
+}
+
+/// An export in progress.
+struct Export<'a> {
+    command: &'a ExportCommand,
+    global: &'a Global,
+    printer: Printer,
+    /// `None` for standard output.
+    target: Option<Target<'a>>,
+    cursor: Cursor,
+    /// What the file of `--cursor` holds.
+    saved: Cursor,
+    /// Nobody reads standard output any more.
+    is_unread: bool,
+}
+
+/// The records that are new in one answer.
+struct Stretch {
+    trail: AuditTrail,
+    checkpoint: Checkpoint,
+    checker: Checker,
 }
 
 impl ExportCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let client = global.client()?;
-        let trust = global.trust(None)?;
+        let saved = self.cursor.as_deref().map(Cursor::load).transpose()?.flatten();
         let target = self.append.as_deref().map(Target::open).transpose()?;
-        let so_far = target
-            .as_ref()
-            .map_or(ChainHead { sequence: self.after, hash: [0; 32] }, |target| target.so_far.head);
+        let in_file = target.as_ref().map(|target| Cursor::at(target.so_far.head, target.so_far.cluster));
+        // The file is ahead of the cursor if the last run ended between writing the two.
+        let known = [in_file, saved].into_iter().flatten().max_by_key(|cursor| cursor.sequence);
+        let cursor = known.unwrap_or(Cursor { sequence: self.after, ..Cursor::default() });
+        let saved = saved.unwrap_or_default();
+        let mut export = Export { command: &self, global, printer, target, cursor, saved, is_unread: false };
+        if self.follow { export.follow(client).await } else { export.catch_up(&client).await }
+    }
+}
+
+impl Export<'_> {
+    async fn follow(&mut self, mut client: Client) -> Result<(), Failure> {
+        let (mut loaded, mut is_waiting) = (Instant::now(), false);
+        while !self.is_unread {
+            match self.catch_up(&client).await {
+                Ok(()) => is_waiting = false,
+                Err(failure) if failure.exit != Exit::Unavailable => return Err(failure),
+                Err(failure) => {
+                    if !std::mem::replace(&mut is_waiting, true) {
+                        self.printer.note(&format!("waiting for the cluster: {failure}"));
+                    }
+                }
+            }
+            tokio::time::sleep(FOLLOW_EVERY).await;
+            if loaded.elapsed() >= RELOAD_EVERY {
+                self.global.refresh_profile().await;
+                (client, loaded) = (self.global.client()?, Instant::now());
+            }
+        }
+        Ok(())
+    }
+
+    /// Exports the records after the cursor, and moves it.
+    async fn catch_up(&mut self, client: &Client) -> Result<(), Failure> {
+        let Some(stretch) = self.ask(client).await? else { return Ok(()) };
+        let (before, from, to) = (self.cursor, stretch.checker.sequence(), stretch.checkpoint.seq);
+        let is_of_another = before.cluster.is_some_and(|cluster| cluster != stretch.checkpoint.cluster);
+        let is_continued = self.target.is_some() || self.command.follow || self.command.cursor.is_some();
+        // Without new records, the checkpoint alone would let the output grow for ever. The last record is
+        // still compared with the cluster's.
+        let written = if is_continued && to == from && from > 0 {
+            stretch.checker.finish().map(drop).map_err(Ended::Fault)
+        } else {
+            self.write(stretch).await
+        };
+        if let Some(path) = &self.command.cursor
+            && self.cursor != self.saved
+            && self.cursor.hash.is_some()
+        {
+            self.cursor.save(path)?;
+            self.saved = self.cursor;
+        }
+        let output = self.command.append.as_ref().map(|path| path.display().to_string());
+        match (written, output) {
+            (Err(Ended::Fault(_)), _) if is_of_another && self.cursor == before => {
+                Err(restored(before.sequence))
+            }
+            (Err(Ended::Output(error)), None) if error.kind() == io::ErrorKind::BrokenPipe => {
+                self.is_unread = true;
+                Ok(())
+            }
+            (Err(ended), output) => Err(ended.into_failure(output.as_deref().unwrap_or("standard output"))),
+            (Ok(()), Some(path)) if !self.command.follow => {
+                let records = to - from;
+                let document = json!({ "file": path, "after": from, "head": to, "records": records });
+                self.printer.result(&document, || match records {
+                    0 => format!("nothing new: {path} has all {to} records"),
+                    1 => format!("{path}: record {to} was added"),
+                    _ => format!("{path}: records {} to {to} were added", from + 1),
+                })
+            }
+            (Ok(()), _) => Ok(()),
+        }
+    }
+
+    /// Asks for the records after the cursor. `None` if the export is to wait for a node that lags.
+    async fn ask(&self, client: &Client) -> Result<Option<Stretch>, Failure> {
+        let (Cursor { sequence: after, hash: after_hash, cluster }, read) = (self.cursor, &self.command.read);
+        let trust = self.global.trust(None)?;
         let request = proto::ReadAuditRequest {
-            after: so_far.sequence,
-            consistency: self.read.consistency(),
-            min_index: self.read.min_index,
+            after,
+            consistency: read.consistency(),
+            min_index: read.min_index,
             ..Default::default()
         };
         let trail = client.read_audit(&request).await?;
         let line = &trail.begin().checkpoint;
         let checkpoint = Checkpoint::parse(line).map_err(|error| Failure::failed(error.to_string()))?;
-        let signed = believed(&checkpoint, &trust, "the node that was asked")?;
-        let expectation = Expectation {
-            after: so_far.sequence,
-            after_hash: target.as_ref().map(|target| target.so_far.head.hash),
-            signed: vec![signed],
-            all_signed: true,
-            reaches: checkpoint.seq,
-        };
+        let signed = vec![believed(&checkpoint, &trust, "the node that was asked")?];
+        if checkpoint.seq < after && cluster.is_some_and(|cluster| cluster != checkpoint.cluster) {
+            return Err(restored(after));
+        }
+        if checkpoint.seq < after && self.command.follow {
+            return Ok(None);
+        }
+        let expectation =
+            Expectation { after, after_hash, signed, all_signed: true, reaches: checkpoint.seq };
         let expired = last_expired(trail.begin());
-        let checker = match so_far.sequence {
+        let checker = match after {
             0 => Checker::after_expiry(expired, expectation),
             last if last < expired.sequence => return Err(gap(last, expired.sequence)),
             _ => Checker::new(expectation),
         };
-        if so_far.sequence < expired.sequence {
-            printer.note(&format!(
-                "records up to {} have expired; the export begins after them",
-                expired.sequence
-            ));
+        if after < expired.sequence {
+            let last = expired.sequence;
+            self.printer.note(&format!("records up to {last} have expired; the export begins after them"));
         }
-        match target {
-            Some(target) => target.append(trail, &checkpoint, checker, printer).await,
-            None => {
-                let stdout = io::stdout();
-                let written = write(&mut stdout.lock(), trail, &checkpoint, checker, printer).await;
-                match written {
-                    Err(Ended::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-                    other => other.map_err(|ended| ended.into_failure("standard output")),
-                }
-            }
-        }
+        Ok(Some(Stretch { trail, checkpoint, checker }))
     }
+
+    /// Whatever fails, the records that have reached the output are good: the cursor moves past them.
+    async fn write(&mut self, stretch: Stretch) -> Result<(), Ended> {
+        let (cluster, mut last) = (stretch.checkpoint.cluster, String::new());
+        let written = match &mut self.target {
+            Some(target) => {
+                let file = target.end(self.printer)?;
+                let written = stretch.write(&mut BufWriter::new(file), &mut last, self.printer).await;
+                // Without the sync, a power cut could remove records that were reported as exported.
+                file.sync_all()?;
+                written
+            }
+            None => stretch.write(&mut io::stdout().lock(), &mut last, self.printer).await,
+        };
+        if let (Ok(last), false) = (link(&last), matches!(written, Err(Ended::Output(_)))) {
+            self.cursor = Cursor::at(ChainHead { sequence: last.sequence, hash: last.hash }, Some(cluster));
+        }
+        written
+    }
+}
+
+impl Stretch {
+    /// Writes the checkpoint first: an export that is cut off then lacks records that a node has signed for. `last`
+    /// becomes the last record that was written.
+    async fn write(self, out: &mut impl Write, last: &mut String, printer: Printer) -> Result<(), Ended> {
+        let Self { mut trail, checkpoint, mut checker } = self;
+        let first = checker.sequence();
+        let progress = printer.progress_bar(Some(checkpoint.seq.saturating_sub(first)), RECORDS_TEMPLATE);
+        while !checker.is_in_trouble()
+            && let Some(page) = trail.next().await?
+        {
+            for proto::AuditLine { line, .. } in page.records {
+                checker.line(&line);
+                if checker.is_in_trouble() {
+                    break;
+                }
+                // Only after a record has proved to continue the file.
+                if last.is_empty() {
+                    writeln!(out, "{}", checkpoint.render())?;
+                }
+                writeln!(out, "{line}")?;
+                *last = line;
+            }
+            out.flush()?;
+            progress.set_position(checker.sequence() - first);
+        }
+        checker.finish()?;
+        if last.is_empty() {
+            writeln!(out, "{}", checkpoint.render())?;
+        }
+        Ok(out.flush()?)
+    }
+}
+
+/// The failure of an export whose last record is not in the trail of the cluster that has replaced its own.
+fn restored(last: u64) -> Failure {
+    let what = format!(
+        "the export cannot continue after record {last}: the cluster was restored or recovered since, and its trail \
+         continues from an earlier record"
+    );
+    Failure::failed(what).with_hint(
+        "keep the earlier export, which has records that the cluster has lost; begin a new one with a new file and a \
+         new cursor",
+    )
 }
 
 /// The failure of an export that is to continue after record `last`, which is before the beginning of the trail.
@@ -119,43 +283,18 @@ impl<'a> Target<'a> {
         Ok(Self { path, file, so_far })
     }
 
-    /// Appends the new records.
-    async fn append(
-        mut self,
-        trail: AuditTrail,
-        checkpoint: &Checkpoint,
-        checker: Checker,
-        printer: Printer,
-    ) -> Result<(), Failure> {
-        let (path, from) = (self.path, checker.sequence());
-        let failed = |ended: Ended| ended.into_failure(&path.display().to_string());
-        if self.so_far.bytes > self.so_far.whole_bytes {
-            printer.note(&format!("{}: its last line was cut off; it is written again", path.display()));
+    /// The file, ready for the next line. If it was rotated meanwhile, this is the new one at its path.
+    fn end(&mut self, printer: Printer) -> io::Result<&File> {
+        if fs::metadata(self.path).ok().map(|named| named.len()) != Some(self.file.metadata()?.len()) {
+            *self = Self::open(self.path).map_err(|failure| io::Error::other(failure.message))?;
         }
-        // Without new records, the checkpoint alone would let the file grow for ever. The last record is
-        // still compared with the cluster's.
-        if checkpoint.seq == from && from > 0 {
-            checker.finish().map_err(|fault| failed(Ended::Fault(fault)))?;
-        } else {
-            let io = |error| failed(Ended::Output(error));
-            self.file.set_len(self.so_far.whole_bytes).map_err(io)?;
-            self.file.seek(SeekFrom::End(0)).map_err(io)?;
-            let mut buffered = BufWriter::new(&self.file);
-            let written = write(&mut buffered, trail, checkpoint, checker, printer).await;
-            // Whatever failed, the records that were written are good: the next export continues after them.
-            buffered.flush().map_err(io)?;
-            drop(buffered);
-            // Without the sync, a power cut could remove records that were reported as exported.
-            self.file.sync_all().map_err(io)?;
-            written.map_err(failed)?;
+        let ExportedSoFar { bytes, whole_bytes, .. } = std::mem::take(&mut self.so_far);
+        if bytes > whole_bytes {
+            printer.note(&format!("{}: its last line was cut off; it is written again", self.path.display()));
+            self.file.set_len(whole_bytes)?;
         }
-        let (to, records) = (checkpoint.seq, checkpoint.seq - from);
-        let document = json!({ "file": path, "after": from, "head": to, "records": records });
-        printer.result(&document, || match records {
-            0 => format!("nothing new: {} has all {to} records", path.display()),
-            1 => format!("{}: record {to} was added", path.display()),
-            _ => format!("{}: records {} to {to} were added", path.display(), from + 1),
-        })
+        self.file.seek(SeekFrom::End(0))?;
+        Ok(&self.file)
     }
 }
 
@@ -181,39 +320,4 @@ impl Ended {
             Self::Output(error) => Failure::failed(format!("writing to {target}: {error}")),
         }
     }
-}
-
-/// Writes the checkpoint first: an export that is cut off then lacks records that a node has signed for.
-async fn write(
-    out: &mut impl Write,
-    mut trail: AuditTrail,
-    checkpoint: &Checkpoint,
-    mut checker: Checker,
-    printer: Printer,
-) -> Result<(), Ended> {
-    let mut begun = false;
-    let first = checker.sequence();
-    let length = checkpoint.seq.saturating_sub(first);
-    let progress = printer.progress_bar(Some(length), RECORDS_TEMPLATE);
-    while !checker.is_in_trouble()
-        && let Some(page) = trail.next().await?
-    {
-        for proto::AuditLine { line, .. } in &page.records {
-            checker.line(line);
-            if checker.is_in_trouble() {
-                break;
-            }
-            // Only after a record has proved to continue the file.
-            if !std::mem::replace(&mut begun, true) {
-                writeln!(out, "{}", checkpoint.render())?;
-            }
-            writeln!(out, "{line}")?;
-        }
-        progress.set_position(checker.sequence() - first);
-    }
-    checker.finish()?;
-    if !begun {
-        writeln!(out, "{}", checkpoint.render())?;
-    }
-    Ok(out.flush()?)
 }

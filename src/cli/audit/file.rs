@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::expiry::last_expired_in;
 use strongroom_domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
-use strongroom_protocol::signed::checkpoint::CHECKPOINT_TYPE;
+use strongroom_domain::ids::ClusterId;
+use strongroom_protocol::signed::checkpoint::{CHECKPOINT_TYPE, Checkpoint};
 
 use crate::cli::lines::FileLines;
 use crate::cli::output::shown_path;
@@ -58,6 +59,8 @@ pub(super) fn expired_before(files: &[PathBuf]) -> Result<ChainHead, Failure> {
 pub(super) struct ExportedSoFar {
     /// The last record; zeros if there is none.
     pub(super) head: ChainHead,
+    /// The cluster in the last checkpoint.
+    pub(super) cluster: Option<ClusterId>,
     /// Bytes of complete lines. A last line without an end was cut off while it was written.
     pub(super) whole_bytes: u64,
     /// All bytes.
@@ -72,7 +75,7 @@ pub(super) struct ExportedSoFar {
 pub(super) fn exported_so_far(file: File, path: &Path) -> Result<ExportedSoFar, Failure> {
     let mut lines = FileLines::new(file, LINE_MAX_BYTES);
     let mut so_far = ExportedSoFar::default();
-    let mut last = None;
+    let (mut last, mut checkpoint) = (None, Vec::new());
     while let Some(line) = lines.next().map_err(|error| unreadable(path, &error))? {
         so_far.bytes += line.bytes;
         if !line.is_complete {
@@ -81,10 +84,13 @@ pub(super) fn exported_so_far(file: File, path: &Path) -> Result<ExportedSoFar, 
         so_far.whole_bytes += line.bytes;
         if is_of_type(&line.text, RECORD_TYPE) {
             last = Some(line.text);
-        } else if !is_checkpoint(&line.text) {
+        } else if is_checkpoint(&line.text) {
+            checkpoint = line.text;
+        } else {
             return Err(not_an_export(path));
         }
     }
+    so_far.cluster = Checkpoint::parse(&String::from_utf8_lossy(&checkpoint)).ok().map(|last| last.cluster);
     if let Some(last) = last {
         let record = link(&String::from_utf8_lossy(&last)).ok().filter(|record| record.genuine);
         let record = record.ok_or_else(|| {

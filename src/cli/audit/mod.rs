@@ -1,5 +1,6 @@
 //! `strongroom audit`: reads, exports and verifies the audit trail.
 
+mod cursor;
 mod export;
 mod file;
 mod list;

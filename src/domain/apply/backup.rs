@@ -6,6 +6,7 @@ use crate::command::Reply;
 use crate::legacy;
 use crate::lineage::{Fork, Lineage};
 use crate::lookup;
+use crate::notify::ReceiverRecord;
 use crate::policy::Operation;
 use crate::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
 use crate::rows::{ONLY_ROW, number_key};
@@ -67,6 +68,10 @@ fn begin_cluster<S: State>(
     if is_copy {
         // With the ancestors of the original it would be its rival.
         context.state.delete::<Lineage>(ONLY_ROW);
+        // A copy usually lacks the receivers of the original, and must not send them its backlog.
+        for receiver in ReceiverRecord::all(context.state)? {
+            context.state.delete::<ReceiverRecord>(&receiver.key());
+        }
     } else if !legacy::NO_LINEAGE.holds(context.state)? {
         let fork = Fork { cluster: stored.id, index: backup.index, at: context.at };
         Lineage::extend(context.state, fork, context.command.request)?;

@@ -38,6 +38,7 @@ mod machine;
 mod machine_change;
 mod merge;
 mod nodes;
+mod notify;
 mod people;
 mod policy;
 mod recipients;
@@ -50,6 +51,7 @@ mod review;
 mod revocation;
 mod rotation;
 mod salvage;
+mod sign_in;
 mod sign_out;
 mod undo;
 
@@ -70,6 +72,7 @@ pub use reveal::{REASON_MAX_BYTES, check_reason};
 pub use review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 pub use revocation::check_room as check_list_fits;
 pub use salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
+pub use sign_in::SIGN_INS_PER_HOUR_MAX;
 
 use self::escrow::Offer;
 use super::access::changes::AccessAction;
@@ -181,6 +184,8 @@ impl<'a, S: State> ApplyContext<'a, S> {
             }
             Action::Review(machines) => review::apply(self, machines),
             Action::SignOut(generation) => sign_out::apply(self, *generation),
+            Action::NoteSignIn(note) => sign_in::apply(self, note),
+            Action::Notify(action) => notify::apply(self, action),
             Action::Enrolment(action) => enrolment::apply(self, action),
             Action::Invitation(action) => invitations::apply(self, action),
             Action::Backup(action) => backup::apply(self, action),

@@ -174,6 +174,11 @@ fn digest(command: &Command) -> [u8; 32] {
         // Not remembered: repeating it changes nothing.
         Action::Review(_) => canonical.number(27),
         Action::SignOut(_) => canonical.number(28),
+        // The node draws this id.
+        Action::NoteSignIn(_) => canonical.number(80),
+        Action::Notify(action) => {
+            canonical.number(81).text(&serde_json::to_string(action).expect("texts and numbers, and no I/O"))
+        }
         Action::StoreList(..) => canonical.number(55),
         Action::Enrolment(_) => canonical.number(29),
         Action::Invitation(_) => canonical.number(50),

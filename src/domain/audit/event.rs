@@ -3,11 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::life::RetiredBy;
+use crate::command::SignInWay;
 use crate::compliance::ExemptionRuling;
 use crate::enrolment::EnrolmentScope;
 use crate::features::FeatureLevel;
 use crate::ids::{
-    ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName,
+    ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp,
+    UserName,
 };
 use crate::invitations::Invitee;
 use crate::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
@@ -599,5 +601,23 @@ pub enum AuditEvent {
         list: String,
         /// How many certificates it names.
         entries: u64,
+    },
+    /// A person signed in to the portal.
+    SignedIn {
+        /// The credential.
+        way: SignInWay,
+        /// All roles of the session.
+        roles: Vec<Role>,
+        /// The time, by the clock of the node.
+        signed_in_at: Timestamp,
+        /// How many sign-ins of the person in a row were over the hourly limit. Most of those have no record.
+        over_limit: u64,
+    },
+    /// Somebody deleted the position of a receiver of notifications.
+    ReceiverForgotten {
+        /// Its name.
+        receiver: String,
+        /// The last record that it was done with.
+        position: u64,
     },
 }

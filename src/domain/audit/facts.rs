@@ -190,6 +190,8 @@ impl<'a> Facts<'a> {
             | AuditEvent::InvitationWithdrawn { .. }
             | AuditEvent::Invited { .. }
             | AuditEvent::RevocationListStored { .. }
+            | AuditEvent::ReceiverForgotten { .. }
+            | AuditEvent::SignedIn { .. }
             | AuditEvent::RecipientAdded { .. }
             | AuditEvent::RecipientRemoved { .. }
             | AuditEvent::RecipientRequested { .. } => Self::NONE,

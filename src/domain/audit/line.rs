@@ -250,7 +250,7 @@ fn kebab(name: &str) -> String {
 }
 
 /// `node-admitted` as `NodeAdmitted`.
-fn camel(name: &str) -> String {
+pub(crate) fn camel(name: &str) -> String {
     let capital = |word: &str| {
         let mut letters = word.chars();
         letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()

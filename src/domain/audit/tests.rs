@@ -109,6 +109,8 @@ fn alterations(value: &Value) -> Vec<Value> {
                 json!("known-machines"),
                 json!("active"),
                 json!("undo"),
+                json!("provider"),
+                json!("operator"),
             ]
         }
         Value::Array(values) => {

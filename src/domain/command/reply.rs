@@ -106,6 +106,8 @@ pub enum Reply {
     RecipientsChanged,
     /// The part of a revocation list is stored.
     ListPartStored,
+    /// The sign-in, or the change to a receiver, has taken effect, now or since an earlier entry.
+    Noted,
 }
 
 /// The outcome for one salvaged key.

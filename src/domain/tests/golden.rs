@@ -587,6 +587,7 @@ fn describe(reply: &Reply) -> String {
         Reply::Corrected
         | Reply::RecipientsChanged
         | Reply::ListPartStored
+        | Reply::Noted
         | Reply::NeedsSealing(_)
         | Reply::PeopleImported(_)
         | Reply::Unfinished

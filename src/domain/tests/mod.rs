@@ -5,6 +5,7 @@ mod golden;
 mod invitations;
 mod levels;
 mod lineage;
+mod notify;
 mod properties;
 mod recipients;
 mod retention;

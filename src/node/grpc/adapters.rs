@@ -57,6 +57,17 @@ adapter! {
 adapter! {
     AuditService {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse, ReadAudit;
+        forget_receiver(ForgetReceiverRequest) -> ForgottenReceiver, ManageReceivers;
+    }
+
+    type TestReceiversStream = StatusStream<proto::ReceiverTests>;
+
+    async fn test_receivers(
+        &self,
+        request: Request<proto::TestReceiversRequest>,
+    ) -> Reply<Self::TestReceiversStream> {
+        let (caller, request) = split(self, request, &[ManageReceivers])?;
+        Ok(streamed(Service::test_receivers(self, &caller, request).await?))
     }
 
     type ReadStream = StatusStream<proto::AuditPart>;

@@ -11,6 +11,7 @@ use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 
 use super::admin_http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
+use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
@@ -93,6 +94,7 @@ impl Admin for AdminView {
             key_check(&node.maintenance.key_check.report()),
             self.state(),
             self.backups(),
+            self.receivers(),
             node.options().metrics.collect(),
         ];
         parts.concat()
@@ -297,6 +299,27 @@ impl AdminView {
             strongroom_backup_failed = keeper.fault().is_some();
             /// 1 while this node avoids the leadership because an image of its machine is being made.
             strongroom_frozen = keeper.is_frozen();
+        }
+    }
+
+    /// Metrics with one value for each receiver of notifications that the cluster knows.
+    fn receivers(&self) -> Vec<Metric> {
+        let view = self.service.node.view().ok();
+        let backlogs = view.and_then(|view| Backlog::read_all(&view, now()).ok()).unwrap_or_default();
+        let each = |value: &dyn Fn(&Backlog) -> f64| {
+            MetricValues::gauges("receiver", backlogs.iter().map(|one| (&one.receiver.name, value(one))))
+        };
+        let missed_at =
+            |one: &Backlog| one.receiver.given_up.as_ref().map_or(0.0, |(at, _)| at.0 as f64 / 1_000.0);
+        metric_list! {
+            /// Age of the oldest audit record that waits for a receiver; 0 if none does.
+            strongroom_receiver_lag_seconds = each(&|one| one.lag.as_secs_f64());
+            /// Audit records that wait for a receiver.
+            strongroom_receiver_lag_records = each(&|one| one.records as f64);
+            /// When a message for a receiver was last given up, in seconds since the Unix epoch; 0 if none was.
+            strongroom_receiver_missed_timestamp_seconds = each(&missed_at);
+            /// 1 if the settings of this node have a receiver that the cluster knows.
+            strongroom_receiver_configured = each(&|one| f64::from(self.service.notifier.has(&one.receiver.name)));
         }
     }
 

@@ -45,6 +45,7 @@ use self::admin::AdminView;
 use self::port::{ADMIN_CONNECTIONS_MAX, Access, PEER_CONNECTIONS_MAX, Port, PortLimits};
 use crate::backup::{BackupError, BackupKeeper};
 use crate::metrics::Metrics;
+use crate::notify::Notifier;
 use crate::raft::admission::{removed, succession};
 use crate::raft::network::PeerError;
 use crate::raft::storage::StorageOptions;
@@ -299,6 +300,7 @@ impl Server {
             help_contact: config.web.as_ref().and_then(|web| web.help_contact.clone()).unwrap_or_default(),
             group_signer: Default::default(),
             backups: BackupKeeper::new(&node, &tls, config),
+            notifier: Notifier::new(config),
             censuses: Censuses::default(),
             followed_chain: Arc::default(),
             node,
@@ -357,6 +359,7 @@ impl Server {
         tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
         spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
+        service.notifier.start(&service.node, &service.draining);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };
         let api = Port::serve(api, Access::Clients(tls.clone()), clients.clone(), metrics, services);
@@ -401,6 +404,7 @@ fn serve_web(listener: TcpListener, setup: WebSetup, service: &Service, limits: 
         spawn(service.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
     }
     spawn(service.draining.clone().run_until_cancelled_owned(service.clone().retry_sign_outs()));
+    spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.clone().audit_sign_ins())));
     spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_figures()));
     let metrics = &service.node.options().metrics.connections;
     Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(service.clone(), setup))

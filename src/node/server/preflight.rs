@@ -18,6 +18,7 @@ use strongroom_store::is_of_the_disk;
 use strongroom_util::error::chain;
 
 use super::{ServerError, tls_paths};
+use crate::notify::Notifier;
 use crate::seal::{NodeKey, SealError};
 use crate::web::WebSetup;
 
@@ -56,6 +57,10 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
     findings.addresses(config);
     findings.web(config, is_known);
     findings.backup_folder(config);
+    // Only warnings: keys must be served whatever is wrong with a receiver.
+    findings
+        .warnings
+        .extend(Notifier::new(config).check_files().into_iter().filter(|fault| is_known(&fault.field)));
     findings
 }
 

@@ -78,7 +78,10 @@ impl Service {
             // The answer would not begin where it says. Nothing was sent yet, so the client tries again.
             return Err(ServiceError::unavailable("old audit records are expiring"));
         }
-        tracing::info!(by = %caller.identity, after = window.after, to = window.to, "the audit trail is read");
+        // `audit export --follow` asks every few seconds.
+        if !window.is_empty() {
+            tracing::info!(by = %caller.identity, after = window.after, to = window.to, "the audit trail is read");
+        }
 
         let begin = AuditBegin {
             freshness: Some(freshness),

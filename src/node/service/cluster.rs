@@ -97,10 +97,13 @@ impl Service {
         let mut concerns: Vec<_> =
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
         concerns.extend(self.lone_successor()?);
+        concerns.extend(self.receiver_concerns()?);
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {
             let concern = |fault| Remedy::Revocation.of(format!("at node {}, {fault}", node.id));
             concerns.extend(node.revocation_faults.iter().map(concern));
+            let concern = |fault| Remedy::Receiver.of(format!("node {} {fault}", node.id));
+            concerns.extend(node.receiver_faults.iter().map(concern));
         }
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
@@ -177,6 +180,7 @@ impl Service {
             not_opened: opening.named.iter().map(ToString::to_string).collect(),
             missing_plugins: self.missing_plugins(),
             revocation_faults: self.lists.faults(),
+            receiver_faults: self.notifier.faults(&self.node).unwrap_or_default(),
             opening_fault: opening.fault,
             opened_all_at_ms: opening.complete.map(|pass| pass.at.0),
             keys_opened: opening.complete.map_or(0, |pass| pass.opened),

@@ -32,6 +32,7 @@ mod membership;
 mod names;
 pub mod policy;
 pub(crate) mod readiness;
+mod receivers;
 pub mod recovery;
 pub mod refusals;
 mod relay;
@@ -42,6 +43,7 @@ mod rotation;
 mod salvage;
 mod serving;
 pub mod sessions;
+mod sign_ins;
 pub mod wire;
 
 use std::path::Path;
@@ -65,6 +67,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::BackupKeeper;
+use crate::notify::Notifier;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
 
@@ -103,6 +106,8 @@ pub struct Service {
     pub lists: revocation::RevocationLists,
     /// The backups in the folder of this node.
     pub backups: Arc<BackupKeeper>,
+    /// The receivers of notifications.
+    pub notifier: Notifier,
     /// The figures of the fleet.
     pub censuses: report::census::Censuses,
     /// How far the audit chain is known to hold.

@@ -39,6 +39,7 @@ pub(super) enum Remedy {
     PlainIdentity,
     Plugin(NodeId),
     Quorum,
+    Receiver,
     Renew(NodeId),
     Restart(NodeId),
     Revocation,
@@ -123,6 +124,13 @@ impl Remedy {
                 "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
                 "strongroom recover-cluster --plan --config /etc/strongroom/node.toml",
             )],
+            Self::Receiver => vec![
+                step(
+                    "Give every node the same sections [notify.NAME], repair the receiver, and test each node",
+                    "strongroom notify test --endpoints HOST:PORT",
+                ),
+                step("Or drop the receiver, with all that waits for it", "strongroom notify forget NAME"),
+            ],
             Self::Renew(node) => vec![
                 step(
                     "Where the certificate authority is kept",

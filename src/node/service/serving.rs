@@ -22,6 +22,7 @@ use super::authz::{Caller, stopping};
 use super::backup::{BACKUPS_SENT_MAX, FREEZES_MAX};
 use super::compliance::UPLOADERS_MAX;
 use super::escrow_many::IMPORTS_MAX;
+use super::receivers::RECEIVER_TESTS_MAX;
 use super::report::{LISTS_MAX, REPORTS_MAX};
 use super::{Service, ServiceError};
 
@@ -61,6 +62,7 @@ pub struct NodeStreams {
     pub(super) freezes: StreamSlots,
     pub(super) imports: StreamSlots,
     pub(super) lists: StreamSlots,
+    pub(super) receiver_tests: StreamSlots,
     pub(super) reports: StreamSlots,
     pub(super) uploads: StreamSlots,
 }
@@ -73,6 +75,7 @@ impl Default for NodeStreams {
             freezes: StreamSlots::new("freezes", FREEZES_MAX),
             imports: StreamSlots::new("imports", IMPORTS_MAX),
             lists: StreamSlots::new("lists of machines", LISTS_MAX),
+            receiver_tests: StreamSlots::new("tests of receivers", RECEIVER_TESTS_MAX),
             reports: StreamSlots::new("reports", REPORTS_MAX),
             uploads: StreamSlots::new("streams of uploads", UPLOADERS_MAX),
         }

@@ -15,6 +15,7 @@ use strongroom_util::mutex::lock;
 
 use super::authz::Caller;
 use super::bindings::WaitingBindings;
+use super::sign_ins::SignIns;
 use super::{Service, ServiceError, now};
 use crate::raft::NodeError;
 use crate::seal::Token;
@@ -36,6 +37,7 @@ pub struct Sessions {
     /// Sign-outs that are not committed yet, by person, with the generation that each ends.
     waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
     pub(super) bindings: WaitingBindings,
+    pub(super) sign_ins: SignIns,
 }
 
 impl Sessions {

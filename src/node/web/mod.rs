@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `http_request` | reads a request, within bounds |
 //! | `account` | the roles of a caller |
-//! | `oidc`, [`https`] | signing in and bearer tokens, with an OpenID provider |
+//! | `oidc` | signing in and bearer tokens, with an OpenID provider |
 //! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
 //! | `pages` | the portal, made from `templates/` and `texts`; sessions |
 //! | `api` | the JSON API and its OpenAPI document; the check-in of Crypt's clients |
@@ -19,7 +19,6 @@ mod api;
 mod failure;
 mod health;
 mod http_request;
-pub mod https;
 mod oidc;
 mod oversight;
 mod pages;
@@ -40,6 +39,7 @@ use tracing::Instrument as _;
 
 pub use self::http_request::{LongAnswer, WebConnection};
 use self::oidc::Provider;
+pub use crate::https;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
 use crate::service::{ErrorKind, Service};
@@ -84,7 +84,7 @@ impl WebSetup {
                 ("web.oidc.client_secret_file", &oidc.client_secret_file),
                 ("web.oidc.proxy_secret_file", &oidc.proxy_secret_file),
             ] {
-                faults.extend(oidc::read_secret(file.as_deref()).err().map(|error| (setting, error)));
+                faults.extend(https::read_secret(file.as_deref()).err().map(|error| (setting, error)));
             }
             let tls =
                 https_connector(oidc.ca.as_deref()).map_err(|error| faults.push(("web.oidc.ca", error)));

@@ -76,7 +76,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
 use verifier::{Expected, PeerVerifier, client_config};
 pub use watch::{CredentialsProblem, ReloadFailure};
-pub use web::{WebCertificate, WebTls, https_connector};
+pub use web::{WebCertificate, WebTls, client_connector, https_connector};
 
 use crate::clock::{calendar, unix_now};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore};
 use strongroom_util::task::spawn_blocking;
 use tokio::net::TcpStream;
@@ -129,6 +129,14 @@ fn read(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
 /// # Errors
 /// [`TlsError::File`], or [`TlsError::Unusable`] if the file holds no CA.
 pub fn https_connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
+    client_connector(ca, None)
+}
+
+/// As [`https_connector`], for a client that may have a certificate of its `own`, and its key.
+///
+/// # Errors
+/// [`TlsError::File`], or [`TlsError::Unusable`] if a file lacks what it should hold.
+pub fn client_connector(ca: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<TlsConnector, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(match ca {
         Some(path) => CertificateDer::pem_slice_iter(&files::read(path)?).flatten().collect(),
@@ -140,7 +148,13 @@ pub fn https_connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
     }
     let versions =
         ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions();
-    let config =
-        versions.map_err(TlsError::Unconfigurable)?.with_root_certificates(roots).with_no_client_auth();
+    let config = versions.map_err(TlsError::Unconfigurable)?.with_root_certificates(roots);
+    let config = match own {
+        Some((cert, key)) => {
+            let pair = key_pair((cert, &files::read(cert)?), (key, &files::read_private(key)?))?;
+            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
+        }
+        None => config.with_no_client_auth(),
+    };
     Ok(Arc::new(config).into())
 }

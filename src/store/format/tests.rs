@@ -10,6 +10,7 @@ mod compliance;
 mod corrections;
 mod invitations;
 mod lineage;
+mod notify;
 mod recipients;
 mod retention;
 mod revocation;
@@ -49,13 +50,14 @@ use crate::applied::Applied;
 use crate::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
-const GOLDEN: [&str; 9] = [
+const GOLDEN: [&str; 10] = [
     include_str!("../testdata/golden.txt"),
     include_str!("../testdata/golden-invitations.txt"),
     include_str!("../testdata/golden-access.txt"),
     include_str!("../testdata/golden-compliance.txt"),
     include_str!("../testdata/golden-corrections.txt"),
     include_str!("../testdata/golden-lineage.txt"),
+    include_str!("../testdata/golden-notify.txt"),
     include_str!("../testdata/golden-recipients.txt"),
     include_str!("../testdata/golden-retention.txt"),
     include_str!("../testdata/golden-revocation.txt"),
@@ -174,7 +176,7 @@ fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
     all.filter(|name| !access::PINNED.contains(name) && !compliance::PINNED.contains(name))
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
         .filter(|name| !invitations::PINNED.contains(name) && !lineage::PINNED.contains(name))
-        .filter(|name| !revocation::PINNED.contains(name))
+        .filter(|name| !revocation::PINNED.contains(name) && !notify::PINNED.contains(name))
         .filter(|name| !recipients::PINNED.contains(name))
         .map(ToString::to_string)
         .collect()

@@ -18,7 +18,7 @@ use strongroom_client::{ClientError, Deposit};
 use strongroom_domain::ids::{Invalid, NodeId, UserName};
 use strongroom_domain::secrets::SecretKind;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
-use strongroom_node::web::https;
+use strongroom_node::https;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::ca::CA_CERTIFICATE_FILE;

@@ -460,6 +460,8 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
         | Action::ChangeRecipients(..)
         | Action::Enrolment(_)
         | Action::Invitation(_)
+        | Action::NoteSignIn(_)
+        | Action::Notify(_)
         | Action::SignOut(_) => drawn,
         Action::Escrow(_)
         | Action::EscrowMany(_)

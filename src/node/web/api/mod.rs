@@ -12,6 +12,7 @@ mod imports;
 mod invitations;
 mod openapi;
 mod oversight;
+mod receivers;
 
 use std::sync::Arc;
 
@@ -62,6 +63,8 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(oversight::export_audit))
         .routes(routes!(oversight::audit_chain))
         .routes(routes!(oversight::describe_cluster))
+        .routes(routes!(receivers::test_receivers))
+        .routes(routes!(receivers::forget_receiver))
         .routes(routes!(oversight::show_policy, oversight::set_policy))
         .routes(routes!(oversight::preview_policy))
         .routes(routes!(oversight::list_exemptions, oversight::request_exemption))

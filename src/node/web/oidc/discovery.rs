@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode, request};
-use data_encoding::BASE64;
 use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
@@ -17,9 +16,9 @@ use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 
-use super::{OidcError, read_secret};
+use super::OidcError;
+use crate::https::{self, OutboundProxy};
 use crate::service::now;
-use crate::web::https::{self, OutboundProxy};
 
 /// A key that the provider has withdrawn is accepted for this long, or until the provider answers again.
 const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
@@ -156,7 +155,8 @@ impl Discovery {
             lock(&self.down_since).get_or_insert_with(now);
             OidcError::Down(format!("{url}: {why}"))
         };
-        let proxy = self.proxy().map_err(|error| down(error.to_string()))?;
+        let proxy = OutboundProxy::load(self.proxy.as_deref(), self.proxy_secret_file.as_deref())
+            .map_err(|error| down(error.to_string()))?;
         let answer =
             https::send_through(proxy, &self.tls, request.header("accept", "application/json"), body).await;
         let answer = answer.map_err(|error| down(chain(&error)))?;
@@ -171,13 +171,5 @@ impl Discovery {
             Err(_) => "but the answer is not JSON: a web filter may have replaced it".to_owned(),
         };
         Err(OidcError::Refused(format!("{url}: {status}, {why}")))
-    }
-
-    fn proxy(&self) -> Result<Option<OutboundProxy>, Box<dyn std::error::Error>> {
-        let Some(url) = &self.proxy else { return Ok(None) };
-        let secret = read_secret(self.proxy_secret_file.as_deref())?;
-        let authorization =
-            secret.map(|secret| format!("Basic {}", BASE64.encode(secret.as_bytes())).parse());
-        Ok(Some(OutboundProxy { url: url.parse()?, authorization: authorization.transpose()? }))
     }
 }

@@ -6,8 +6,6 @@ mod access_token;
 mod claims;
 mod discovery;
 
-use std::path::Path;
-
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -18,16 +16,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strongroom_config::OidcSettings;
 use strongroom_domain::ids::{ClusterName, Timestamp};
-use strongroom_domain::text::Utf8;
-use strongroom_protocol::tls::{TlsError, read_private};
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
-use zeroize::Zeroizing;
 
 use self::access_token::AccessTokens;
 use self::discovery::Discovery;
 use super::account::Account;
 use super::form_encoded;
+use crate::https::read_secret;
 use crate::seal::Token;
 use crate::service::now;
 
@@ -285,15 +281,4 @@ fn header_of(token: &str) -> Result<Header, OidcError> {
 
 fn refused(why: &str) -> OidcError {
     OidcError::Refused(format!("the token {why}"))
-}
-
-/// The secret for the provider or the proxy. It is read for each use, so a new one needs no restart.
-pub(super) fn read_secret(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, TlsError> {
-    let Some(path) = file else { return Ok(None) };
-    let text =
-        std::io::read_to_string(Utf8::new(&read_private(path)?[..])).map(Zeroizing::new).unwrap_or_default();
-    match text.trim() {
-        "" => Err(TlsError::Unusable { path: path.to_owned(), what: "holds no secret".to_owned() }),
-        secret => Ok(Some(Zeroizing::new(secret.to_owned()))),
-    }
 }

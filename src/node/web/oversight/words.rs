@@ -209,6 +209,8 @@ pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
         EnrolmentKeyRevoked { .. } => "Enrolment key revoked",
         ComputerEnrolled { .. } | DeviceEnrolled { .. } if is_denied => "Enrolment requested",
         RevocationListStored { .. } => "Revocation list stored",
+        SignedIn { .. } => "Signed in",
+        ReceiverForgotten { .. } => "Receiver of notifications forgotten",
         ComputerEnrolled { .. } | DeviceEnrolled { .. } => "Computer enrolled",
         DeviceRevoked { .. } => "Computer revoked",
         UserAdded { .. } => "User assigned",

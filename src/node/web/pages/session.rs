@@ -3,6 +3,7 @@
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
+use strongroom_domain::command::SignInWay;
 use strongroom_domain::ids::Timestamp;
 use uuid::Uuid;
 
@@ -67,6 +68,17 @@ impl Session {
         })
     }
 
+    /// Has the beginning of this session audited, without waiting for that.
+    pub fn audit(&self, http: &HttpRequest) {
+        let way = match &self.account.sign_in {
+            Some(_) => SignInWay::Provider,
+            None if self.needs_certificate => SignInWay::Certificate,
+            None => SignInWay::Link,
+        };
+        let roles = self.account.identities().map(|identity| identity.role).collect();
+        http.web.service.note_sign_in(http.caller(&self.account.first), way, roles);
+    }
+
     /// The session in the cookie of a request, even if it has expired; `None` after a sign-out.
     pub fn in_cookie(http: &HttpRequest) -> Result<Option<Self>, ServiceError> {
         let (service, cookie) = (&http.web.service, http.cookie(SESSION_COOKIE).unwrap_or_default());
@@ -89,7 +101,9 @@ impl Session {
     pub fn resume(http: &HttpRequest) -> Result<Result<Self, NoSession>, ServiceError> {
         let service = &http.web.service;
         let session: Option<Self> = match http.cookie(SESSION_COOKIE) {
-            None => return Ok(Self::of_certificate(http)?.ok_or(NoSession::New)),
+            None => {
+                return Ok(Self::of_certificate(http)?.inspect(|new| new.audit(http)).ok_or(NoSession::New));
+            }
             Some(SIGNED_OUT) => return Ok(Err(NoSession::SignedOut)),
             Some(cookie) => service.node.keyring()?.open_token(cookie),
         };

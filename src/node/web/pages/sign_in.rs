@@ -140,6 +140,7 @@ pub(super) async fn sign_out(v: &PageRequest) -> PageResult {
 
 fn enter(v: &PageRequest, session: &Session, next: &str) -> PageResult {
     tracing::info!(by = %session.account.first, way = v.path(), "signed in");
+    session.audit(&v.http);
     Ok(with_cookie(redirect(own_page(next)), SESSION_COOKIE, &sealed(v.service(), session)?))
 }
 

@@ -2,11 +2,13 @@
 //! redirects.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::{HOST, USER_AGENT};
 use axum::http::{HeaderValue, Response, Uri, request};
+use data_encoding::BASE64;
 use futures_util::future::BoxFuture;
 use hyper::client::conn::http1;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -14,6 +16,8 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use strongroom_config::provider_url;
+use strongroom_domain::text::Utf8;
+use strongroom_protocol::tls::{TlsError, read_private};
 use strongroom_util::error::chain;
 use strongroom_util::task::spawn;
 use tokio::net::TcpStream;
@@ -21,6 +25,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use tokio_util::task::AbortOnDropHandle;
 use tower::ServiceExt as _;
+use zeroize::Zeroizing;
 
 /// Longest time from the lookup of the host to the end of the answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -28,10 +33,11 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const ANSWER_MAX_BYTES: usize = 1024 * 1024;
 
 /// An HTTP proxy. It gets a `CONNECT` request, so TLS still ends at the server.
-pub(super) struct OutboundProxy {
-    pub url: Uri,
+#[derive(Clone)]
+pub(crate) struct OutboundProxy {
+    url: Uri,
     /// The value of `Proxy-Authorization`.
-    pub authorization: Option<HeaderValue>,
+    authorization: Option<HeaderValue>,
 }
 
 /// Sends `request` with `body`, and returns the answer, whatever its status.
@@ -47,7 +53,7 @@ pub fn send(
 }
 
 /// As [`send`], through `proxy`. A URL without TLS is on this machine, and never takes the proxy.
-pub(super) fn send_through(
+pub(crate) fn send_through(
     proxy: Option<OutboundProxy>,
     tls: &TlsConnector,
     request: request::Builder,
@@ -92,6 +98,17 @@ async fn exchange(
 }
 
 impl OutboundProxy {
+    /// The proxy at `url`, if there is one, with the user and the password in `secret_file`.
+    pub(crate) fn load(
+        url: Option<&str>,
+        secret_file: Option<&Path>,
+    ) -> Result<Option<Self>, Box<dyn std::error::Error>> {
+        let Some(url) = url else { return Ok(None) };
+        let authorization = read_secret(secret_file)?
+            .map(|secret| format!("Basic {}", BASE64.encode(secret.as_bytes())).parse());
+        Ok(Some(Self { url: url.parse()?, authorization: authorization.transpose()? }))
+    }
+
     async fn tunnel(self, server: Uri) -> io::Result<TcpStream> {
         let mut tunnel = Tunnel::new(self.url.clone(), HttpConnector::new());
         if let Some(authorization) = self.authorization {
@@ -99,5 +116,16 @@ impl OutboundProxy {
         }
         let opened = tunnel.oneshot(server).await.map(TokioIo::into_inner);
         opened.map_err(|error| io::Error::other(format!("the proxy {}: {}", self.url, chain(&error))))
+    }
+}
+
+/// The secret for another service or for a proxy. It is read for each use, so a new one needs no restart.
+pub(crate) fn read_secret(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, TlsError> {
+    let Some(path) = file else { return Ok(None) };
+    let text =
+        std::io::read_to_string(Utf8::new(&read_private(path)?[..])).map(Zeroizing::new).unwrap_or_default();
+    match text.trim() {
+        "" => Err(TlsError::Unusable { path: path.to_owned(), what: "holds no secret".to_owned() }),
+        secret => Ok(Some(Zeroizing::new(secret.to_owned()))),
     }
 }

@@ -1,0 +1,53 @@
+//! `strongroom notify`: tests the receivers of notifications, and forgets one.
+
+use clap::Subcommand;
+use strongroom_protocol::proto::{ReceiverTest, ReceiverTests};
+
+use super::output::table;
+use super::{Exit, Failure, Global, Printer};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum NotifyCommand {
+    /// Drop a receiver that the nodes no longer have, or skip everything that waits for one.
+    Forget {
+        /// The name of its section in the settings.
+        name: String,
+    },
+    /// Send a test message to each receiver. The node that answers sends them; choose it with --endpoints.
+    Test,
+}
+
+impl NotifyCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let client = global.client()?;
+        match self {
+            Self::Forget { name } => printer.result(&client.forget_receiver(&name).await?, || {
+                format!(
+                    "receiver {name} is forgotten; if a node still has it, it gets what happens from now on"
+                )
+            }),
+            Self::Test => report(&client.test_receivers().await?, printer),
+        }
+    }
+}
+
+fn report(tests: &ReceiverTests, printer: Printer) -> Result<(), Failure> {
+    let ReceiverTests { node, receivers } = tests;
+    if receivers.is_empty() {
+        let none = Failure::new(Exit::NotFound, format!("node {node} has no receivers"));
+        return Err(none.with_hint("add a section [notify.NAME] to the settings of every node"));
+    }
+    let row = |ReceiverTest { name, fault }: &ReceiverTest| {
+        vec![name.clone(), if fault.is_empty() { "delivered".to_owned() } else { format!("failed: {fault}") }]
+    };
+    printer.result(tests, || {
+        format!(
+            "sent by node {node}\n\n{}",
+            table(&["RECEIVER", "RESULT"], &[], receivers.iter().map(row).collect())
+        )
+    })?;
+    match receivers.iter().filter(|test| !test.fault.is_empty()).count() {
+        0 => Ok(()),
+        failed => Err(Failure::failed(format!("{failed} of {} receivers got no message", receivers.len()))),
+    }
+}

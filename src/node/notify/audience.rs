@@ -1,0 +1,113 @@
+//! Decides who is told about a record: by its event, by the groups of its machine, and by that machine's users.
+
+use std::collections::BTreeSet;
+
+use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings};
+use strongroom_domain::access::MachineAccess;
+use strongroom_domain::audit::facts::{AuditOutcome, Facts};
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::lookup;
+use strongroom_domain::people::UserNames;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::state::{Rows, StateError};
+
+use super::message::Message;
+
+/// The messages that the receiver with `settings` gets for `record`.
+pub(super) fn messages<R: Rows>(
+    rows: &R,
+    policy: &Policy,
+    settings: &ReceiverSettings,
+    record: &AuditRecord,
+) -> Result<Vec<Message>, StateError> {
+    let (message, facts) = (Message::of(record), Facts::of(&record.event));
+    let is_wanted = settings.events.iter().any(|event| event == EVERY_EVENT || message.is_about(event));
+    let is_for_users = !settings.user_domains.is_empty()
+        && facts.outcome == AuditOutcome::Allowed
+        && matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. });
+    let needs_machine = is_for_users || (is_wanted && !settings.groups.is_empty());
+    let machine = if needs_machine { machine_of(rows, &facts, record.at)? } else { None };
+    if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {
+        return Ok(Vec::new());
+    }
+    let mut messages = Vec::new();
+    if is_wanted {
+        messages
+            .extend(mailboxes(settings).into_iter().map(|mailbox| Message { mailbox, ..message.clone() }));
+    }
+    if let Some(machine) = machine.filter(|_| is_for_users) {
+        let users = user_addresses(rows, policy, settings, &machine, facts.decided_at.unwrap_or(record.at))?;
+        messages.extend(users.into_iter().map(|address| message.for_user(address)));
+    }
+    Ok(messages)
+}
+
+/// The mailboxes of a test message. It never goes to users.
+pub(super) fn of_test(settings: &ReceiverSettings) -> Vec<Option<String>> {
+    if settings.to.is_empty() { vec![settings.from.clone()] } else { mailboxes(settings) }
+}
+
+/// One for each message about an event. Only mail has addresses.
+fn mailboxes(settings: &ReceiverSettings) -> Vec<Option<String>> {
+    match settings.channel {
+        Channel::Smtp(_) | Channel::Smtps(_) => settings.to.iter().cloned().map(Some).collect(),
+        Channel::Syslog(_) | Channel::Webhook => vec![None],
+    }
+}
+
+fn machine_of<R: Rows>(
+    rows: &R,
+    facts: &Facts<'_>,
+    at: Timestamp,
+) -> Result<Option<MachineAccess>, StateError> {
+    if let Some(machine) = facts.machine.map(|id| lookup::machine(rows, id)).transpose()?.flatten() {
+        return MachineAccess::read(rows, &machine, at).map(Some);
+    }
+    // The machine was renamed since, or the record names only the key.
+    let key = facts.key_id.map(|id| lookup::key(rows, id)).transpose()?.flatten();
+    match key.map(|key| lookup::machine(rows, &key.machine)).transpose()?.flatten() {
+        Some(machine) => MachineAccess::read(rows, &machine, at).map(Some),
+        None => Ok(facts.machine.cloned().map(MachineAccess::none)),
+    }
+}
+
+/// A group has the same machines here as for approvals, so that its approvers hear of every request.
+fn is_in_groups<R: Rows>(
+    rows: &R,
+    policy: &Policy,
+    groups: &[String],
+    machine: Option<&MachineAccess>,
+) -> Result<bool, StateError> {
+    let Some(machine) = machine.filter(|_| !groups.is_empty()) else { return Ok(groups.is_empty()) };
+    let targets = PatternTargets::read(rows, policy, machine, Timestamp(0))?;
+    Ok(groups
+        .iter()
+        .filter_map(|group| policy.groups.get(group))
+        .flatten()
+        .any(|pattern| targets.matches(pattern)))
+}
+
+/// One address for each user who had the machine at the time `at`, or has it now.
+fn user_addresses<R: Rows>(
+    rows: &R,
+    policy: &Policy,
+    settings: &ReceiverSettings,
+    machine: &MachineAccess,
+    at: Timestamp,
+) -> Result<BTreeSet<String>, StateError> {
+    let mut addresses = BTreeSet::new();
+    for assignment in &machine.assignments {
+        // A stranger's device can claim any machine and name any user.
+        if assignment.end.is_some_and(|(end, _)| end < at) || !machine.speaks(assignment.source.device()) {
+            continue;
+        }
+        let names = UserNames::of(rows, &policy.domains, &assignment.user)?;
+        // A former name of the person may be somebody else's by now.
+        let linked = names.current().filter(|_| names.have(assignment));
+        let mut candidates = linked.chain([&assignment.user]);
+        addresses.extend(candidates.find_map(|user| settings.address_of(user.domain(), user.name())));
+    }
+    Ok(addresses)
+}

@@ -1,0 +1,121 @@
+//! Mail in plain text by SMTP. Each address gets a mail of its own, so one that is refused does not affect the others.
+
+use std::net::IpAddr;
+
+use lettre::message::Mailbox;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
+use strongroom_config::{Channel, HostAndPort, ReceiverSettings};
+use strongroom_util::error::chain;
+
+use super::Sender;
+use super::message::Message;
+use super::output::{Blame, SendFailure};
+use crate::https::read_secret;
+
+pub(super) struct Mail {
+    transport: AsyncSmtpTransport<Tokio1Executor>,
+    from: Address,
+    sender: Sender,
+}
+
+impl Mail {
+    pub fn open(
+        (host, port): &HostAndPort,
+        settings: &ReceiverSettings,
+        sender: Sender,
+    ) -> Result<Self, String> {
+        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let tls = match settings.channel {
+            Channel::Smtps(_) => Tls::Wrapper(tls_parameters(host, settings)?),
+            _ if is_local && settings.ca.is_none() => Tls::None,
+            _ => Tls::Required(tls_parameters(host, settings)?),
+        };
+        let mut transport =
+            AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(*port).tls(tls);
+        if let Some(secret) = read_secret(settings.secret_file.as_deref()).map_err(|error| chain(&error))? {
+            let (user, password) = secret.split_once(':').ok_or("secret_file: USER:PASSWORD")?;
+            transport = transport.credentials(Credentials::new(user.to_owned(), password.to_owned()));
+        }
+        let from =
+            settings.from.as_deref().and_then(|from| from.parse().ok()).ok_or("from: a mail address")?;
+        Ok(Self { transport: transport.build(), from, sender })
+    }
+
+    pub async fn send(&self, message: &Message) -> Result<(), SendFailure> {
+        let failure = |blame, why: &str| {
+            SendFailure::new(
+                blame,
+                &format!("mail to {}: {why}", message.mailbox.as_deref().unwrap_or_default()),
+            )
+        };
+        let mail = compose(&self.from, &self.sender, message).map_err(|why| failure(Blame::Mailbox, &why))?;
+        self.transport.send(mail).await.map(drop).map_err(|error| {
+            let why = error.to_string();
+            failure(blame(error.status().map_or(0, u16::from), &why), &why)
+        })
+    }
+}
+
+fn tls_parameters(host: &str, settings: &ReceiverSettings) -> Result<TlsParameters, String> {
+    let mut parameters = TlsParameters::builder(host.to_owned());
+    if let Some(path) = &settings.ca {
+        let unusable = |why: String| format!("{}: {why}", path.display());
+        let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let roots = Certificate::from_pem(&pem).map_err(|error| unusable(error.to_string()))?;
+        parameters = parameters.certificate_store(CertificateStore::None).add_root_certificate(roots);
+    }
+    parameters.build_rustls().map_err(|error| error.to_string())
+}
+
+/// Only the enhanced status (RFC 3463) tells an unknown mailbox from a server that relays nothing for us.
+pub(super) fn blame(code: u16, answer: &str) -> Blame {
+    const OF_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
+    match code {
+        550..=554 if answer.split_whitespace().any(|word| OF_MAILBOX.contains(&word)) => Blame::Mailbox,
+        501 | 550..=556 => Blame::Message,
+        _ => Blame::Receiver,
+    }
+}
+
+pub(super) fn compose(from: &Address, sender: &Sender, message: &Message) -> Result<lettre::Message, String> {
+    let to: Address = message.mailbox.as_deref().and_then(|to| to.parse().ok()).ok_or("it is no address")?;
+    // So that nobody's out-of-office reply comes back (RFC 3834).
+    let automatic =
+        HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
+    lettre::Message::builder()
+        .from(Mailbox::new(Some("Strongroom".to_owned()), from.clone()))
+        .to(Mailbox::new(None, to))
+        .subject(subject(message))
+        .message_id(Some(format!("<{}@{}>", message.id, from.domain())))
+        .raw_header(automatic)
+        .header(ContentType::TEXT_PLAIN)
+        .body(text(sender, message))
+        .map_err(|error| error.to_string())
+}
+
+/// It names the computer only if that is a host name. Other text could pass for an encoded word (RFC 2047).
+fn subject(message: &Message) -> String {
+    let is_host =
+        |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+    match message.facts.iter().find(|(label, name)| *label == "Computer" && is_host(name)) {
+        Some((_, name)) => format!("{}: {name}", message.headline),
+        None => message.headline.clone(),
+    }
+}
+
+fn text(sender: &Sender, message: &Message) -> String {
+    let facts: Vec<_> = message.facts.iter().map(|(label, value)| format!("{label}: {value}")).collect();
+    let mut paragraphs = vec![format!("{}.", message.headline), facts.join("\n")];
+    if let Some((portal, page)) = sender.portal.as_ref().zip(message.page) {
+        paragraphs.push(format!("Approve or reject it at {portal}{page}"));
+    }
+    if message.is_for_user {
+        let contact = sender.help_contact.as_ref().map(|contact| format!(": {contact}")).unwrap_or_default();
+        paragraphs.push("If you asked for the key, there is nothing to do.".to_owned());
+        paragraphs.push(format!("If you did not, tell your help desk now{contact}."));
+    }
+    format!("{}\n\n-- \nStrongroom, cluster {}\n", paragraphs.join("\n\n"), sender.cluster)
+}

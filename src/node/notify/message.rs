@@ -1,0 +1,185 @@
+//! One message: a record as a line for programs, and as words for people.
+//!
+//! It is made from the audit record alone, which holds no secret.
+
+use data_encoding::HEXLOWER;
+use serde_json::{Value, json};
+use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, line, record_hash};
+use strongroom_domain::ids::Timestamp;
+use uuid::Uuid;
+
+use crate::raft::now;
+
+/// Longest value that is shown to people, in characters. With this bound every message fits into Slack's fields.
+const VALUE_MAX_CHARS: usize = 500;
+/// The facts that a user is told. The reason is for auditors, and may name other people.
+const FOR_USERS: [&str; 3] = ["Computer", "By", "Time"];
+/// Events that were decided without a quorum, each with the event that it stands for.
+const RECONCILED: [(&str, &str); 3] = [
+    ("reveal-reconciled", "reveal"),
+    ("approval-ask-reconciled", "approval-asked"),
+    ("approval-decision-reconciled", "approval-decided"),
+];
+
+#[derive(Debug, Clone)]
+pub(super) struct Message {
+    /// The same in every attempt. It has the record's hash, because a restored cluster uses numbers again.
+    pub id: String,
+    /// The number of the record; 0 if the message is about none.
+    pub sequence: u64,
+    /// The event in an export, `test` or `undelivered`.
+    pub event: String,
+    pub at: Timestamp,
+    pub is_denied: bool,
+    /// One JSON object. For a record, its line in an export.
+    pub line: String,
+    /// A sentence without any text of users.
+    pub headline: String,
+    /// Labels and values. The values have passed [`plain`].
+    pub facts: Vec<(&'static str, String)>,
+    /// The path of the portal's page where somebody can act on it.
+    pub page: Option<&'static str>,
+    /// The address, if it goes by mail.
+    pub mailbox: Option<String>,
+    /// It tells a user about their own computer.
+    pub is_for_user: bool,
+}
+
+impl Message {
+    pub fn of(record: &AuditRecord) -> Self {
+        let (line, facts) = (line::render(record), Facts::of(&record.event));
+        let fields: Value = serde_json::from_str(&line).unwrap_or_default();
+        let event = fields["event"].as_str().unwrap_or_default().to_owned();
+        let is_denied = facts.outcome == AuditOutcome::Denied;
+        let waits =
+            matches!(record.event, AuditEvent::ApprovalAsked { .. } | AuditEvent::ExemptionRequested { .. });
+        Self {
+            id: format!("msg_{}_{}", record.sequence, HEXLOWER.encode(&record_hash(record)[..16])),
+            sequence: record.sequence,
+            at: record.at,
+            is_denied,
+            line,
+            headline: headline(&event, is_denied),
+            facts: shown_facts(record, &facts, &fields["details"]),
+            page: waits.then_some("/approvals"),
+            event,
+            mailbox: None,
+            is_for_user: false,
+        }
+    }
+
+    /// This message about a reveal, for the user with `address`.
+    pub fn for_user(&self, address: String) -> Self {
+        Self {
+            id: format!("{}_user", self.id),
+            headline: "The recovery key of your computer was shown".to_owned(),
+            facts: self.facts.iter().filter(|(label, _)| FOR_USERS.contains(label)).cloned().collect(),
+            mailbox: Some(address),
+            is_for_user: true,
+            ..self.clone()
+        }
+    }
+
+    pub fn test(mailbox: Option<String>) -> Self {
+        let id = format!("msg_test_{}", Uuid::new_v4().simple());
+        Self::notice(id, "test", 0, "This is a test message".to_owned(), mailbox)
+    }
+
+    /// The message that takes the place of this one if the receiver rejects it.
+    pub fn undelivered(&self, mailbox: Option<String>) -> Self {
+        let headline = format!("The message about audit record {} could not be delivered", self.sequence);
+        Self::notice(format!("{}_undelivered", self.id), "undelivered", self.sequence, headline, mailbox)
+    }
+
+    /// Whether the setting `events` selects this message with the name `event`.
+    pub fn is_about(&self, event: &str) -> bool {
+        self.event == event || usual_event(&self.event) == event
+    }
+
+    fn notice(id: String, event: &str, sequence: u64, headline: String, mailbox: Option<String>) -> Self {
+        let at = now();
+        let line = json!({ "type": "notice", "event": event, "seq": sequence, "time": at.to_string() });
+        Self {
+            id,
+            sequence,
+            event: event.to_owned(),
+            at,
+            is_denied: false,
+            line: line.to_string(),
+            headline,
+            facts: vec![("Time", at.to_string())],
+            page: None,
+            mailbox,
+            is_for_user: false,
+        }
+    }
+}
+
+fn usual_event(event: &str) -> &str {
+    RECONCILED.iter().find(|(late, _)| *late == event).map_or(event, |(_, usual)| *usual)
+}
+
+fn headline(event: &str, is_denied: bool) -> String {
+    let known = match (usual_event(event), is_denied) {
+        // Only the node that was asked could decide it, so it may not wait any more.
+        _ if event == "approval-ask-reconciled" => "An approval was requested during an outage",
+        ("reveal", false) => "A recovery key was shown",
+        ("reveal", true) => "A request for a recovery key was denied",
+        ("approval-asked", _) => "A request for a recovery key waits for approval",
+        ("approval-decided", false) => "A request for a recovery key was approved",
+        ("approval-decided", true) => "A request for a recovery key was rejected",
+        ("exemption-requested", _) => "A request for an exemption waits for approval",
+        (_, false) => return format!("Audit event: {event}"),
+        (_, true) => return format!("Audit event: {event} (denied)"),
+    };
+    known.to_owned()
+}
+
+/// At most ten, which is Slack's limit.
+fn shown_facts(record: &AuditRecord, facts: &Facts<'_>, details: &Value) -> Vec<(&'static str, String)> {
+    // A decision without a quorum has its details one level further down.
+    let details = ["reveal", "ask"].into_iter().find_map(|inner| details.get(inner)).unwrap_or(details);
+    let actor = facts.actor.unwrap_or(&record.by);
+    let late = "decided without a quorum, and recorded later";
+    let all = [
+        ("Computer", facts.machine.map(ToString::to_string)),
+        ("User", facts.user.map(ToString::to_string)),
+        ("By", Some(format!("{} ({})", actor.name, actor.role))),
+        ("Reason", details["reason"].as_str().map(str::to_owned)),
+        ("Key ID", facts.key_id.map(|id| id.to_string())),
+        ("Time", Some(facts.decided_at.unwrap_or(record.at).to_string())),
+        ("Expires", details["expires_at"].as_u64().map(|at| Timestamp(at).to_string())),
+        ("Note", (facts.source == AnsweredBy::Degraded).then(|| late.to_owned())),
+        ("Audit record", Some(record.sequence.to_string())),
+    ];
+    all.into_iter().filter_map(|(label, value)| Some((label, plain(&value?)))).collect()
+}
+
+/// `text` as one bounded line that no reader takes for a tag, a mention, a template or a URL.
+pub(super) fn plain(text: &str) -> String {
+    let mut line = String::new();
+    for (place, c) in text.chars().enumerate() {
+        if place == VALUE_MAX_CHARS {
+            line.push('…');
+            break;
+        }
+        match c {
+            '<' => line.push('‹'),
+            '>' => line.push('›'),
+            // Adaptive Cards evaluate `{{DATE(…)}}`, even where they have no Markdown.
+            '{' if line.ends_with('{') => line.push_str(" {"),
+            '.' if line
+                .get(line.len().saturating_sub(3)..)
+                .is_some_and(|end| end.eq_ignore_ascii_case("www")) =>
+            {
+                line.push_str("[.]");
+            }
+            // Line separators, and marks that reverse the direction of the text after them.
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => line.push(' '),
+            _ if c.is_control() => line.push(' '),
+            _ => line.push(c),
+        }
+    }
+    line.replace("://", "[:]//")
+}

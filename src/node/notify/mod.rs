@@ -1,0 +1,135 @@
+//! Notifications: the leader follows the audit trail, and delivers its records to each receiver at least once.
+//!
+//! The trail is the queue. A receiver has a replicated position in it and a task of its own, so it can hold up neither
+//! another receiver nor a request.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `courier` | the task of one receiver: reads, sends, retries, and moves the position |
+//! | `audience` | decides who is told about a record |
+//! | `message` | a record as a line for programs, and as words for people |
+//! | `output` | the result of sending; `webhook`, `syslog` and `mail` are the ways |
+//! | `backlog` | how far each receiver is behind |
+
+mod audience;
+mod backlog;
+mod courier;
+mod mail;
+mod message;
+mod output;
+mod syslog;
+mod webhook;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use futures_util::future::join_all;
+use strongroom_config::{Config, ReceiverSettings};
+use strongroom_domain::ids::{ClusterName, Invalid};
+use strongroom_domain::notify::ReceiverRecord;
+use strongroom_protocol::proto::ReceiverTest;
+use strongroom_util::mutex::lock;
+use strongroom_util::task::spawn;
+use tokio_util::sync::CancellationToken;
+
+pub use self::backlog::Backlog;
+use self::courier::Courier;
+use self::message::Message;
+use self::output::Output;
+use crate::raft::{Node, NodeError};
+
+/// The receivers in the settings of this node. Clones share them.
+#[derive(Clone)]
+pub struct Notifier {
+    receivers: BTreeMap<String, Arc<Receiver>>,
+}
+
+/// One receiver, as this node knows it.
+struct Receiver {
+    name: String,
+    settings: ReceiverSettings,
+    sender: Sender,
+    /// Why this node cannot deliver to it.
+    fault: Mutex<Option<String>>,
+}
+
+/// What messages say about their origin.
+#[derive(Debug, Clone)]
+struct Sender {
+    cluster: ClusterName,
+    /// The URL of the portal, without a path.
+    portal: Option<String>,
+    help_contact: Option<String>,
+}
+
+impl Notifier {
+    /// Reads no file and calls no receiver: a node must start whatever is wrong with one.
+    pub fn new(config: &Config) -> Self {
+        let sender = Sender {
+            cluster: config.cluster.clone(),
+            portal: config.web.as_ref().map(|web| format!("https://{}", web.advertise)),
+            help_contact: config.web.as_ref().and_then(|web| web.help_contact.clone()),
+        };
+        let receivers = config.notify.iter().map(|(name, settings)| {
+            let (settings, sender) = (settings.clone(), sender.clone());
+            (
+                name.clone(),
+                Arc::new(Receiver { name: name.clone(), settings, sender, fault: Mutex::default() }),
+            )
+        });
+        Self { receivers: receivers.collect() }
+    }
+
+    /// The receivers whose files cannot be used, each with its section.
+    pub fn check_files(&self) -> Vec<Invalid> {
+        let fault = |receiver: &Arc<Receiver>| {
+            Output::open(receiver).err().map(|why| Invalid::new(format!("notify.{}", receiver.name), why))
+        };
+        self.receivers.values().filter_map(fault).collect()
+    }
+
+    /// Starts the task of each receiver. They end at `stop`.
+    pub fn start(&self, node: &Node, stop: &CancellationToken) {
+        for receiver in self.receivers.values() {
+            let courier = Courier::new(node.clone(), receiver.clone());
+            spawn(stop.clone().run_until_cancelled_owned(Box::pin(courier.run())));
+        }
+    }
+
+    /// Sends a test message to every receiver at once.
+    pub async fn test(&self) -> Vec<ReceiverTest> {
+        let test = |receiver: Arc<Receiver>| async move {
+            let output = Output::open_in_background(receiver.clone()).await?;
+            for mailbox in audience::of_test(&receiver.settings) {
+                output.send(&[Message::test(mailbox)]).await.map_err(|failure| failure.why)?;
+            }
+            Ok::<(), String>(())
+        };
+        let results = join_all(self.receivers.values().cloned().map(test)).await;
+        let named = self.receivers.keys().cloned().zip(results);
+        named.map(|(name, result)| ReceiverTest { name, fault: result.err().unwrap_or_default() }).collect()
+    }
+
+    /// Whether the settings of this node have the receiver `name`.
+    pub fn has(&self, name: &str) -> bool {
+        self.receivers.contains_key(name)
+    }
+
+    /// Why this node cannot deliver to receivers, or could not as the leader. Each text continues "node N".
+    ///
+    /// # Errors
+    /// [`NodeError::State`] if the replica cannot be read.
+    pub fn faults(&self, node: &Node) -> Result<Vec<String>, NodeError> {
+        let missing = ReceiverRecord::all(&node.view()?)?.into_iter().filter(|known| !self.has(&known.name));
+        let missing = missing.map(|ReceiverRecord { name, .. }| {
+            format!("lacks the receiver {name}, which gets nothing while this node leads")
+        });
+        let failing = self.receivers.iter().filter_map(|(name, receiver)| {
+            lock(&receiver.fault).as_ref().map(|why| format!("cannot deliver to the receiver {name}: {why}"))
+        });
+        Ok(missing.chain(failing).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests;

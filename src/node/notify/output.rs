@@ -1,0 +1,106 @@
+//! The way to one receiver, and what can come of sending.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use strongroom_config::{Channel, ReceiverSettings};
+use strongroom_protocol::tls::client_connector;
+use strongroom_util::error::chain;
+use strongroom_util::task::spawn_blocking;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use super::Receiver;
+use super::mail::Mail;
+use super::message::{Message, plain};
+use super::syslog::Syslog;
+use super::webhook::Webhook;
+
+/// Longest time for one call of [`Output::send`].
+const SEND_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) enum Output {
+    Mail(Box<Mail>),
+    Syslog(Box<Syslog>),
+    Webhook(Box<Webhook>),
+}
+
+/// Why messages were not delivered.
+#[derive(Debug)]
+pub(super) struct SendFailure {
+    pub blame: Blame,
+    /// For logs and the status. It never has a URL, which may be a secret.
+    pub why: String,
+}
+
+/// What is at fault, which decides whether another attempt can help.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Blame {
+    /// The receiver, the network or the settings.
+    Receiver,
+    /// The message, says the receiver. One with a wrong secret says so about every message.
+    Message,
+    /// The mailbox does not exist, or takes no mail.
+    Mailbox,
+}
+
+impl SendFailure {
+    /// `why` may quote the receiver.
+    pub fn new(blame: Blame, why: &str) -> Self {
+        Self { blame, why: plain(why) }
+    }
+}
+
+impl From<std::io::Error> for SendFailure {
+    fn from(error: std::io::Error) -> Self {
+        Self::new(Blame::Receiver, &chain(&error))
+    }
+}
+
+impl Output {
+    /// Reads the files of `receiver`. That is done for each batch, so new ones need no restart.
+    pub fn open(receiver: &Receiver) -> Result<Self, String> {
+        let Receiver { settings, sender, .. } = receiver;
+        Ok(match &settings.channel {
+            Channel::Smtp(server) | Channel::Smtps(server) => {
+                Self::Mail(Box::new(Mail::open(server, settings, sender.clone())?))
+            }
+            Channel::Syslog(server) => {
+                Self::Syslog(Box::new(Syslog::new(server.clone(), connector(settings)?, sender.clone())))
+            }
+            Channel::Webhook => {
+                Self::Webhook(Box::new(Webhook::open(settings, connector(settings)?, sender.clone())?))
+            }
+        })
+    }
+
+    /// As [`Output::open`], on a thread for blocking work.
+    pub async fn open_in_background(receiver: Arc<Receiver>) -> Result<Self, String> {
+        spawn_blocking(move || Self::open(&receiver)).await.map_err(|error| error.to_string())?
+    }
+
+    /// Most messages for one call of [`Output::send`].
+    pub fn batch_max(&self) -> usize {
+        if matches!(self, Self::Syslog(_)) { usize::MAX } else { 1 }
+    }
+
+    /// Delivers `messages`. After a failure, any of them may have arrived.
+    pub async fn send(&self, messages: &[Message]) -> Result<(), SendFailure> {
+        let sending = Box::pin(async {
+            match (self, messages) {
+                (Self::Syslog(syslog), _) => Ok(syslog.send(messages).await?),
+                (Self::Mail(mail), [message]) => mail.send(message).await,
+                (Self::Webhook(webhook), [message]) => webhook.send(message).await,
+                _ => Err(SendFailure::new(Blame::Receiver, "it takes one message at a time")),
+            }
+        });
+        let late =
+            |_| SendFailure::new(Blame::Receiver, &format!("no answer within {} s", SEND_TIMEOUT.as_secs()));
+        timeout(SEND_TIMEOUT, sending).await.map_err(late)?
+    }
+}
+
+fn connector(settings: &ReceiverSettings) -> Result<TlsConnector, String> {
+    let own = settings.cert.as_deref().zip(settings.key.as_deref());
+    client_connector(settings.ca.as_deref(), own).map_err(|error| chain(&error))
+}

@@ -1,0 +1,192 @@
+//! The formats with hostile text, and the choice of messages. `tests/portal` has the tests with real receivers.
+
+use serde_json::Value;
+use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
+use strongroom_domain::command::Action;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::ids::{Role, Timestamp};
+use strongroom_domain::lookup;
+use strongroom_domain::notify::NotifyAction;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::testing::{TestReplica, day};
+
+use super::courier::Batch;
+use super::message::{Message, plain};
+use super::output::Blame;
+use super::{Backlog, Sender, audience, mail, syslog, webhook};
+
+const HOSTILE: &str = "<!channel> <at>Ann</at> *now* [click](https://evil.example) WWW.evil.example \
+    {{DATE(2030-01-01T00:00:00Z)}}\r\nBcc: eve@evil.example\r\n.\r\n\u{202e}\"é";
+
+fn records() -> impl Iterator<Item = AuditRecord> {
+    let export = include_str!("../../domain/audit/testdata/export.jsonl");
+    export.lines().filter_map(|text| Some(line::parse(text).ok()?.record))
+}
+
+fn hostile() -> Message {
+    let mut record =
+        records().find(|record| matches!(record.event, AuditEvent::ApprovalAsked { .. })).expect("one");
+    if let AuditEvent::ApprovalAsked { reason, .. } = &mut record.event {
+        HOSTILE.clone_into(reason);
+    }
+    Message { mailbox: Some("desk@corp.example".to_owned()), ..Message::of(&record) }
+}
+
+fn sender() -> Sender {
+    let portal = Some("https://keys.corp.example".to_owned());
+    Sender { cluster: "acme".parse().expect("a name"), portal, help_contact: None }
+}
+
+fn wanting(event: &str) -> ReceiverSettings {
+    ReceiverSettings { events: vec![event.to_owned()], ..ReceiverSettings::default() }
+}
+
+/// The `type` of every object in which a text has `needle`.
+fn holders(value: &Value, needle: &str) -> Vec<String> {
+    let children: Vec<&Value> = match value {
+        Value::Array(items) => items.iter().collect(),
+        Value::Object(fields) => fields.values().collect(),
+        _ => Vec::new(),
+    };
+    let holds = children.iter().any(|child| child.as_str().is_some_and(|text| text.contains(needle)));
+    let own = holds.then(|| value["type"].as_str().unwrap_or_default().to_owned());
+    own.into_iter().chain(children.into_iter().flat_map(|child| holders(child, needle))).collect()
+}
+
+#[test]
+fn text_of_users_has_no_tags_links_templates_or_line_breaks() {
+    let text = plain(HOSTILE);
+    for active in ["<", ">", "://", "WWW.", "{{", "\r", "\n", "\u{202e}"] {
+        assert!(!text.contains(active), "{active} in {text}");
+    }
+    assert_eq!(plain(r"CORP\Zoë, ticket #12 (PIN)"), r"CORP\Zoë, ticket #12 (PIN)");
+    assert_eq!(plain(&"é".repeat(9_000)).chars().count(), 501);
+}
+
+#[test]
+fn in_a_chat_text_of_users_is_only_where_nothing_is_formatted() {
+    for (format, holder) in [(WebhookFormat::Slack, "plain_text"), (WebhookFormat::Teams, "TextRun")] {
+        let text = webhook::body(format, &sender(), &hostile());
+        assert_eq!(holders(&serde_json::from_str(&text).unwrap(), "evil.example"), [holder]);
+        assert!(text.contains("https://keys.corp.example/approvals") && !text.contains("<!"), "{text}");
+    }
+}
+
+#[test]
+fn programs_get_the_very_line_of_an_export_in_one_frame() {
+    let message = hostile();
+    let body = webhook::body(WebhookFormat::Json, &sender(), &message);
+    let read: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(
+        (&read["type"], &read["data"]["details"]["reason"]),
+        (&"strongroom.approval_asked".into(), &HOSTILE.into())
+    );
+    assert!(body.contains(&message.line) && line::link(&message.line).unwrap().genuine);
+    let frame = syslog::frame(&sender(), &message);
+    let (length, text) = frame.split_once(' ').unwrap();
+    assert_eq!(length.parse(), Ok(text.len()));
+    assert_eq!(text, format!("<110>1 {} acme strongroom - approval-asked - {}", message.at, message.line));
+    assert!(!text.contains(['\r', '\n']));
+}
+
+#[test]
+fn text_of_users_reaches_no_header_of_a_mail() {
+    let mut message = hostile();
+    message.facts[0] = ("Computer", "=?utf-8?q?evil=0D=0A?=".to_owned());
+    let mail = mail::compose(&"keys@corp.example".parse().unwrap(), &sender(), &message).unwrap();
+    let text = String::from_utf8(mail.formatted()).unwrap();
+    let (headers, body) = text.split_once("\r\n\r\n").unwrap();
+    assert!(!headers.contains("evil") && headers.contains("Content-Type: text/plain"), "{headers}");
+    assert!(!body.contains("\nBcc") && mail.envelope().to().len() == 1, "{body}");
+    assert!(
+        !format!("{:?}", message.for_user(String::new()).facts).contains("channel"),
+        "a user gets no reason"
+    );
+}
+
+#[test]
+fn only_an_unknown_mailbox_is_given_up_at_once() {
+    for (code, answer, blame) in [
+        (550, "5.1.1 User unknown", Blame::Mailbox),
+        (550, "5.7.54 Unable to relay", Blame::Message),
+        (553, "5.1.8 Sender address rejected", Blame::Message),
+        (535, "5.7.8 Authentication failed", Blame::Receiver),
+        (452, "4.2.2 Mailbox full", Blame::Receiver),
+    ] {
+        assert_eq!(mail::blame(code, answer), blame, "{answer}");
+    }
+}
+
+/// The expected value was computed with Python's `hmac`.
+#[test]
+fn a_webhook_is_signed_with_each_secret() {
+    let key = || webhook::signing_key("whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYX").unwrap();
+    let expected = "v1,ehZEL34p4RtokJ76Mky/c6YT0NkxG/H/gdzahhXIyv0=";
+    assert_eq!(
+        webhook::signatures(&[key(), key()], "msg_1", 1_700_000_000, "{}"),
+        format!("{expected} {expected}")
+    );
+    assert!(webhook::signing_key("whsec_c2hvcnQ=").is_none() && webhook::signing_key("no Base64").is_none());
+}
+
+#[test]
+fn a_record_of_a_restored_cluster_has_another_id_than_the_lost_one_of_its_number() {
+    let lost = records().next().unwrap();
+    let restored = AuditRecord { at: Timestamp(lost.at.0 + 1), ..lost.clone() };
+    assert_eq!(Message::of(&lost).id, Message::of(&lost).id);
+    assert_ne!(Message::of(&lost).id, Message::of(&restored).id);
+}
+
+#[test]
+fn a_filter_also_selects_decisions_without_a_quorum_and_only_machines_of_its_groups() {
+    let state = TestReplica::new(FeatureLevel::VERSION_0_2).state;
+    let policy = Policy::from_json(r#"{"groups": {"desks": ["PC-*"], "board": ["CEO-*"]}}"#).unwrap();
+    let events = |settings: &ReceiverSettings| -> Vec<String> {
+        let messages =
+            records().flat_map(|record| audience::messages(&state, &policy, settings, &record).unwrap());
+        messages.map(|message| message.event).collect()
+    };
+    let reveals = events(&wanting("reveal"));
+    assert!(reveals.iter().any(|event| event == "reveal-reconciled"));
+    assert!(reveals.iter().all(|event| event == "reveal" || event == "reveal-reconciled"));
+    assert_eq!(events(&wanting("*")).len(), records().count());
+    let of_group = |group: &str| events(&ReceiverSettings { groups: vec![group.to_owned()], ..wanting("*") });
+    assert!(
+        of_group("desks").contains(&"reveal".to_owned())
+            && !of_group("desks").contains(&"policy-set".to_owned())
+    );
+    assert!(of_group("board").is_empty());
+    let (channel, to) = (Channel::Smtp(Default::default()), vec!["a@corp.example".to_owned(); 2]);
+    assert_eq!(events(&ReceiverSettings { channel, to, ..wanting("reveal") }).len(), 2 * reveals.len());
+}
+
+#[test]
+fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    replica.apply(Role::Node, Action::Notify(NotifyAction::Register("siem".to_owned())));
+    let began = lookup::heads(&replica.state).unwrap().audit.sequence;
+    replica.keep_audit_for(30, 1);
+    replica.keep_audit_for(31, 2);
+    let warnings =
+        |replica: &TestReplica, at| Backlog::read_all(&replica.state, at).unwrap()[0].warnings(at).join("\n");
+    assert_eq!(warnings(&replica, day(1)), "");
+    assert_eq!(warnings(&replica, day(2)), "the receiver siem is 1440 minutes behind: 2 audit records wait");
+    let misspelt = ReceiverSettings { groups: vec!["bord".to_owned()], ..wanting("*") };
+    assert_eq!(
+        Batch::read(&replica.state, &misspelt, began).unwrap().unwrap_err(),
+        "the policy has no group bord"
+    );
+
+    let expired = replica.expire_on(100);
+    let Batch { last, given_up, unsent, .. } =
+        Batch::read(&replica.state, &wanting("*"), began).unwrap().unwrap();
+    assert_eq!((last, unsent.len()), (expired, 0));
+    replica.apply(
+        Role::Node,
+        Action::Notify(NotifyAction::Advance { receiver: "siem".to_owned(), to: last, given_up }),
+    );
+    assert!(warnings(&replica, day(100)).contains("has missed messages, 1 in all"));
+    assert!(!warnings(&replica, day(102)).contains("missed"));
+    assert_eq!(Batch::read(&replica.state, &wanting("*"), last).unwrap().unwrap().unsent.len(), 2);
+}
