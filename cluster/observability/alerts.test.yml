@@ -125,3 +125,24 @@ tests:
       - eval_time: 16m
         expr: *firing
         exp_samples: []
+
+  - name: a receiver is dead, has missed a message, and is not in the settings
+    interval: 1m
+    input_series:
+      - {series: 'up{job="strongroom",instance="1"}', values: 1x80}
+      - {series: 'strongroom_receiver_lag_seconds{job="strongroom",instance="1",receiver="siem"}', values: 0x4 0+60x39 0x35}
+      - {series: 'strongroom_receiver_configured{job="strongroom",instance="1",receiver="siem"}', values: 1x4 0x39 1x35}
+      - {series: 'strongroom_receiver_missed_timestamp_seconds{job="strongroom",instance="1",receiver="siem"}', values: 0x4 300x75}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 40m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="StrongroomReceiverLagging",severity="warning"}', value: 1}
+          - {labels: '{alertname="StrongroomReceiverMissedMessages",severity="warning"}', value: 1}
+          - {labels: '{alertname="StrongroomReceiverNotConfigured",severity="warning"}', value: 1}
+      - eval_time: 70m
+        expr: *firing
+        exp_samples: []

@@ -400,6 +400,32 @@ groups:
           summary: "The last backup of {{ $labels.instance }} failed"
           description: "status and the node's log say why. Its last good backup stays (docs/backup.md)."
 
+      - alert: StrongroomReceiverLagging
+        expr: max(strongroom_receiver_lag_seconds{job="strongroom"}) > 300
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A receiver of notifications is more than five minutes behind"
+          description: "status names it and says why. Its messages wait (docs/notifications.md)."
+
+      - alert: StrongroomReceiverNotConfigured
+        expr: min by (instance) (strongroom_receiver_configured{job="strongroom"}) == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The settings of a node lack a receiver of notifications"
+          description: "status names both. The receiver gets nothing while that node leads (docs/notifications.md)."
+
+      - alert: StrongroomReceiverMissedMessages
+        expr: max(strongroom_receiver_missed_timestamp_seconds{job="strongroom"} > 0) > time() - 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "A notification was given up within the last hour"
+          description: "status and the leader's log say which, and why (docs/notifications.md)."
+
       - alert: StrongroomDrillFailed
         expr: max(strongroom_backup_drills_failed{job="strongroom"}) > 0
         labels:

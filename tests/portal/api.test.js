@@ -74,6 +74,8 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
     "/api/v1/imports/{id}/undo": {},
     "/api/v1/verifications": { keys: [key(1)] },
     "/api/v1/access/{id}/revoke": {},
+    "/api/v1/receivers/test": {},
+    "/api/v1/receivers/{id}/forget": {},
     "/api/v1/invitations": { name: "walk", roles: ["auditor"] },
     "/api/v1/invitations/{id}": { decision: "withdraw" },
     "/api/v1/exemptions": { machine, reason: "walk" },
@@ -103,7 +105,9 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
       const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
       const query = (!body && { "/api/v1/keys": `?machine=${machine}`, "/computer": `?name=${machine}` }[route]) || "";
       const id = /policies|rules/.test(route) ? "compliance" : route.includes("people") ? NOBODY : key_id;
-      const path = route.replace("{id}", route.includes("machines") ? machine : id) + query;
+      const path =
+        route.replace("receivers/{id}", "receivers/none").replace("{id}", route.includes("machines") ? machine : id) +
+        query;
       const { status, text } = await cluster.call(profile, path, { body, headers: { cookie } });
       assert.ok([200, 303, 401, 403, 404].includes(status), `${method} ${route} as ${role}: ${text}`);
       // A way of signing in is open to somebody whom it then asks to sign in.

@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt as _};
 use strongroom_domain::ids::Role;
-use strongroom_protocol::proto::AuditLine;
 use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
+use strongroom_protocol::proto::{
+    AuditLine, ForgetReceiverRequest, ForgottenReceiver, ReceiverTests, TestReceiversRequest,
+};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
@@ -53,6 +55,22 @@ fn parts(request: &ReadAuditRequest) -> Vec<Result<AuditPart, Status>> {
 
 #[tonic::async_trait]
 impl AuditService for Trail {
+    type TestReceiversStream = futures_util::stream::Empty<Result<ReceiverTests, Status>>;
+
+    async fn test_receivers(
+        &self,
+        _: Request<TestReceiversRequest>,
+    ) -> Result<Response<Self::TestReceiversStream>, Status> {
+        Err(Status::unimplemented("not used"))
+    }
+
+    async fn forget_receiver(
+        &self,
+        _: Request<ForgetReceiverRequest>,
+    ) -> Result<Response<ForgottenReceiver>, Status> {
+        Err(Status::unimplemented("not used"))
+    }
+
     type ReadStream = Pin<Box<dyn Stream<Item = Result<AuditPart, Status>> + Send>>;
 
     async fn read(&self, request: Request<ReadAuditRequest>) -> Result<Response<Self::ReadStream>, Status> {

@@ -67,6 +67,22 @@ impl LaterNode {
 
 #[tonic::async_trait]
 impl AuditService for LaterNode {
+    type TestReceiversStream = futures_util::stream::Empty<Result<ReceiverTests, Status>>;
+
+    async fn test_receivers(
+        &self,
+        _: Request<TestReceiversRequest>,
+    ) -> Result<Response<Self::TestReceiversStream>, Status> {
+        Err(Status::unimplemented("not used"))
+    }
+
+    async fn forget_receiver(
+        &self,
+        _: Request<ForgetReceiverRequest>,
+    ) -> Result<Response<ForgottenReceiver>, Status> {
+        Err(Status::unimplemented("not used"))
+    }
+
     type ReadStream = BoxStream<'static, Result<AuditPart, Status>>;
 
     async fn read(&self, request: Request<ReadAuditRequest>) -> Result<Response<Self::ReadStream>, Status> {
