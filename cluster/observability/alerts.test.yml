@@ -130,9 +130,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="strongroom",instance="1"}', values: 1x80}
-      - {series: 'strongroom_receiver_lag_seconds{job="strongroom",instance="1",receiver="siem"}', values: 0x4 0+60x39 0x35}
-      - {series: 'strongroom_receiver_configured{job="strongroom",instance="1",receiver="siem"}', values: 1x4 0x39 1x35}
-      - {series: 'strongroom_receiver_missed_timestamp_seconds{job="strongroom",instance="1",receiver="siem"}', values: 0x4 300x75}
+      - {series: 'strongroom_receivers_lag_seconds{job="strongroom",instance="1"}', values: 0x4 0+60x39 0x35}
+      - {series: 'strongroom_receivers_not_configured{job="strongroom",instance="1"}', values: 0x4 1x39 0x35}
+      - {series: 'strongroom_receivers_missed_timestamp_seconds{job="strongroom",instance="1"}', values: 0x4 300x75}
     promql_expr_test:
       - eval_time: 4m
         expr: *firing

@@ -401,7 +401,7 @@ groups:
           description: "status and the node's log say why. Its last good backup stays (docs/backup.md)."
 
       - alert: StrongroomReceiverLagging
-        expr: max(strongroom_receiver_lag_seconds{job="strongroom"}) > 300
+        expr: max(strongroom_receivers_lag_seconds{job="strongroom"}) > 300
         for: 1m
         labels:
           severity: warning
@@ -410,16 +410,16 @@ groups:
           description: "status names it and says why. Its messages wait (docs/notifications.md)."
 
       - alert: StrongroomReceiverNotConfigured
-        expr: min by (instance) (strongroom_receiver_configured{job="strongroom"}) == 0
+        expr: strongroom_receivers_not_configured{job="strongroom"} > 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "The settings of a node lack a receiver of notifications"
-          description: "status names both. The receiver gets nothing while that node leads (docs/notifications.md)."
+          summary: "The settings of {{ $labels.instance }} lack a receiver of notifications"
+          description: "status names it. The receiver gets nothing while that node leads (docs/notifications.md)."
 
       - alert: StrongroomReceiverMissedMessages
-        expr: max(strongroom_receiver_missed_timestamp_seconds{job="strongroom"} > 0) > time() - 3600
+        expr: max(strongroom_receivers_missed_timestamp_seconds{job="strongroom"} > 0) > time() - 3600
         labels:
           severity: warning
         annotations:

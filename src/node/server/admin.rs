@@ -302,24 +302,23 @@ impl AdminView {
         }
     }
 
-    /// Metrics with one value for each receiver of notifications that the cluster knows.
+    /// Metrics of the receivers of notifications that the cluster knows.
     fn receivers(&self) -> Vec<Metric> {
         let view = self.service.node.view().ok();
-        let backlogs = view.and_then(|view| Backlog::read_all(&view, now()).ok()).unwrap_or_default();
-        let each = |value: &dyn Fn(&Backlog) -> f64| {
-            MetricValues::gauges("receiver", backlogs.iter().map(|one| (&one.receiver.name, value(one))))
-        };
-        let missed_at =
-            |one: &Backlog| one.receiver.given_up.as_ref().map_or(0.0, |(at, _)| at.0 as f64 / 1_000.0);
+        let all = view.and_then(|view| Backlog::read_all(&view, now()).ok()).unwrap_or_default();
+        let waiting = all.iter().map(|one| (&one.receiver.name, one.records as f64));
+        let lag = all.iter().map(|one| one.lag).max().unwrap_or_default();
+        let missed = all.iter().filter_map(|one| one.receiver.given_up.as_ref()).map(|(at, _)| at.0).max();
+        let missing = all.iter().filter(|one| !self.service.notifier.has(&one.receiver.name)).count();
         metric_list! {
-            /// Age of the oldest audit record that waits for a receiver; 0 if none does.
-            strongroom_receiver_lag_seconds = each(&|one| one.lag.as_secs_f64());
             /// Audit records that wait for a receiver.
-            strongroom_receiver_lag_records = each(&|one| one.records as f64);
-            /// When a message for a receiver was last given up, in seconds since the Unix epoch; 0 if none was.
-            strongroom_receiver_missed_timestamp_seconds = each(&missed_at);
-            /// 1 if the settings of this node have a receiver that the cluster knows.
-            strongroom_receiver_configured = each(&|one| f64::from(self.service.notifier.has(&one.receiver.name)));
+            strongroom_receiver_waiting_records = MetricValues::gauges("receiver", waiting);
+            /// Age of the oldest audit record that waits for any receiver; 0 if none does.
+            strongroom_receivers_lag_seconds = lag.as_secs_f64();
+            /// When a notification was last given up, in seconds since the Unix epoch; 0 if none was.
+            strongroom_receivers_missed_timestamp_seconds = missed.unwrap_or(0) / 1_000;
+            /// Receivers that the cluster knows and the settings of this node lack.
+            strongroom_receivers_not_configured = missing as u64;
         }
     }
 
