@@ -11,6 +11,7 @@ use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 
 use super::admin_http::Admin;
 use crate::metrics::{Metric, MetricValues, metric_list};
+use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
 use crate::raft::{Agreement, Usage, Vitals};
 use crate::service::health::DISK_FULL_BYTES;
@@ -93,6 +94,7 @@ impl Admin for AdminView {
             key_check(&node.maintenance.key_check.report()),
             self.state(),
             self.backups(),
+            self.receivers(),
             node.options().metrics.collect(),
         ];
         parts.concat()
@@ -297,6 +299,26 @@ impl AdminView {
             strongroom_backup_failed = keeper.fault().is_some();
             /// 1 while this node avoids the leadership because an image of its machine is being made.
             strongroom_frozen = keeper.is_frozen();
+        }
+    }
+
+    /// Metrics of the receivers of notifications that the cluster knows.
+    fn receivers(&self) -> Vec<Metric> {
+        let view = self.service.node.view().ok();
+        let all = view.and_then(|view| Backlog::read_all(&view, now()).ok()).unwrap_or_default();
+        let waiting = all.iter().map(|one| (&one.receiver.name, one.records as f64));
+        let lag = all.iter().map(|one| one.lag).max().unwrap_or_default();
+        let missed = all.iter().filter_map(|one| one.receiver.given_up.as_ref()).map(|(at, _)| at.0).max();
+        let missing = all.iter().filter(|one| !self.service.notifier.has(&one.receiver.name)).count();
+        metric_list! {
+            /// Audit records that wait for a receiver.
+            strongroom_receiver_waiting_records = MetricValues::gauges("receiver", waiting);
+            /// Age of the oldest audit record that waits for any receiver; 0 if none does.
+            strongroom_receivers_lag_seconds = lag.as_secs_f64();
+            /// When a notification was last given up, in seconds since the Unix epoch; 0 if none was.
+            strongroom_receivers_missed_timestamp_seconds = missed.unwrap_or(0) / 1_000;
+            /// Receivers that the cluster knows and the settings of this node lack.
+            strongroom_receivers_not_configured = missing as u64;
         }
     }
 
