@@ -6,8 +6,10 @@ use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::audit_service_client::AuditServiceClient;
 use strongroom_protocol::proto::{
-    AuditBegin, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, ReadAuditRequest,
+    AuditBegin, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, EvidenceRequest,
+    ReadAuditRequest,
 };
+use strongroom_protocol::signed::evidence::EVIDENCE_MAX_BYTES;
 use tonic::Streaming;
 
 use super::attempts::made_here;
@@ -15,6 +17,8 @@ use super::{Budget, Client, ClientError};
 
 /// Longest time a node may take for one page: it reads a few hundred records.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longest time a node may take for the evidence: it counts the fleet, and checks the whole trail.
+const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// A stream of records of the audit trail.
 pub struct AuditTrail {
@@ -51,6 +55,15 @@ impl Client {
     /// Each member's signed checkpoint of its audit trail.
     pub async fn audit_checkpoints(&self) -> Result<CheckpointsResponse, ClientError> {
         self.call(|_| CheckpointsRequest {}).await
+    }
+
+    /// The signed report for a period, as the text of its file.
+    pub async fn audit_evidence(&self, request: EvidenceRequest) -> Result<String, ClientError> {
+        let open = |channel, budget: Budget| async move {
+            let mut client = AuditServiceClient::new(channel).max_decoding_message_size(EVIDENCE_MAX_BYTES);
+            client.evidence(budget.unbounded(request)).await
+        };
+        Ok(self.begin_stream(EVIDENCE_TIMEOUT, open).await?.0.document)
     }
 
     async fn open_audit(

@@ -6,6 +6,9 @@
 //! | [`event`] | the records |
 //! | [`hash`] | the hash of a record, which must never change |
 //! | [`facts`] | what each event says of machines, keys, users and outcome, for filters and exports |
+//! | [`kind`] | the kinds of events that auditors ask for |
+//! | [`context`] | the approver of a reveal, and the policy before a change |
+//! | [`evidence`] | the counts and lists of a report for a period |
 //! | [`line`](mod@line) | a record as a line of an export |
 //! | [`check`] | checks an export line by line |
 //! | [`expiry`] | where the trail begins once old records have expired |
@@ -13,10 +16,13 @@
 //! | [`readers`] | which released programs can check a record |
 
 pub mod check;
+pub mod context;
 pub mod event;
+pub mod evidence;
 pub mod expiry;
 pub mod facts;
 pub mod hash;
+pub mod kind;
 pub mod line;
 pub mod query;
 pub mod readers;

@@ -94,7 +94,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("VerifyKeysResponse", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
-const API_MESSAGES: [&str; 31] = [
+const API_MESSAGES: [&str; 32] = [
     "AccessList",
     "AssignmentFacts",
     "BackupStatus",
@@ -104,6 +104,7 @@ const API_MESSAGES: [&str; 31] = [
     "DeviceFacts",
     "DeviceRefusal",
     "DriveRequirements",
+    "EnrolmentKeyFacts",
     "Exemption",
     "FindResponse",
     "Freshness",

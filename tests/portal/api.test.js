@@ -59,6 +59,8 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
   /** @type {Record<string, object>} */
   const bodies = {
     "/api/v1/enrolments": { machine: "WALK-1", request, enrolment_key: fs.readFileSync(enrolment, "utf8") },
+    "/api/v1/enrolments/keys": {},
+    "/api/v1/enrolments/keys/{id}/revoke": {},
     "/api/v1/keys": key(1),
     "/api/v1/keys/{id}/reveal": { reason: "walk", user: key(1).user },
     "/api/v1/keys/{id}/confirm": { machine },

@@ -138,7 +138,7 @@ test("each week of the course, and a day in the past, have the figures of the re
 test("only an auditor learns who saw a key, and the help desk learns no user", async () => {
   const [auditor, desk] = [await signedIn(cluster, "auditor"), await signedIn(cluster, "helpdesk")];
   await press(auditor, "PC-0001");
-  await says(auditor, "Users: CORP\\user1", "To be replaced", "3 of 3 nodes", "helpdesk (helpdesk)", HOSTILE);
+  await says(auditor, "Users: CORP\\user1", "To be replaced", "3 of 3 nodes", "Help desk", HOSTILE);
   await inspect(auditor, "machine");
   for (const path of [
     "/computers",
@@ -150,7 +150,7 @@ test("only an auditor learns who saw a key, and the help desk learns no user", a
     for (const role of ["helpdesk", "operator"]) {
       const { text } = await cluster.call(role, path);
       assert.equal(text.includes("user1"), role === "operator", `${role} at ${path}`);
-      assert.ok(!text.includes(key(1).secret) && !text.includes("(helpdesk)"), BROKEN);
+      assert.ok(!text.includes(key(1).secret) && !text.includes("/audit/"), BROKEN);
     }
   }
   await desk.goto("/computer?name=PC-0060");
@@ -254,7 +254,7 @@ test("an auditor filters the trail, reads a record, and downloads an export that
     page,
     "Unbroken from record 1 to",
     "the same on 3 of 3 nodes",
-    "Rules for compliance changed",
+    "Compliance policy changed",
     "Exemption ended",
   );
   await inspect(page, "audit");
@@ -270,7 +270,8 @@ test("an auditor filters the trail, reads a record, and downloads an export that
   );
 
   await page.getByLabel("To", { exact: true }).fill(daysAgo(0).slice(0, 10));
-  await page.getByLabel("Computer").fill("pc-0001");
+  await page.getByLabel("Computer", { exact: true }).fill("pc-0001");
+  await page.getByText("More options").click();
   await page.getByLabel("Result").selectOption("Denied");
   await press(page, "Filter");
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
@@ -285,7 +286,7 @@ test("an auditor filters the trail, reads a record, and downloads an export that
     numbers[0],
   );
   await page.goto(`/audit/${await page.getByRole("rowheader").innerText()}`);
-  await says(page, "Key requested", "helpdesk (helpdesk) asked for this", "CORP\\user2", HOSTILE);
+  await says(page, "Key denied", "helpdesk (Help desk)", "CORP\\user2", HOSTILE);
   await inspect(page, "record");
   assert.equal((await page.goto("/audit/99999"))?.status(), 404);
   assert.equal((await cluster.call("auditor", "/api/v1/audit/export?machine=PC-0001")).status, 400);

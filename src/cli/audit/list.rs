@@ -6,7 +6,8 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
-use strongroom_domain::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto;
 
 use crate::cli::args::{ReadArgs, time};
@@ -40,9 +41,16 @@ pub(in crate::cli) struct ListCommand {
     /// Only records about this key: its id, or at least its first 8 digits.
     #[arg(long, value_name = "PREFIX", value_parser = key_id)]
     key_id: Option<String>,
-    /// Only records about this user of a machine.
+    /// Only records about this user of a machine. A name without a domain counts in every domain.
     #[arg(long, value_name = r"DOMAIN\NAME")]
-    user: Option<UserName>,
+    user: Option<String>,
+    /// Take --actor, --machine and --user as parts of names.
+    #[arg(long)]
+    partial: bool,
+    /// Only these kinds of events: keys-shown, keys-denied, approvals, exemptions, policy, access, sign-ins,
+    /// enrolment, machines, backups, cluster.
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    event: Vec<EventKind>,
     /// Only allowed or only denied actions.
     #[arg(long, value_name = "allowed|denied")]
     outcome: Option<AuditOutcome>,
@@ -81,7 +89,7 @@ impl ListCommand {
         let mut list = RecordList { records: Vec::new(), truncated: false, head, expired_to, freshness };
         while let Some(page) = trail.next().await? {
             list.truncated |= page.truncated;
-            for proto::AuditLine { seq, line } in page.records {
+            for proto::AuditLine { seq, line, .. } in page.records {
                 let record = serde_json::from_str(&line).map_err(|error| {
                     Failure::failed(format!("the node's record {seq} is not JSON: {error}"))
                 })?;
@@ -98,7 +106,9 @@ impl ListCommand {
             actor: self.actor.unwrap_or_default(),
             machine: self.machine.map(String::from).unwrap_or_default(),
             key_id_prefix: self.key_id.unwrap_or_default(),
-            user: self.user.map(String::from).unwrap_or_default(),
+            user: self.user.unwrap_or_default(),
+            events: self.event.iter().map(ToString::to_string).collect(),
+            partial: self.partial,
             outcome: self.outcome.map(|outcome| outcome.to_string()).unwrap_or_default(),
             source: self.source.map(|source| source.to_string()).unwrap_or_default(),
         };

@@ -1,5 +1,6 @@
-//! `strongroom audit`: reads, exports and verifies the audit trail.
+//! `strongroom audit`: reads, exports and verifies the audit trail, and makes evidence of it.
 
+mod evidence;
 mod export;
 mod file;
 mod list;
@@ -21,18 +22,21 @@ const RECORDS_TEMPLATE: &str = "{bar:20} {pos} of {len} records, {eta} left";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
+    /// Write a signed report for a period: figures, exemptions, reveals, changes, backups and drills.
+    Evidence(evidence::EvidenceCommand),
     /// Write the whole trail as JSON lines, or continue an earlier export.
     Export(export::ExportCommand),
     /// Show records of the trail, the newest first.
     List(list::ListCommand),
     /// Verify the trail of the cluster, or exported files: no record was altered, deleted, inserted, moved or
-    /// cut off.
+    /// cut off. Also verifies a file of evidence.
     Verify(verify::VerifyCommand),
 }
 
 impl AuditCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
+            Self::Evidence(evidence) => evidence.run(global, printer).await,
             Self::Export(export) => export.run(global, printer).await,
             Self::List(list) => list.run(global, printer).await,
             Self::Verify(verify) => verify.run(global, printer).await,

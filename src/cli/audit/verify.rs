@@ -13,7 +13,7 @@ use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::tls::TrustAnchors;
 
 use super::file::{expired_before, is_checkpoint, not_an_export, open, unreadable};
-use super::{RECORDS_TEMPLATE, believed, last_expired};
+use super::{RECORDS_TEMPLATE, believed, evidence, last_expired};
 use crate::cli::output::table;
 use crate::cli::{Exit, Failure, Global, Printer};
 
@@ -24,7 +24,8 @@ const CHECKPOINTS_MAX: usize = 100_000;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VerifyCommand {
-    /// Exported files, in the order of their records. Without any, the trail of the cluster is verified.
+    /// Exported files, in the order of their records, or one file of evidence. Without any, the trail of the cluster
+    /// is verified.
     #[arg(value_name = "FILE", num_args = 0..=FILES_MAX)]
     files: Vec<PathBuf>,
     /// The certificate authority, PEM [default: ca.crt of the profile].
@@ -49,6 +50,16 @@ impl VerifyCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         if self.files.is_empty() {
             self.cluster(global, printer).await
+        } else if self.files.iter().any(|file| evidence::is_evidence(file)) {
+            if self.files.len() > 1
+                || self.against
+                || self.chain_only
+                || self.after > 0
+                || self.expect_seq > 0
+            {
+                return Err(Failure::new(Exit::Invalid, "evidence is verified alone, with no flag but --ca"));
+            }
+            evidence::verify(&self.files[0], &global.trust(self.ca)?, printer)
         } else {
             self.exported(global, printer).await
         }

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt as _};
 use strongroom_domain::ids::Role;
-use strongroom_protocol::proto::AuditLine;
 use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
+use strongroom_protocol::proto::{AuditLine, EvidenceResponse};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
@@ -44,7 +44,7 @@ fn parts(request: &ReadAuditRequest) -> Vec<Result<AuditPart, Status>> {
     }
     for pair in numbers.chunks(2) {
         let last = pair[pair.len() - 1];
-        let records = pair.iter().map(|seq| AuditLine { seq: *seq, line: String::new() }).collect();
+        let records = pair.iter().map(|seq| AuditLine { seq: *seq, ..Default::default() }).collect();
         let reached = if request.newest_first { last - 1 } else { last };
         parts.push(Part::Page(AuditPage { records, reached, truncated: false }));
     }
@@ -70,6 +70,12 @@ impl AuditService for Trail {
             }
         }
         Ok(Response::new(tokio_stream::iter(parts).boxed()))
+    }
+
+    type EvidenceStream = futures_util::stream::Empty<Result<EvidenceResponse, Status>>;
+
+    async fn evidence(&self, _: Request<EvidenceRequest>) -> Result<Response<Self::EvidenceStream>, Status> {
+        Err(Status::unimplemented("not needed here"))
     }
 
     unused_methods! {

@@ -4,6 +4,7 @@
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
 use super::facts::{AnsweredBy, AuditOutcome, Facts};
+use super::kind::EventKind;
 use crate::ids::{Identity, Timestamp, UserName};
 use crate::lookup::{self, KeyIdPrefix};
 use crate::records::AuditRecord;
@@ -30,6 +31,12 @@ pub struct Filter {
     pub key_id: Option<KeyIdPrefix>,
     /// About this user of the machine.
     pub user: Option<UserName>,
+    /// About a user of this name in any domain. Case does not matter.
+    pub user_name: Option<String>,
+    /// `actor`, `machines` and `user_name` also match names that they are a part of. `actor` may then be a role.
+    pub is_partial: bool,
+    /// Of one of these kinds, unless the list is empty.
+    pub kinds: Vec<EventKind>,
     /// With this outcome.
     pub outcome: Option<AuditOutcome>,
     /// Decided with a quorum, or without one.
@@ -40,9 +47,21 @@ impl Filter {
     /// Whether `record` matches.
     pub fn matches(&self, record: &AuditRecord) -> bool {
         let facts = Facts::of(&record.event);
-        let is_by = |who: &String| facts.actor.into_iter().chain([&record.by]).any(|by| is_named(by, who));
-        let is_of =
-            |asked: &String| facts.machine.is_some_and(|machine| lower(machine.as_str()) == lower(asked));
+        let is_part = |part: &str, name: &str| self.is_partial && lower(name).contains(&lower(part));
+        let is_by = |who: &String| {
+            facts.actor.into_iter().chain([&record.by]).any(|by| {
+                let is_role = self.is_partial && who.eq_ignore_ascii_case(by.role.as_str());
+                is_named(by, who) || is_part(who, &by.name) || is_role
+            })
+        };
+        let is_of = |asked: &String| {
+            facts.machine.is_some_and(|id| lower(id.as_str()) == lower(asked) || is_part(asked, id.as_str()))
+        };
+        let is_for = |asked: &String| {
+            facts
+                .user
+                .is_some_and(|user| lower(user.name()) == lower(asked) || is_part(asked, &user.folded()))
+        };
         let is_about =
             |prefix: &KeyIdPrefix| facts.key_id.iter().chain(facts.other_keys).any(|id| prefix.matches(*id));
         self.since.is_none_or(|since| record.at >= since)
@@ -51,6 +70,8 @@ impl Filter {
             && (self.machines.is_empty() || self.machines.iter().any(is_of))
             && self.key_id.as_ref().is_none_or(is_about)
             && self.user.as_ref().is_none_or(|user| facts.user == Some(user))
+            && self.user_name.as_ref().is_none_or(is_for)
+            && (self.kinds.is_empty() || self.kinds.contains(&EventKind::of(&record.event)))
             && self.outcome.is_none_or(|outcome| facts.outcome == outcome)
             && self.source.is_none_or(|source| facts.source == source)
     }
@@ -252,6 +273,27 @@ mod tests {
         }
         for who in ["desk", "auditor/desk1", "helpdesk"] {
             assert_eq!(found(Filter { actor: Some(who.into()), ..all() }), NONE);
+        }
+    }
+
+    #[test]
+    fn kinds_select_and_parts_of_names_match_only_on_request() {
+        let (_, records) = trail(&[reveal(Some("no")), reveal(None), AuditEvent::ClusterInitialized]);
+        let count = |filter: &Filter| records.iter().filter(|record| filter.matches(record)).count();
+        let all = Filter::default;
+        assert_eq!(count(&Filter { kinds: vec![EventKind::KeysShown], ..all() }), 1);
+        assert_eq!(count(&Filter { kinds: vec![EventKind::KeysDenied, EventKind::Cluster], ..all() }), 2);
+        for (filter, whole, partial) in [
+            (Filter { actor: Some("ESK".into()), ..all() }, 0, 3),
+            (Filter { actor: Some("helpdesk".into()), ..all() }, 0, 3),
+            (Filter { actor: Some("acme".into()), ..all() }, 0, 0),
+            (Filter { machines: vec!["c-00".into()], ..all() }, 0, 2),
+            (Filter { user_name: Some("USER1".into()), ..all() }, 2, 2),
+            (Filter { user_name: Some(r"corp\us".into()), ..all() }, 0, 2),
+            (Filter { user_name: Some("user2".into()), ..all() }, 0, 0),
+        ] {
+            assert_eq!(count(&filter), whole, "{filter:?}");
+            assert_eq!(count(&Filter { is_partial: true, ..filter.clone() }), partial, "{filter:?}");
         }
     }
 

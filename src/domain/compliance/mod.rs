@@ -20,6 +20,7 @@
 //! | [`groups`] | its settings for groups of machines |
 //! | [`Requirements`] | what it demands of one machine |
 //! | [`exemption`] | exemptions from it |
+//! | [`waiting`] | the requests for exemptions that wait for a decision |
 //! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
 //! | [`findings`](mod@findings) | conflicts between keys and compliance |
 
@@ -38,6 +39,7 @@ mod requirements;
 pub mod state;
 pub mod state_at;
 pub mod verdict;
+pub mod waiting;
 pub mod words;
 
 pub use codes::Code;

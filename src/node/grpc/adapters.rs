@@ -59,6 +59,13 @@ adapter! {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse, ReadAudit;
     }
 
+    type EvidenceStream = StatusStream<proto::EvidenceResponse>;
+
+    async fn evidence(&self, request: Request<proto::EvidenceRequest>) -> Reply<Self::EvidenceStream> {
+        let (caller, request) = split(self, request, &[ReadAudit])?;
+        Ok(streamed(Service::evidence(self, &caller, request).await?))
+    }
+
     type ReadStream = StatusStream<proto::AuditPart>;
 
     async fn read(&self, request: Request<proto::ReadAuditRequest>) -> Reply<Self::ReadStream> {

@@ -301,6 +301,7 @@ impl Server {
             backups: BackupKeeper::new(&node, &tls, config),
             censuses: Censuses::default(),
             followed_chain: Arc::default(),
+            waiting_exemptions: Arc::default(),
             node,
             tls,
             reveal_timeout: config.recovery.quorum_timeout(),

@@ -11,13 +11,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::audit::ChainHead;
+use strongroom_domain::audit::context::{PolicyVersion, approver};
 use strongroom_domain::audit::line::render;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::audit::readers::Reader;
-use strongroom_domain::ids::{Invalid, NodeId, Timestamp};
+use strongroom_domain::ids::{Invalid, NodeId, Timestamp, UserName};
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::AuditRecord;
+use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::audit_part::Part;
 use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::proto::{
@@ -39,8 +42,8 @@ pub const AUDIT_READERS_MAX: usize = 4;
 const PAGES_AHEAD: usize = 1;
 /// Longest a member may take to sign a checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest actor to filter by: a whole identity.
-const ACTOR_MAX_BYTES: usize = 256;
+/// Longest name to filter by: a whole identity.
+const NAME_MAX_BYTES: usize = 256;
 
 impl Service {
     /// Streams audit records. `program` is the release that will check them.
@@ -55,7 +58,14 @@ impl Service {
             None => Filter::default(),
             Some(message) => {
                 let named = message.machine.as_str();
-                let machines = if named.is_empty() { Vec::new() } else { self.names_on_record(named)? };
+                let machines = match named {
+                    "" => Vec::new(),
+                    // A part need not be a valid name.
+                    _ if message.partial => {
+                        self.names_on_record(named).unwrap_or_else(|_| vec![named.to_owned()])
+                    }
+                    _ => self.names_on_record(named)?,
+                };
                 filter(message, machines)?
             }
         };
@@ -98,6 +108,37 @@ impl Service {
         };
         spawn(reader.serve(serving, begin));
         Ok(answers)
+    }
+
+    /// The JSON of the policy that the record `sequence` replaced by `version`; `None` if its record has expired.
+    pub async fn replaced_policy(
+        &self,
+        caller: &Caller,
+        version: PolicyVersion,
+        sequence: u64,
+    ) -> Result<Option<String>, ServiceError> {
+        self.authorize(caller, Operation::ReadAudit)?;
+        let _slot = self.streams.audit_readers.take()?;
+        self.find_policy(version.previous(), sequence).await
+    }
+
+    /// Searches the records before `sequence`, the newest first. The state has only the policy in force.
+    pub(super) async fn find_policy(
+        &self,
+        version: PolicyVersion,
+        sequence: u64,
+    ) -> Result<Option<String>, ServiceError> {
+        let after = lookup::audit_expiry(&self.node.view()?)?.last.sequence;
+        let (mut found, mut window) =
+            (version.find_in(&[]), Window { after, to: sequence.saturating_sub(1) });
+        while found.is_none() && !window.is_empty() {
+            let read = move |view: &View| {
+                let mut rest = window;
+                Ok((version.find_in(&rest.next_page(view, &Filter::default(), true)?), rest))
+            };
+            (found, window) = self.read_state(read).await?;
+        }
+        Ok(found)
     }
 
     /// Returns the signed head of the audit trail of every member.
@@ -155,9 +196,11 @@ impl AuditReader {
             let is_overtaken = !newest_first && window.is_overtaken(view)?;
             let records =
                 if window.is_empty() { Vec::new() } else { window.next_page(view, &filter, newest_first)? };
-            Ok((records, window, is_overtaken))
+            let approvers = records.iter().map(|record| approver(view, record));
+            let approvers = approvers.collect::<Result<Vec<_>, StateError>>()?;
+            Ok((records, approvers, window, is_overtaken))
         };
-        let (mut records, mut window, is_overtaken) = self.service.read_state(read).await?;
+        let (mut records, approvers, mut window, is_overtaken) = self.service.read_state(read).await?;
         if is_overtaken {
             return Err(overtaken());
         }
@@ -185,7 +228,7 @@ impl AuditReader {
             _ if self.newest_first => window.to,
             _ => window.after,
         };
-        Ok(AuditPage { records: records.iter().map(line).collect(), reached, truncated })
+        Ok(AuditPage { records: records.iter().zip(approvers).map(line).collect(), reached, truncated })
     }
 }
 
@@ -196,8 +239,8 @@ pub(super) fn overtaken() -> ServiceError {
     )
 }
 
-fn line(record: &AuditRecord) -> AuditLine {
-    AuditLine { seq: record.sequence, line: render(record) }
+fn line((record, approver): (&AuditRecord, Option<String>)) -> AuditLine {
+    AuditLine { seq: record.sequence, line: render(record), approver: approver.unwrap_or_default() }
 }
 
 impl Service {
@@ -264,9 +307,15 @@ fn filter(
     message: &strongroom_protocol::proto::AuditFilter,
     machines: Vec<String>,
 ) -> Result<Filter, Invalid> {
-    if message.actor.len() > ACTOR_MAX_BYTES {
-        return Err(Invalid::new("actor", "an identity, role/name, or a name"));
+    for (field, name) in [("actor", &message.actor), ("machine", &message.machine), ("user", &message.user)] {
+        if name.len() > NAME_MAX_BYTES {
+            return Err(Invalid::new(field, format!("a name of at most {NAME_MAX_BYTES} bytes")));
+        }
+        check_is_none(field, name)?;
     }
+    let is_whole_user = !message.partial && message.user.contains(['\\', '/', '@']);
+    let user = message.user.parse().or_else(|_| UserName::typed(&message.user, None));
+    let user_name = user.as_ref().map_or_else(|_| message.user.clone(), UserName::folded);
     let some = |text: &String| (!text.is_empty()).then(|| text.clone());
     Ok(Filter {
         since: message.since_ms.map(Timestamp),
@@ -274,7 +323,10 @@ fn filter(
         actor: some(&message.actor),
         machines,
         key_id: some(&message.key_id_prefix).map(|text| text.parse()).transpose()?,
-        user: some(&message.user).map(|text| text.parse()).transpose()?,
+        user: is_whole_user.then_some(user).transpose()?,
+        user_name: some(&user_name).filter(|_| !is_whole_user),
+        is_partial: message.partial,
+        kinds: message.events.iter().map(|name| name.parse()).collect::<Result<_, _>>()?,
         outcome: some(&message.outcome).map(|text| text.parse()).transpose()?,
         source: some(&message.source).map(|text| text.parse()).transpose()?,
     })

@@ -5,7 +5,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::{self, BrokenChain, ChainHead};
 use strongroom_domain::lookup;
 use strongroom_protocol::proto::CheckpointsRequest;
@@ -24,7 +24,7 @@ const FOLLOW_FOR: Duration = Duration::from_millis(200);
 pub type FollowedChain = Arc<Mutex<(ChainHead, Option<BrokenChain>)>>;
 
 /// The state of the audit chain.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ChainState {
     /// The newest record of the node that answers.
     pub head: u64,

@@ -27,7 +27,7 @@ use super::{Service, ServiceError, error, now, wire};
 use crate::raft::NodeError;
 
 /// Most rows in a page of a list.
-const PAGE_ROWS_MAX: usize = 1_000;
+pub const PAGE_ROWS_MAX: usize = 1_000;
 /// How often a node that waits to be added looks for the keyring.
 const KEYRING_POLL: Duration = Duration::from_millis(100);
 

@@ -18,10 +18,11 @@ mod corrections;
 pub mod custody;
 pub mod desk;
 mod disclosure;
-mod enrolment;
+pub(crate) mod enrolment;
 pub mod error;
 pub mod escrow;
 mod escrow_many;
+pub mod evidence;
 mod filing;
 pub mod health;
 mod invitations;
@@ -45,12 +46,13 @@ pub mod sessions;
 pub mod wire;
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
 use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::compliance::waiting::WaitingExemptions;
 use strongroom_domain::ids::NodeId;
 use strongroom_domain::lookup;
 use strongroom_domain::mutation::Mutation;
@@ -107,6 +109,8 @@ pub struct Service {
     pub censuses: report::census::Censuses,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
+    /// The requests for exemptions that wait.
+    pub waiting_exemptions: Arc<Mutex<WaitingExemptions>>,
     /// Which other node has applied the most, for requests while there is no leader.
     pub last_survey: relay::LastSurvey,
     /// The plain file with the node's identity, as found at the start, unless the configuration accepts it.

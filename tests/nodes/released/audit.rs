@@ -49,6 +49,7 @@ impl LaterNode {
         lines.push(AuditLine {
             seq,
             line: format!(r#"{text},"hash":"{}"}}"#, HEXLOWER.encode(hash.as_ref())),
+            ..Default::default()
         });
         *head = ChainHead { sequence: seq, hash: hash.as_ref().try_into().expect("32 bytes") };
     }
@@ -78,6 +79,12 @@ impl AuditService for LaterNode {
         let page = AuditPage { records, reached: head.sequence, truncated: false };
         let parts = [Part::Begin(begin), Part::Page(page)].map(|part| Ok(AuditPart { part: Some(part) }));
         Ok(Response::new(stream::iter(parts).boxed()))
+    }
+
+    type EvidenceStream = BoxStream<'static, Result<EvidenceResponse, Status>>;
+
+    async fn evidence(&self, _: Request<EvidenceRequest>) -> Result<Response<Self::EvidenceStream>, Status> {
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn checkpoints(

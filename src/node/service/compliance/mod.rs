@@ -18,12 +18,14 @@ use strongroom_protocol::proto::{
     SetCompliancePolicyResponse, ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
 };
 use strongroom_store::view::View;
+use strongroom_util::mutex::lock;
 
 use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
 use super::authz::Caller;
 use super::error::unexpected;
 use super::report::{columns, names_users, without_repeats};
 use super::{Service, ServiceError, now, wire};
+use crate::raft::on_own_thread;
 
 /// Most streams of uploads at once. Each has a few log entries in flight.
 pub const UPLOADERS_MAX: usize = 16;
@@ -114,6 +116,22 @@ impl Service {
         let (exemptions, next) = listed.await?;
         let next = next.map(|machine| machine.to_string()).unwrap_or_default();
         Ok(ListExemptionsResponse { exemptions, next, freshness: Some(freshness) })
+    }
+
+    /// The first requests for exemptions that wait for a decision. It is cheap enough for every page view.
+    pub async fn exemptions_to_decide(
+        &self,
+        caller: &Caller,
+    ) -> Result<Vec<strongroom_protocol::proto::Exemption>, ServiceError> {
+        self.authorize(caller, Operation::DecideExemption)?;
+        let (known, node) = (self.waiting_exemptions.clone(), self.node.clone());
+        // The view is taken under the lock. An older one would forget a request that a newer one has found.
+        let look = move || {
+            let mut known = lock(&known);
+            Ok(known.look(&node.view()?)?)
+        };
+        let (filter, at) = (StateFilter { only_waiting: true, with_revoked: false }, now());
+        Ok(on_own_thread(look).await?.iter().flat_map(|exemption| entries(exemption, filter, at)).collect())
     }
 
     /// Returns the compliance policy.

@@ -8,6 +8,7 @@ pub(super) mod checkin;
 mod corrections;
 mod desk;
 mod devices;
+mod enrolment;
 mod imports;
 mod invitations;
 mod openapi;
@@ -61,6 +62,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(oversight::list_audit))
         .routes(routes!(oversight::export_audit))
         .routes(routes!(oversight::audit_chain))
+        .routes(routes!(oversight::audit_evidence))
         .routes(routes!(oversight::describe_cluster))
         .routes(routes!(oversight::show_policy, oversight::set_policy))
         .routes(routes!(oversight::preview_policy))
@@ -83,6 +85,8 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(imports::export_migration))
         .routes(routes!(devices::enrol))
         .routes(routes!(devices::list_refusals))
+        .routes(routes!(enrolment::list_enrolment_keys, enrolment::create_enrolment_key))
+        .routes(routes!(enrolment::revoke_enrolment_key))
         .routes(routes!(devices::confirm))
         .routes(routes!(devices::rotation))
         .routes(routes!(devices::report))

@@ -11,7 +11,7 @@ use strongroom_protocol::proto::ListExemptionsResponse;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
-use super::{ApiCall, ApiResult, json_response};
+use super::{ApiCall, ApiResult, json_bytes, json_response};
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 use crate::web::oversight::audit::TrailAnswer;
@@ -19,7 +19,7 @@ use crate::web::oversight::cluster::ClusterAnswer;
 use crate::web::oversight::fleet::FleetAnswer;
 use crate::web::oversight::machine::MachineAnswer;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
-use crate::web::oversight::{Overseer, audit, cluster, fleet, machine, rules};
+use crate::web::oversight::{Overseer, audit, cluster, evidence, fleet, machine, rules};
 use crate::web::with_header;
 
 /// Longest wait for the first census of a day.
@@ -90,10 +90,13 @@ impl IntoParams for TrailFilters {
             "The last day, or the first time that is left out.",
             "A name, ROLE/NAME, or a whole identity.",
             "Any name of the machine.",
-            r"A user of the machine: DOMAIN\NAME or NAME@DOMAIN.",
+            r"A user of the machine: DOMAIN\NAME, NAME@DOMAIN, or a name in any domain.",
             "At least the first 8 digits of a key id.",
             "allowed or denied.",
             "quorum or degraded.",
+            "Kinds of events, separated by commas: keys-shown, keys-denied, approvals, exemptions, policy, access, \
+             sign-ins, enrolment, machines, backups, cluster.",
+            "whole (default), or part: actor, machine and user may be parts of names.",
         ];
         described(audit::FILTERS, descriptions)
     }
@@ -142,7 +145,7 @@ pub(super) async fn describe_machine(call: ApiCall) -> ApiResult {
     params(TrailFilters, ("to" = Option<String>, Query, description = "The number of the newest record to look at.")),
     responses((status = OK, description = "A page of records.", body = TrailAnswer)))]
 pub(super) async fn list_audit(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<9>(and(&audit::FILTERS, &["to"]))?;
+    let values = call.parameters::<11>(and(&audit::FILTERS, &["to"]))?;
     let [filters @ .., to] = texts(&values);
     call.document(audit::list(call.overseer(), filters, to)).await
 }
@@ -155,7 +158,7 @@ pub(super) async fn list_audit(call: ApiCall) -> ApiResult {
     ),
     responses((status = OK, description = "The records, the oldest first.", content(("application/x-ndjson"), ("text/csv")))))]
 pub(super) async fn export_audit(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<9>(and(&audit::FILTERS, &["format"]))?;
+    let values = call.parameters::<11>(and(&audit::FILTERS, &["format"]))?;
     let [filters @ .., format] = texts(&values);
     call.caught_up(audit::export(call.overseer(), filters, format)).await
 }
@@ -164,6 +167,21 @@ pub(super) async fn export_audit(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/audit/chain", responses((status = OK, description = "Its state.", body = ChainState)))]
 pub(super) async fn audit_chain(call: ApiCall) -> ApiResult {
     call.document(audit::chain(call.overseer())).await
+}
+
+/// The signed report for a period
+///
+/// Save the body byte for byte: `strongroom audit verify` checks it.
+#[utoipa::path(get, path = "/api/v1/audit/evidence",
+    params(
+        ("since" = Option<String>, Query, description = "The first day in UTC, or a time. By default 90 days before the end."),
+        ("until" = Option<String>, Query, description = "The last day, or the first time that is left out. By default now."),
+    ),
+    responses((status = OK, description = "`type`, the `report`, and `signed`.", body = Object)))]
+pub(super) async fn audit_evidence(call: ApiCall) -> ApiResult {
+    let values = call.parameters(["since", "until"])?;
+    let [since, until] = texts(&values);
+    Ok(json_bytes(evidence::document(call.overseer(), since, until).await?.into()))
 }
 
 /// The nodes, the last backup, and each warning with the commands that mend it

@@ -6,10 +6,13 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_domain::audit::AuditEvent;
+use strongroom_domain::audit::context::PolicyVersion;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::audit::line;
 use strongroom_domain::audit::readers::Reader;
-use strongroom_domain::ids::{Invalid, MachineId, UserName};
+use strongroom_domain::ids::{Invalid, MachineId};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::audit_part::Part;
@@ -22,13 +25,16 @@ use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 
 /// The parameters that select records, in the order in which they are passed.
-pub const FILTERS: [&str; 8] = ["since", "until", "actor", "machine", "user", "key", "outcome", "source"];
+pub const FILTERS: [&str; 10] =
+    ["since", "until", "actor", "machine", "user", "key", "outcome", "source", "event", "match"];
 /// Records on a page.
 const PAGE_RECORDS: u64 = 50;
 /// Longest search for one page. The next page goes on from there.
 const SEARCH_FOR: Duration = Duration::from_secs(2);
-const CSV_COLUMNS: [&str; 11] =
-    ["seq", "time", "event", "what", "actor", "machine", "user", "key_id", "reason", "outcome", "source"];
+const CSV_COLUMNS: [&str; 15] = [
+    "seq", "time", "event", "what", "actor", "machine", "user", "key_id", "reason", "outcome", "source",
+    "denial", "approver", "address", "kind",
+];
 
 #[derive(Default, Serialize, ToSchema)]
 pub struct TrailAnswer {
@@ -47,12 +53,20 @@ pub struct RecordAnswer {
     pub at: UtcTime,
     /// What happened, in words.
     pub what: &'static str,
+    /// Its value for the parameter `event`.
+    pub kind: &'static str,
     pub actor: String,
+    /// The network address of the actor.
+    pub address: String,
     pub machine: Option<String>,
     pub user: Option<String>,
     pub key_id: Option<String>,
     pub reason: Option<String>,
     pub denied: bool,
+    /// Why it was denied, if the record says so.
+    pub denial: Option<String>,
+    /// Who approved this reveal; `unknown` if the record of the approval was not found.
+    pub approver: Option<String>,
     /// One node decided it without a quorum.
     pub degraded: bool,
     /// The record, as a line of an export has it.
@@ -61,7 +75,7 @@ pub struct RecordAnswer {
 }
 
 impl RecordAnswer {
-    fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
+    pub fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
         let unreadable = || ServiceError::internal(format!("record {} cannot be read", stored.seq));
         let parsed = line::parse(&stored.line).map_err(|_| unreadable())?.record;
         let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
@@ -69,20 +83,38 @@ impl RecordAnswer {
         let reason = [details, &details["reveal"], &details["ask"]]
             .into_iter()
             .find_map(|part| part["reason"].as_str());
+        let denial = match &parsed.event {
+            AuditEvent::RevealReconciled { reveal, .. } => reveal.denied.as_ref().map(ToString::to_string),
+            AuditEvent::ApprovalDecisionReconciled { decision, .. } => {
+                decision.denied.as_ref().map(ToString::to_string)
+            }
+            _ => details["denied"].as_str().map(str::to_owned),
+        };
         let denied = facts.outcome == AuditOutcome::Denied;
         Ok(Self {
             seq: parsed.sequence,
             at: UtcTime(facts.decided_at.unwrap_or(parsed.at)),
             what: words::event(&parsed.event, denied),
+            kind: EventKind::of(&parsed.event).as_str(),
             actor: facts.actor.unwrap_or(&parsed.by).to_string(),
+            address: facts.came_in.unwrap_or(&parsed.source).network_address().to_owned(),
             machine: facts.machine.map(ToString::to_string),
             user: facts.user.map(ToString::to_string),
             key_id: facts.key_id.map(|id| id.to_string()),
             reason: reason.map(str::to_owned),
             denied,
+            denial,
+            approver: Some(stored.approver.clone()).filter(|approver| !approver.is_empty()),
             degraded: facts.source == AnsweredBy::Degraded,
             record,
         })
+    }
+
+    /// The version of a policy that this record sets, with every setting.
+    pub fn policy(&self) -> Option<(PolicyVersion, Value)> {
+        let event = line::parse(&self.record.to_string()).ok()?.record.event;
+        let (version, policy) = PolicyVersion::set_by(&event)?;
+        Some((version, serde_json::from_str(&version.written_out(policy)).ok()?))
     }
 
     /// In the order of [`CSV_COLUMNS`].
@@ -103,12 +135,16 @@ impl RecordAnswer {
             reason,
             outcome,
             source,
+            self.denial.unwrap_or_default(),
+            self.approver.unwrap_or_default(),
+            self.address,
+            self.kind.to_owned(),
         ]
     }
 }
 
 /// The newest records up to number `to`, which may be empty.
-pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<TrailAnswer, ServiceError> {
+pub async fn list(by: Overseer<'_>, filters: [&str; 10], to: &str) -> Result<TrailAnswer, ServiceError> {
     let to =
         given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of a record")))?.unwrap_or(0);
     let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filters)? };
@@ -132,7 +168,7 @@ pub async fn list(by: Overseer<'_>, filters: [&str; 8], to: &str) -> Result<Trai
 }
 
 /// The selected records as CSV, or the whole trail with its signature, which `audit verify` checks.
-pub async fn export(by: Overseer<'_>, filters: [&str; 8], format: &str) -> Result<Response, ServiceError> {
+pub async fn export(by: Overseer<'_>, filters: [&str; 10], format: &str) -> Result<Response, ServiceError> {
     let is_csv = match format {
         "csv" => true,
         "" | "jsonl" if filters.concat().is_empty() => false,
@@ -173,22 +209,40 @@ fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, ServiceError> {
     }
 }
 
+/// The policy that `record` replaced; `None` if it changed none, or the record of that version has expired.
+pub async fn policy_before(by: Overseer<'_>, record: &RecordAnswer) -> Result<Option<Value>, ServiceError> {
+    let Some((version, _)) = record.policy() else { return Ok(None) };
+    by.announce_long_answer(Operation::ReadAudit);
+    let before = by.service().replaced_policy(&by.caller(Operation::ReadAudit), version, record.seq).await?;
+    Ok(before.and_then(|before| serde_json::from_str(&before).ok()))
+}
+
 pub async fn chain(by: Overseer<'_>) -> Result<ChainState, ServiceError> {
     by.service().chain_state(&by.caller(Operation::ReadAudit), CheckpointsRequest {}).await
 }
 
 fn read_filter(
-    [since, until, actor, machine, user, key, outcome, source]: [&str; 8],
+    [since, until, actor, machine, user, key, outcome, source, event, matching]: [&str; 10],
 ) -> Result<ReadAuditRequest, Invalid> {
+    let partial = match matching {
+        "" | "whole" => false,
+        "part" => true,
+        _ => return Err(Invalid::new("match", "whole or part")),
+    };
     let filter = AuditFilter {
         since_ms: moment("since", since, 0)?.map(|at| at.0),
         until_ms: moment("until", until, DAY_MS)?.map(|at| at.0),
         actor: actor.replace('\\', "/"),
-        machine: given(machine, MachineId::called)?.map(String::from).unwrap_or_default(),
-        user: given(user, |user| UserName::typed(user, None))?.map(String::from).unwrap_or_default(),
+        machine: match given(machine, MachineId::called) {
+            Err(_) if partial => machine.to_owned(),
+            called => called?.map(String::from).unwrap_or_default(),
+        },
+        user: user.to_owned(),
         key_id_prefix: key.to_owned(),
         outcome: outcome.to_owned(),
         source: source.to_owned(),
+        events: event.split(',').filter(|kind| !kind.is_empty()).map(str::to_owned).collect(),
+        partial,
     };
     Ok(ReadAuditRequest { filter: Some(filter), ..ReadAuditRequest::default() })
 }

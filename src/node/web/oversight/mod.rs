@@ -7,6 +7,8 @@ pub mod access;
 pub mod audit;
 pub mod cluster;
 mod download;
+pub mod enrolment;
+pub mod evidence;
 pub mod fleet;
 pub mod invitations;
 pub mod machine;

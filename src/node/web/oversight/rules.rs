@@ -1,5 +1,7 @@
 //! The two policies, and exemptions.
 
+use axum::response::Response;
+use futures_util::stream::{StreamExt as _, try_unfold};
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::compliance::CompliancePolicy;
@@ -8,14 +10,15 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::{
-    DecideExemptionRequest, ListExemptionsRequest, ListExemptionsResponse, RequestExemptionRequest,
-    SetCompliancePolicyRequest, SetPolicyRequest,
+    DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
+    RequestExemptionRequest, SetCompliancePolicyRequest, SetPolicyRequest,
 };
 use utoipa::ToSchema;
 
+use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, moment, words};
-use crate::service::ServiceError;
 use crate::service::report::preview::PolicyEffect;
+use crate::service::{ServiceError, now};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PolicyKind {
@@ -165,6 +168,36 @@ pub async fn exemptions(
         ..Default::default()
     };
     by.service().list_exemptions(&by.caller(Operation::ReadCompliance), message).await
+}
+
+/// All exemptions and requests as CSV.
+pub async fn export_exemptions(by: Overseer<'_>) -> Result<Response, ServiceError> {
+    let columns = ["machine", "state", "reason", "asked_by", "asked_at", "decided_by", "decided_at", "until"];
+    let cells = |one: Exemption| {
+        let time = |at: Option<u64>| at.map(|at| UtcTime::of_ms(at).0.to_string()).unwrap_or_default();
+        let (asked_at, decided_at) = (time(Some(one.asked_at_ms)), time(one.decided_at_ms));
+        vec![
+            one.machine,
+            one.state,
+            one.reason,
+            one.asked_by,
+            asked_at,
+            one.decided_by,
+            decided_at,
+            time(one.until_ms),
+        ]
+    };
+    let first = (by.service().clone(), by.caller(Operation::ReadCompliance), String::new());
+    let pieces = try_unfold(first, move |(service, caller, after)| async move {
+        let heading =
+            if after.is_empty() { csv_heading(columns.map(str::to_owned).into()) } else { Vec::new() };
+        let request = ListExemptionsRequest { after, revoked: true, ..Default::default() };
+        let ListExemptionsResponse { exemptions, next, .. } =
+            service.list_exemptions(&caller, request).await?;
+        let piece = [heading, csv_rows(exemptions.into_iter().map(cells))].concat();
+        Ok::<_, ServiceError>(Some(((piece, next.is_empty()), (service, caller, next))))
+    });
+    download(by, &format!("exemptions-{}.csv", UtcTime(now()).day()), pieces.boxed()).await
 }
 
 /// Returns the id of the request. A day as `until` stands for its end, and an empty text for no end.

@@ -9,6 +9,7 @@ use strongroom_domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 
 use super::frame::{error_page_titled, render};
+use super::oversight::exemptions;
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
@@ -60,6 +61,8 @@ struct ApprovalsPage<'a> {
     v: &'a PageRequest,
     /// Each request, with the reason why the visitor cannot decide it.
     waiting: Vec<(ListedRequest, Option<Text>)>,
+    /// The requests for exemptions as HTML, and whether more of them wait.
+    exemptions: Option<(String, bool)>,
     decided: Vec<ListedRequest>,
     problem: Option<Text>,
 }
@@ -71,6 +74,7 @@ pub(super) async fn list(v: &PageRequest) -> PageResult {
 async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
     let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
     let all = v.service().approval_requests(&v.http.caller(approver)).await?;
+    let exemptions = exemptions::beside_approvals(v).await?;
     let (waiting, mut decided): (Vec<_>, _) =
         all.into_iter().partition(|listed| listed.request.state == RequestState::Waiting);
     decided.truncate(ENDED_SHOWN_MAX);
@@ -82,7 +86,7 @@ async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
         let outage = (needs_quorum && v.is_alone()).then_some("approvals.stuck");
         (listed, policy.may_approve(approver, &person).err().map(|_| obstacle).or(outage).map(|key| v.t(key)))
     });
-    Ok(reloading(v, render(&ApprovalsPage { v, waiting: waiting.collect(), decided, problem })?))
+    Ok(reloading(v, render(&ApprovalsPage { v, waiting: waiting.collect(), exemptions, decided, problem })?))
 }
 
 pub(super) async fn decide(v: &PageRequest) -> PageResult {
@@ -105,16 +109,17 @@ pub(super) async fn decide(v: &PageRequest) -> PageResult {
     Ok(failed(list_with(v, Some(v.t(problem))).await?, &error))
 }
 
-/// How many requests wait for a decision that the visitor may make.
+/// How many requests for keys and exemptions wait for a decision that the visitor may make.
 pub(super) async fn count_to_decide(v: &PageRequest) -> Result<usize, ServiceError> {
     if v.identity(APPROVERS).is_err() {
         return Ok(0);
     }
     let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
     let open = v.service().list_approvals(&v.http.caller(approver), ListApprovalsRequest::default()).await?;
+    let exemptions = exemptions::to_decide(v).await?.len();
     let waiting = open.approvals.iter().filter(|approval| approval.granted_by.is_empty());
     let askers = waiting.filter_map(|approval| approval.asked_by.parse::<Identity>().ok());
-    Ok(askers.filter(|asker| policy.may_approve(approver, &asker.person()).is_ok()).count())
+    Ok(askers.filter(|asker| policy.may_approve(approver, &asker.person()).is_ok()).count() + exemptions)
 }
 
 /// The open requests of `identity`, then the last few others.
@@ -139,13 +144,7 @@ impl PageRequest {
     }
 
     fn role(&self, role: &Role) -> Text {
-        match role {
-            Role::Helpdesk => self.t("role.helpdesk"),
-            Role::HelpdeskAdvanced => self.t("role.lead"),
-            Role::Officer => self.t("role.officer"),
-            Role::SelfService => self.t("role.user"),
-            other => Text::quote(other),
-        }
+        self.word("actor_role", role)
     }
 
     pub(super) fn state(&self, state: &RequestState) -> Text {

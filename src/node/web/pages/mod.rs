@@ -31,7 +31,9 @@ use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
 use strongroom_domain::ids::Role;
 
-use self::oversight::{access, audit, cluster, exemptions, fleet, machine, person, rules};
+use self::oversight::{
+    access, audit, cluster, enrolment, evidence, exemptions, fleet, machine, person, rules,
+};
 use self::page_request::PageRequest;
 use super::Web;
 use super::account::PERSONAL_ROLES;
@@ -82,13 +84,17 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/audit", AUDITORS, audit::page;
     GET "/audit/export", AUDITORS, audit::export;
     GET "/audit/{id}", AUDITORS, audit::record;
+    GET "/evidence", AUDITORS, evidence::page;
     GET "/rules", OVERSEERS, rules::page;
     GET "/rules/{id}", OFFICERS, rules::change;
     POST "/rules/{id}", OFFICERS, rules::change;
     GET "/exemptions", OVERSEERS, exemptions::page;
+    GET "/exemptions/export", OVERSEERS, exemptions::export;
     POST "/exemptions", OFFICERS, exemptions::decide;
     GET "/access", OVERSEERS, access::page;
     POST "/access", OFFICERS, access::change;
+    GET "/enrolment", OVERSEERS, enrolment::page;
+    POST "/enrolment", OFFICERS, enrolment::change;
     GET "/cluster", OVERSEERS, cluster::page;
     GET "/signin/certificate", ANYONE, sign_in::by_certificate;
     GET "/signin/link", ANYONE, sign_in::by_link;

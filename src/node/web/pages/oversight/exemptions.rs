@@ -1,6 +1,9 @@
-//! The page of exemptions, on which an officer decides.
+//! The page of exemptions, and their requests on the page of approvals.
+
+use std::cmp::Reverse;
 
 use askama::Template;
+use strongroom_domain::ids::Identity;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 
@@ -8,26 +11,42 @@ use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::fleet::MachineSummary;
 use crate::web::oversight::{machine, rules, words};
-use crate::web::pages::PageResult;
+use crate::web::pages::frame::unrendered;
 use crate::web::pages::page_request::PageRequest;
-use crate::web::pages::redirect;
 use crate::web::pages::texts::Text;
+use crate::web::pages::{OFFICERS, PageResult, redirect};
+
+/// Most requests on the page of approvals, which reloads often.
+const BESIDE_APPROVALS_MAX: usize = 10;
 
 #[derive(Template)]
 #[template(path = "oversight/exemptions.html", config = "web/askama.toml")]
 struct ExemptionsPage<'a> {
     v: &'a PageRequest,
-    /// Each request with the state of its computer, which an exemption would cover up.
-    waiting: Vec<(Exemption, MachineSummary)>,
+    waiting: ExemptionRequests<'a>,
     /// Where the next page of requests begins; empty if there is none.
     more_waiting: String,
     decided: ListExemptionsResponse,
-    may_decide: bool,
     problem: Option<ServiceError>,
+}
+
+#[derive(Template)]
+#[template(path = "oversight/exemption_requests.html", config = "web/askama.toml")]
+struct ExemptionRequests<'a> {
+    v: &'a PageRequest,
+    /// Each request with the state of its computer, which an exemption would cover up.
+    requests: Vec<(Exemption, MachineSummary)>,
+    may_decide: bool,
+    /// That page reloads by itself, so it has no field for another last day.
+    is_beside_approvals: bool,
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     show(v, None).await
+}
+
+pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
+    rules::export_exemptions(v.overseer()?).await
 }
 
 pub(in crate::web::pages) async fn decide(v: &PageRequest) -> PageResult {
@@ -35,34 +54,96 @@ pub(in crate::web::pages) async fn decide(v: &PageRequest) -> PageResult {
     let fields = ["name", "exemption", "decision"].map(|name| v.field(name));
     let id = v.request_id(&[&fields[..], &[until]].concat());
     match or_problem(rules::decide_exemption(v.overseer()?, id, fields, Some(until)).await)? {
-        Ok(()) => Ok(redirect("/exemptions")),
+        Ok(()) => Ok(redirect(match (v.field("from"), v.field("still")) {
+            ("approvals", "") => "/approvals",
+            ("approvals", _) => "/approvals?still=1",
+            _ => "/exemptions",
+        })),
         Err(problem) => show(v, Some(problem)).await,
     }
 }
 
+/// The requests that the visitor may decide, the oldest first.
+pub(in crate::web::pages) async fn to_decide(v: &PageRequest) -> Result<Vec<Exemption>, ServiceError> {
+    let Ok(officer) = v.identity(OFFICERS) else { return Ok(Vec::new()) };
+    let mut requests = v.service().exemptions_to_decide(&v.http.caller(officer)).await?;
+    requests.retain(|request| !is_own(v, request));
+    requests.sort_by_key(|request| request.asked_at_ms);
+    Ok(requests)
+}
+
+/// The first of those as HTML, and whether there are more. `None` if no request waits.
+pub(in crate::web::pages) async fn beside_approvals(
+    v: &PageRequest,
+) -> Result<Option<(String, bool)>, ServiceError> {
+    let mut requests = to_decide(v).await?;
+    if requests.is_empty() {
+        return Ok(None);
+    }
+    let has_more = requests.len() > BESIDE_APPROVALS_MAX;
+    requests.truncate(BESIDE_APPROVALS_MAX);
+    let list = ExemptionRequests::of(v, requests, true).await?;
+    Ok(Some((list.render().map_err(unrendered)?, has_more)))
+}
+
+fn is_own(v: &PageRequest, request: &Exemption) -> bool {
+    let asker = request.asked_by.parse::<Identity>().ok().zip(v.signed_in().ok());
+    asker.is_some_and(|(asker, session)| asker.person() == session.account.first.person())
+}
+
 async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
-    let (by, after, mut waiting) = (v.overseer()?, v.field("after"), Vec::new());
+    let by = v.overseer()?;
     let ListExemptionsResponse { exemptions: requests, next: more_waiting, .. } =
         rules::exemptions(by, "", v.field("waiting"), true).await?;
-    for request in requests {
-        let machine = machine::summary(by, &request.machine).await?;
-        waiting.push((request, machine));
-    }
-    let mut decided = rules::exemptions(by, "", after, false).await?;
+    let waiting = ExemptionRequests::of(v, requests, false).await?;
+    let mut decided = rules::exemptions(by, "", v.field("after"), false).await?;
     decided.exemptions.retain(|exemption| exemption.state != "requested");
-    let page = ExemptionsPage {
-        v,
-        waiting,
-        more_waiting,
-        decided,
-        may_decide: by.may(Operation::DecideExemption),
-        problem,
-    };
+    decided.exemptions.sort_by_key(|exemption| Reverse(exemption.decided_at_ms));
+    let page = ExemptionsPage { v, waiting, more_waiting, decided, problem };
     answer(&page, page.problem.as_ref())
+}
+
+impl<'a> ExemptionRequests<'a> {
+    async fn of(
+        v: &'a PageRequest,
+        waiting: Vec<Exemption>,
+        is_beside_approvals: bool,
+    ) -> Result<Self, ServiceError> {
+        let (by, mut requests) = (v.overseer()?, Vec::new());
+        for request in waiting {
+            // The computer may have been purged or renamed since the list was read.
+            if let Ok(machine) = or_problem(machine::summary(by, &request.machine).await)? {
+                requests.push((request, machine));
+            }
+        }
+        Ok(Self { v, requests, may_decide: by.may(Operation::DecideExemption), is_beside_approvals })
+    }
+
+    fn is_own(&self, request: &Exemption) -> bool {
+        is_own(self.v, request)
+    }
+
+    /// As the field of the form has it; empty for no end.
+    fn last_day(&self, request: &Exemption) -> String {
+        request.until_ms.map(|until| self.v.time_of(until).last_day()).unwrap_or_default()
+    }
 }
 
 impl ExemptionsPage<'_> {
     fn next_page(&self, list: &str, after: &str) -> String {
         self.v.link("/exemptions", &[], (list, after))
+    }
+}
+
+impl PageRequest {
+    /// The state of an exemption, with its end.
+    pub(super) fn exemption_state(&self, exemption: &Exemption) -> Text {
+        let state = self.word("exemption_state", &exemption.state);
+        if exemption.state == "rejected" {
+            return state;
+        }
+        self.t("exemptions.state")
+            .nested("state", &state)
+            .nested("end", &self.exemption_end(exemption.until_ms))
     }
 }

@@ -4,6 +4,8 @@
 pub mod access;
 pub mod audit;
 pub mod cluster;
+pub mod enrolment;
+pub mod evidence;
 pub mod exemptions;
 pub mod fleet;
 mod group_lines;

@@ -1,0 +1,180 @@
+//! The evidence for an auditor: one signed report for a period.
+//!
+//! Like every reading of the trail it is not audited, and works without a quorum. The report says whether it had one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::stream;
+use serde::{Deserialize, Serialize};
+use strongroom_domain::audit::context::PolicyVersion;
+use strongroom_domain::audit::evidence::{BoundedList, HeldExemption, Period, PeriodRecords, TextTime};
+use strongroom_domain::audit::query::{Filter, Window};
+use strongroom_domain::backup::backup_records;
+use strongroom_domain::compliance::{Exemption, FindingKind, Status};
+use strongroom_domain::ids::Timestamp;
+use strongroom_domain::lookup;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceResponse};
+use strongroom_protocol::signed::evidence::EvidenceFile;
+use strongroom_store::view::View;
+
+use super::audit::overtaken;
+use super::authz::{Caller, stopping};
+use super::chain::ChainState;
+use super::{ResponseStream, Service, ServiceError, now};
+use crate::raft::NodeError;
+
+/// Longest wait for the figures of the fleet.
+const COUNT_PATIENCE: Duration = Duration::from_secs(600);
+/// Exemptions that are read at a time.
+const PAGE_ROWS: usize = 1_000;
+
+/// The report in an [`EvidenceFile`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct EvidenceReport {
+    /// The period.
+    pub period: Period,
+    /// The identity of the auditor who asked for it.
+    pub made_for: String,
+    /// Whether a quorum confirmed that the node had every record.
+    pub quorum: bool,
+    /// If records of the period have expired: the time of the last one.
+    pub expired_until: Option<TextTime>,
+    /// The whole chain, checked for this report.
+    pub chain: ChainState,
+    /// The fleet at the end of the period.
+    pub fleet: FleetFigures,
+    /// The exemptions that held at the end of the period.
+    pub exempt: BoundedList<HeldExemption>,
+    /// What happened in the period.
+    pub records: PeriodRecords,
+    /// The time of the newest verified backup of each node, as of now. The trail does not have scheduled backups.
+    pub last_backups: BTreeMap<u64, TextTime>,
+}
+
+/// The numbers of machines. A status or a finding that none has is missing.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FleetFigures {
+    /// All that were known and not retired.
+    pub total: u64,
+    /// By status.
+    pub statuses: BTreeMap<Status, u64>,
+    /// By finding.
+    pub findings: BTreeMap<FindingKind, u64>,
+    /// The policy of compliance that judged them, which is that of today.
+    pub policy: serde_json::Value,
+}
+
+impl Service {
+    /// Makes and signs the report. The stream has one message.
+    pub async fn evidence(
+        &self,
+        caller: &Caller,
+        request: EvidenceRequest,
+    ) -> Result<ResponseStream<EvidenceResponse>, ServiceError> {
+        self.authorize(caller, Operation::ReadAudit)?;
+        let period = Period::new(request.since_ms.map(Timestamp), request.until_ms.map(Timestamp), now())?;
+        let (service, caller, slot) = (self.clone(), caller.clone(), self.streams.audit_readers.take()?);
+        let (since, until) = (period.since.0, period.until.0);
+        tracing::info!(by = %caller.identity, %since, %until, "evidence is made");
+        Ok(Box::pin(stream::once(async move {
+            let _slot = slot;
+            let work = Box::pin(service.sign_evidence(&caller, period));
+            service.draining.run_until_cancelled(work).await.unwrap_or_else(|| Err(stopping()))
+        })))
+    }
+
+    async fn sign_evidence(&self, caller: &Caller, period: Period) -> Result<EvidenceResponse, ServiceError> {
+        let quorum = self.catch_up().await;
+        let fleet = self.figures_at(period.end()).await?;
+        let exempt = self.exempt_at(period.end()).await?;
+        let (records, expired_until) = self.records_of(period).await?;
+        // After the records were read, so that the check covers all of them.
+        self.follow_whole_chain().await?;
+        let chain = self.chain_state(caller, CheckpointsRequest {}).await?;
+        let backups = backup_records(&self.node.view()?)?.into_iter();
+        let last_backups = backups.filter_map(|of| Some((of.node, TextTime(of.verified?.at)))).collect();
+        let made_for = caller.identity.to_string();
+        let report = EvidenceReport {
+            period,
+            made_for,
+            quorum,
+            expired_until,
+            chain,
+            fleet,
+            exempt,
+            records,
+            last_backups,
+        };
+        let report = serde_json::to_string(&report).map_err(|why| ServiceError::internal(why.to_string()))?;
+        let cluster = lookup::cluster(&self.node.view()?)?.ok_or(NodeError::NoCluster)?.id;
+        EvidenceFile::sign(&report, cluster, now(), &self.tls)
+            .map(|document| EvidenceResponse { document })
+            .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
+    }
+
+    async fn figures_at(&self, at: Timestamp) -> Result<FleetFigures, ServiceError> {
+        let census = self.census(Some(at), COUNT_PATIENCE).await?;
+        let census = census.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))?;
+        let statuses = census.figures.course.last().map(|(_, counts)| counts.clone()).unwrap_or_default();
+        Ok(FleetFigures {
+            total: statuses.values().sum(),
+            statuses,
+            findings: census.figures.findings.clone(),
+            policy: serde_json::from_str(&census.figures.policy.to_json()).unwrap_or_default(),
+        })
+    }
+
+    async fn exempt_at(&self, at: Timestamp) -> Result<BoundedList<HeldExemption>, ServiceError> {
+        let (mut exempt, mut after) = (BoundedList::default(), None::<Vec<u8>>);
+        loop {
+            let read = move |view: &View| Ok(view.rows(&[], after.as_deref(), PAGE_ROWS)?);
+            let page: Vec<Exemption> = self.read_state(read).await?;
+            let Some(last) = page.last() else { return Ok(exempt) };
+            after = Some(last.machine.row_key());
+            page.iter().filter_map(|row| HeldExemption::of(row, at)).for_each(|held| exempt.push(held));
+        }
+    }
+
+    /// The records of `period`, and the time up to which its records have expired.
+    async fn records_of(&self, period: Period) -> Result<(PeriodRecords, Option<TextTime>), ServiceError> {
+        let filter = Filter { since: Some(period.since.0), until: Some(period.until.0), ..Filter::default() };
+        let times = filter.clone();
+        let begin = move |view: &View| {
+            let whole = Window { after: 0, to: lookup::heads(view)?.audit.sequence };
+            Ok((whole.within(view, &times)?, lookup::audit_expiry(view)?.reaches_into(times.since)))
+        };
+        let (mut window, expired_until) = self.read_state(begin).await?;
+        let mut records = PeriodRecords::default();
+        while !window.is_empty() {
+            let filter = filter.clone();
+            let read = move |view: &View| {
+                let (mut rest, is_overtaken) = (window, window.is_overtaken(view)?);
+                Ok((rest.next_page(view, &filter, false)?, rest, is_overtaken))
+            };
+            let (page, rest, is_overtaken) = self.read_state(read).await?;
+            if is_overtaken {
+                return Err(overtaken());
+            }
+            window = rest;
+            let mut explained = Vec::with_capacity(page.len());
+            for record in page {
+                let before = match PolicyVersion::set_by(&record.event) {
+                    Some((version, _)) => self.find_policy(version.previous(), record.sequence).await?,
+                    None => None,
+                };
+                explained.push((record, before));
+            }
+            let add = move |view: &View| {
+                for (record, before) in &explained {
+                    records.add(view, record, before.as_deref())?;
+                }
+                Ok(records)
+            };
+            records = self.read_state(add).await?;
+        }
+        Ok((records, expired_until.map(TextTime)))
+    }
+}

@@ -1,0 +1,20 @@
+//! The signed report for a period.
+
+use futures_util::TryStreamExt as _;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::EvidenceRequest;
+
+use super::{Overseer, moment};
+use crate::service::ServiceError;
+
+/// The text of the signed file. A day as `until` is the last one of the period.
+pub async fn document(by: Overseer<'_>, since: &str, until: &str) -> Result<String, ServiceError> {
+    let request = EvidenceRequest {
+        since_ms: moment("since", since, 0)?.map(|at| at.0),
+        until_ms: moment("until", until, DAY_MS)?.map(|at| at.0),
+    };
+    let mut answers = by.service().evidence(&by.caller(Operation::ReadAudit), request).await?;
+    by.announce_long_answer(Operation::ReadAudit);
+    Ok(answers.try_next().await?.ok_or_else(|| ServiceError::internal("there is no report"))?.document)
+}
