@@ -107,6 +107,7 @@ const API_MESSAGES: [&str; 34] = [
     "DeviceFacts",
     "DeviceRefusal",
     "DriveRequirements",
+    "EnrolmentKeyFacts",
     "Exemption",
     "FindResponse",
     "ForgottenReceiver",

@@ -303,6 +303,7 @@ impl Server {
             notifier: Notifier::new(config),
             censuses: Censuses::default(),
             followed_chain: Arc::default(),
+            waiting_exemptions: Arc::default(),
             node,
             tls,
             reveal_timeout: config.recovery.quorum_timeout(),

@@ -8,6 +8,7 @@ pub(super) mod checkin;
 mod corrections;
 mod desk;
 mod devices;
+mod enrolment;
 mod imports;
 mod invitations;
 mod openapi;
@@ -62,6 +63,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(oversight::list_audit))
         .routes(routes!(oversight::export_audit))
         .routes(routes!(oversight::audit_chain))
+        .routes(routes!(oversight::audit_evidence))
         .routes(routes!(oversight::describe_cluster))
         .routes(routes!(receivers::test_receivers))
         .routes(routes!(receivers::forget_receiver))
@@ -86,6 +88,8 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(imports::export_migration))
         .routes(routes!(devices::enrol))
         .routes(routes!(devices::list_refusals))
+        .routes(routes!(enrolment::list_enrolment_keys, enrolment::create_enrolment_key))
+        .routes(routes!(enrolment::revoke_enrolment_key))
         .routes(routes!(devices::confirm))
         .routes(routes!(devices::rotation))
         .routes(routes!(devices::report))
