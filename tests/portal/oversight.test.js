@@ -93,8 +93,29 @@ test("the computers that need attention come first, and the list is filtered, so
   assert.deepEqual(first.slice(0, 5), ["PC-0059", "PC-0060", "PC-0058", "PC-0057", "PC-0001"]);
   await press(page, "Next page");
   assert.equal(new Set([...first, ...(await listed(page))]).size, 60);
+  await press(page, "Previous page");
+  assert.deepEqual(await listed(page), first);
   await press(page, "The stored key does not fit");
   assert.deepEqual(await listed(page), ["PC-0059"]);
+  await says(page, "Matches: 1");
+  assert.equal(await page.getByText("Disk C: key not stored").count(), 0);
+  await inspect(page, "fleet-filtered");
+  await press(page, "PC-0059");
+  await says(page, "Does not fit the disk");
+  assert.equal(await page.getByText("Current key").count(), 0);
+
+  // PC-0057 is not encrypted either, but its report is too old to say so.
+  await computers(page, "");
+  await press(page, "Not encrypted");
+  assert.deepEqual(await listed(page), ["PC-0058"]);
+  const { unprotected, matches } = await cluster.ok("auditor", "/api/v1/fleet?reason=not-encrypted");
+  assert.deepEqual([unprotected, matches], [{ "not-encrypted": 1, "protection-off": 0 }, 2]);
+  const { text, headers } = await cluster.call("auditor", "/api/v1/fleet/export?reason=not-encrypted");
+  assert.deepEqual(text.match(/^"PC-\d+"/gm), ['"PC-0057"', '"PC-0058"']);
+  assert.match(`${headers["content-disposition"]}`, /"computers-\d{4}-\d\d-\d\d\.csv"/);
+  assert.equal((await cluster.call("auditor", "/api/v1/fleet?reason=nonsense")).status, 400);
+  await press(page, "Show all computers");
+  assert.deepEqual(await listed(page), first);
 
   await computers(page, "sort=name");
   await press(page, "Next page");
@@ -103,15 +124,19 @@ test("the computers that need attention come first, and the list is filtered, so
     Array.from({ length: 10 }, (_, place) => key(51 + place).machine),
   );
   await page.getByLabel("Name").fill(" pc-005 ");
-  await page.getByLabel("State", { exact: true }).selectOption("Not compliant");
-  await page.getByLabel("Order").selectOption("Newest report first");
+  await page.getByLabel("Status", { exact: true }).selectOption("Not compliant");
+  await page.getByLabel("Sort by").selectOption("Newest report first");
   await press(page, "Filter");
   assert.deepEqual(await listed(page), ["PC-0059", "PC-0058"]);
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
   assert.ok(csv.split("\n").length === 4 && csv.includes(`"'=1+1;<img src=x>""</svg>"`), csv);
 
-  await computers(page, "user=USER7@corp");
-  assert.deepEqual(await listed(page), ["PC-0007"]);
+  for (const user of ["USER7@corp", "User7"]) {
+    await computers(page, `user=${user}`);
+    assert.deepEqual(await listed(page), ["PC-0007"]);
+  }
+  await computers(page, "user=user7@other");
+  await says(page, "No matches");
   await computers(page, `name=${key(1).secret}`);
   assert.ok((await page.getByRole("alert").isVisible()) && !(await page.content()).includes(key(1).secret));
 });
@@ -138,7 +163,7 @@ test("each week of the course, and a day in the past, have the figures of the re
 test("only an auditor learns who saw a key, and the help desk learns no user", async () => {
   const [auditor, desk] = [await signedIn(cluster, "auditor"), await signedIn(cluster, "helpdesk")];
   await press(auditor, "PC-0001");
-  await says(auditor, "Users: CORP\\user1", "To be replaced", "3 of 3 nodes", "helpdesk (helpdesk)", HOSTILE);
+  await says(auditor, "Users\nCORP\\user1", "To be replaced", "on every node", "helpdesk (helpdesk)", HOSTILE);
   await inspect(auditor, "machine");
   for (const path of [
     "/computers",
@@ -168,9 +193,10 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   const [page, other] = [await signedIn(cluster, "officer"), await signedIn(cluster, "officer")];
   await other.goto("/rules/compliance");
   await page.goto("/rules");
+  await says(page, "The help desk can see every kind of key", "own computers: BitLocker keys, LUKS keys");
   await inspect(page, "rules");
-  await press(page, "Change rules for compliance");
-  await page.getByLabel("Weakest cipher of system disks").selectOption("XTS-AES-128");
+  await press(page, "Change Compliance");
+  await page.getByLabel("Minimum cipher of system disks").selectOption("XTS-AES-128");
   await page.getByLabel("Days until a report is too old").fill("99999");
   await press(page, "Preview");
   assert.match(await page.locator(".problem").innerText(), /3650/);
@@ -182,22 +208,22 @@ test("an officer sees what a change of the rules does before it is saved, and ov
     page,
     "Not compliant instead of compliant",
     "Such as PC-0001, PC-0002, PC-0003",
-    "Not compliant instead of not known",
+    "Not compliant instead of unknown",
   );
   await inspect(page, "rules-preview");
   assert.equal((await cluster.ok("auditor", "/api/v1/policies/compliance")).version, 0);
   await press(page, "Back to the form");
   await press(page, "Preview");
   await press(page, "Save");
-  await says(page, "The rules are saved", "Version 1, by officer", "XTS-AES-128");
+  await says(page, "The policy is saved", "Version 1, by officer", "XTS-AES-128");
   await eventually(async () =>
     assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).course[12].machines["non-compliant"], 7),
   );
   await press(other, "Preview");
-  await says(other, "Somebody has changed these rules");
+  await says(other, "Somebody has changed the policy");
   assert.equal(await other.getByLabel("Days until a report is too old").inputValue(), "60");
 
-  await press(page, "Change rules for showing keys");
+  await press(page, "Change Access to keys");
   await page.getByLabel("Groups of computers").fill("board: pc-001?, PC-0020, CEO-*\n\n");
   await page.getByLabel("Groups that need a second person").fill(" board ");
   await page.getByLabel("Reasons to choose from").fill("</textarea><b>\nForgotten PIN");
@@ -206,6 +232,7 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   await says(page, "The pattern CEO-* matches no computer");
   await inspect(page, "rules-unmatched");
   await press(page, "Save");
+  await says(page, "keys of lost computers, and of: board");
   const { json } = await cluster.call("helpdesk-advanced", `/api/v1/keys/${key(20).key_id}/reveal`, {
     body: { reason: "x" },
   });
@@ -350,10 +377,10 @@ test("an officer enforces the rules for a group, and a later change keeps the gr
   await report(1, 0, { protectors: ["recovery-password"] }, { tpm: "off" });
   const page = await signedIn(cluster, "officer");
   await page.goto("/rules/compliance");
-  await page.getByLabel("Other rules for groups of computers").fill("pilots: enforce=true");
+  await page.getByLabel("Other settings for groups of computers").fill("pilots: enforce=true");
   await press(page, "Preview");
   assert.match(await page.locator(".problem").innerText(), /the group pilots in the policy of reveals/);
-  await page.getByLabel("Other rules for groups of computers").fill("pilot: enforce=true, os_protectors=tpm-pin");
+  await page.getByLabel("Other settings for groups of computers").fill("pilot: enforce=true, os_protectors=tpm-pin");
   await press(page, "Preview");
   await says(page, "The agent enforces the rules", "The rules for the group pilot apply");
   await press(page, "Save");
@@ -366,7 +393,27 @@ test("an officer enforces the rules for a group, and a later change keeps the gr
     assert.deepEqual([told.enforce, told.os_protectors, told.organisation], [true, ["tpm-pin"], "Example"]);
   });
   await page.goto(`/computer?name=${machine}`);
-  await says(page, "TPM turned off", "Will ask for recovery at the next start");
+  await says(page, "TPM\nTurned off", "Will ask for recovery at the next start");
+});
+
+test("in Japanese, the pages of computers, people and the policy have no English left", async () => {
+  const page = await signedIn(cluster, "officer", { locale: "ja" });
+  // Names of products, the data of these tests, and the examples of hints.
+  const foreign = /BitLocker|FileVault|Example|Forgotten PIN|<\/textarea><b>|CORP\\\w+|officer|board|pilot|\S+=\S+/g;
+  const machines = [1, 30, 59].map((n) => `/computer?name=${key(n).machine}`);
+  const policy = ["/rules", "/rules/reveals", "/rules/compliance"];
+  for (const path of ["/computers?name=PC-000", ...machines, `/person?name=${key(2).user}`, ...policy]) {
+    await page.goto(path);
+    assert.equal(await page.locator("main").getAttribute("lang"), "ja");
+    await page.evaluate("document.querySelectorAll('code, .code').forEach((code) => code.remove())");
+    const text = (await page.locator("main").innerText()).replace(foreign, "");
+    assert.equal(text.match(/\b[A-Za-z][a-z]{2,}\b/g), null, path);
+  }
+  const german = await signedIn(cluster, "officer", { locale: "de" });
+  for (const [place, path] of ["/computers", machines[2], ...policy].entries()) {
+    await german.goto(path);
+    await inspect(german, `german-${place}`);
+  }
 });
 
 test("the cluster names the command for each warning, and the last node still shows every page", async () => {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::judged::JudgedMachine;
 use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
-use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, Status, Verdict};
+use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, ReasonKind, Status, Verdict};
 use crate::ids::{MachineId, Timestamp, UserName};
 use crate::inventory::Description;
 use crate::named::named;
@@ -30,6 +30,8 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
     FindingKind::RotationOverdue,
     FindingKind::MachineSilent,
 ];
+/// The reasons that leave data open to a thief. A machine that does not comply for one of them needs attention.
+pub const UNPROTECTED: [ReasonKind; 2] = [ReasonKind::NotEncrypted, ReasonKind::ProtectionOff];
 
 /// Counts machines at one time, and at the same time of each week before.
 pub struct Census {
@@ -39,6 +41,8 @@ pub struct Census {
     pub course: Vec<(MachineQuery, BTreeMap<Status, u64>)>,
     /// The machines with each finding, at the time of the census.
     pub findings: BTreeMap<FindingKind, u64>,
+    /// The machines that do not comply for each reason of [`UNPROTECTED`], at the time of the census.
+    pub unprotected: BTreeMap<ReasonKind, u64>,
 }
 
 /// One machine in the list of all.
@@ -119,7 +123,7 @@ impl Census {
             .rev()
             .map(|weeks| MachineQuery::of_all(Some(query.weeks_before(weeks)), query.at));
         let course = before.chain([query.clone()]).map(|week| (week, BTreeMap::new())).collect();
-        Self { policy, course, findings: BTreeMap::new() }
+        Self { policy, course, findings: BTreeMap::new(), unprotected: BTreeMap::new() }
     }
 
     /// Counts a machine, whose bundle has the changes of all those weeks. Returns its line, unless it was unknown or retired at
@@ -137,6 +141,9 @@ impl Census {
         let line = MachineLine::of(last?);
         for kind in BY_URGENCY.into_iter().filter(|kind| line.has(*kind)) {
             *self.findings.entry(kind).or_default() += 1;
+        }
+        for kind in UNPROTECTED.into_iter().filter(|kind| line.fails_for(*kind)) {
+            *self.unprotected.entry(kind).or_default() += 1;
         }
         Some(line)
     }
@@ -182,15 +189,20 @@ impl MachineLine {
         self.findings.iter().any(|finding| finding.kind == kind)
     }
 
-    /// Whether it has the status, finding, name and user of `filter`.
+    /// Whether it does not comply, and has a reason of this kind.
+    pub fn fails_for(&self, kind: ReasonKind) -> bool {
+        self.verdict.status == Status::NonCompliant && self.verdict.reasons.iter().any(|own| own.kind == kind)
+    }
+
+    /// Whether it has the status, reason, finding, name and user of `filter`.
     pub fn matches(&self, filter: &MachineFilter) -> bool {
-        let MachineFilter { statuses, findings, machine, domains, user, .. } = filter;
-        (statuses.is_empty() || statuses.contains(&self.verdict.status))
+        let MachineFilter { findings, machine, .. } = filter;
+        filter.admits_verdict(&self.verdict)
             && (findings.is_empty() || findings.iter().any(|kind| self.has(*kind)))
             && machine
                 .as_ref()
                 .is_none_or(|pattern| pattern.matches(self.machine.as_str()) || pattern.matches(&self.name))
-            && user.as_ref().is_none_or(|user| domains.have(&self.users, user))
+            && filter.admits_users(&self.users)
     }
 
     /// Bytes that sort in `order`. No two machines have the same.

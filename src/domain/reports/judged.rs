@@ -79,18 +79,19 @@ impl<'a> JudgedMachine<'a> {
 
     /// Whether the machine passes the filter.
     pub fn matches(&self, filter: &MachineFilter) -> bool {
-        let MachineFilter { statuses, findings, machine, domain, domains, user, after } = filter;
+        let MachineFilter { statuses: _, findings, reasons: _, machine, domain, domains, user: _, after } =
+            filter;
         let id = &self.bundle.machine.id;
         let described = self.description.as_ref();
         let name = described.map_or("", |known| &known.name);
         let in_domain =
             |wanted: &String| described.is_some_and(|known| is_same_domain(domains, &known.domain, wanted));
         after.as_ref().is_none_or(|after| id > after)
-            && (statuses.is_empty() || statuses.contains(&self.verdict.status))
+            && filter.admits_verdict(&self.verdict)
             && (findings.is_empty() || self.findings.iter().any(|finding| findings.contains(&finding.kind)))
             && machine.as_ref().is_none_or(|pattern| pattern.matches(id.as_str()) || pattern.matches(name))
             && domain.as_ref().is_none_or(in_domain)
-            && user.as_ref().is_none_or(|user| domains.have(&self.bundle.machine.users, user))
+            && filter.admits_users(&self.bundle.machine.users)
     }
 
     pub fn state(&self) -> Option<&MachineState> {

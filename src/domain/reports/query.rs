@@ -7,7 +7,7 @@ use wildmatch::WildMatchPattern;
 use super::row::Column;
 use super::{computer, enterprise, findings, migration, recovery};
 use crate::compliance::policy::DAYS_MAX;
-use crate::compliance::{FindingKind, Status};
+use crate::compliance::{FindingKind, ReasonKind, Status, Verdict};
 use crate::ids::{Invalid, MachineId, Timestamp, UserName};
 use crate::named::named;
 use crate::policy::Domains;
@@ -16,6 +16,8 @@ use crate::policy::Domains;
 pub const PATTERN_MAX_BYTES: usize = 128;
 /// Longest name of a person in a filter of the recovery audit, in bytes: a whole identity.
 pub const ACTOR_MAX_BYTES: usize = 256;
+/// The domain of a user in a filter of machines that stands for any domain.
+pub const ANY_DOMAIN: &str = "*";
 
 /// A report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,13 +87,15 @@ pub struct MachineFilter {
     pub statuses: Vec<Status>,
     /// A finding; empty for any machine.
     pub findings: Vec<FindingKind>,
+    /// A reason against compliance; empty for any machine.
+    pub reasons: Vec<ReasonKind>,
     /// The id or name.
     pub machine: Option<MachinePattern>,
     /// The domain, by any of its names.
     pub domain: Option<String>,
     /// The names of each domain, from the policy of reveals.
     pub domains: Domains,
-    /// A user who was seen on the machine.
+    /// A user who was seen on the machine. The domain may be [`ANY_DOMAIN`].
     pub user: Option<UserName>,
     /// The last machine of the page before, in the order of ids.
     pub after: Option<MachineId>,
@@ -109,6 +113,20 @@ impl MachineFilter {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether a machine with this verdict passes the conditions on the status and the reason.
+    pub(super) fn admits_verdict(&self, verdict: &Verdict) -> bool {
+        (self.statuses.is_empty() || self.statuses.contains(&verdict.status))
+            && (self.reasons.is_empty() || verdict.reasons.iter().any(|own| self.reasons.contains(&own.kind)))
+    }
+
+    /// Whether a machine with these users passes the condition on the user.
+    pub(super) fn admits_users(&self, users: &[UserName]) -> bool {
+        self.user.as_ref().is_none_or(|user| match user.domain() {
+            ANY_DOMAIN => users.iter().any(|own| own.in_domain(ANY_DOMAIN).as_ref() == Some(user)),
+            _ => self.domains.have(users, user),
+        })
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Times
         filter: MachineFilter {
             statuses: words(args.take_key("status"), str::parse)?,
             findings: words(args.take_key("finding"), str::parse)?,
+            reasons: words(args.take_key("reason"), str::parse)?,
             machine: optional(args, "filter")?,
             domain: optional(args, "domain")?,
             domains: Default::default(),

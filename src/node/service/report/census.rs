@@ -3,7 +3,7 @@
 //! The figures are in memory, and the lines in a temporary file, the most urgent first. A small fleet is counted
 //! again whenever the state has changed. A large one is counted in the background, while the last census is shown.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,9 +32,9 @@ use crate::service::{Service, ServiceError, now};
 
 /// Most censuses of past days that are kept beside that of today. The oldest one is dropped first.
 const PAST_DAYS_MAX: usize = 3;
-/// A visitor waits for a new census if the last one took no longer than this.
+/// A census that took no longer than this is taken again after every change.
 const QUICK: Duration = Duration::from_millis(100);
-/// Longest such wait.
+/// Longest wait for a new census. A visitor does not wait if the last one took longer.
 const QUICK_PATIENCE: Duration = Duration::from_secs(1);
 /// A slower census is good for this many times as long as it took, which bounds its share of the node's time.
 const REST_FACTOR: u32 = 20;
@@ -42,6 +42,10 @@ const REST_FACTOR: u32 = 20;
 const PAST_REST_FACTOR: u32 = 2;
 /// How long a census of an unchanged state is good: reports grow stale by time alone.
 const UNCHANGED_FOR: Duration = Duration::from_secs(60);
+/// Visitors are warned of a census of this age. A live fleet changes all the time, and is counted hourly.
+const OUTDATED_AFTER: Duration = Duration::from_secs(2 * 3_600);
+/// Largest fleet whose list is read to its end only to count the matches: about 50 ms.
+const COUNTED_MACHINES_MAX: u64 = 50_000;
 
 /// The censuses of a node. Clones share them.
 #[derive(Clone, Default)]
@@ -83,6 +87,16 @@ pub struct FleetQuery {
     pub patience: Duration,
 }
 
+/// The answer to a [`FleetQuery`].
+pub struct FleetLines {
+    /// The first lines after [`FleetQuery::after`].
+    pub lines: Vec<MachineLine>,
+    /// The sort keys of the last lines up to there, at most [`FleetQuery::limit`].
+    pub before: BTreeSet<Vec<u8>>,
+    /// The number of machines that pass the filter, unless counting them would delay the answer.
+    pub matches: Option<u64>,
+}
+
 impl Service {
     /// A census with some of its lines; `None` while the first one of that time is being taken.
     ///
@@ -92,7 +106,7 @@ impl Service {
         &self,
         caller: &Caller,
         request: FleetQuery,
-    ) -> Result<Option<(Arc<KeptCensus>, Vec<MachineLine>)>, ServiceError> {
+    ) -> Result<Option<(Arc<KeptCensus>, FleetLines)>, ServiceError> {
         self.authorize(caller, Operation::ReadCompliance)?;
         let role = caller.identity.role;
         let mut query = request;
@@ -101,9 +115,9 @@ impl Service {
         let (slot, unwanted) = (self.streams.lists.take()?, self.draining.child_token());
         let _until_the_caller_leaves = unwanted.clone().drop_guard();
         let list = move || {
-            let (mut lines, _slot) = (census.select(&query, &unwanted)?, slot);
-            lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
-            Ok(Some((census, lines)))
+            let (mut found, _slot) = (census.select(&query, &unwanted)?, slot);
+            found.lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
+            Ok(Some((census, found)))
         };
         Ok(on_own_thread(list).await?)
     }
@@ -153,11 +167,11 @@ impl Service {
     /// # Errors
     /// If the state cannot be read.
     pub fn why_outdated(&self, census: &KeptCensus) -> Result<Option<String>, ServiceError> {
-        let is_old = !census.is_current(self.node.applied()) && census.began.elapsed() > UNCHANGED_FOR;
+        let is_old = !census.is_current(self.node.applied()) && census.began.elapsed() > OUTDATED_AFTER;
         let has_old_rules = census.figures.policy != lookup::compliance_policy(&self.node.view()?)?;
         Ok(match &*lock(&census.fault) {
             Some(fault) => Some(format!("the node cannot count again: {fault}")),
-            None if has_old_rules => Some("the rules have changed: look again in a minute".to_owned()),
+            None if has_old_rules => Some("the policy has changed: look again in a minute".to_owned()),
             None => is_old.then(|| "newer ones are being counted: look again in a minute".to_owned()),
         })
     }
@@ -173,7 +187,7 @@ impl Service {
         let is_current = |census: &KeptCensus| census.figures.policy == policy && census.is_current(applied);
         let patience = match kept() {
             Some(census) if is_current(&census) => return Ok(Some(census)),
-            Some(census) if census.took <= QUICK => QUICK_PATIENCE,
+            Some(census) if census.took <= QUICK_PATIENCE => QUICK_PATIENCE,
             Some(_) => Duration::ZERO,
             None => patience,
         };
@@ -273,28 +287,31 @@ impl KeptCensus {
     }
 
     /// The first lines after `query.after`. Any order but that of the file takes a pass over all of it. Blocks.
-    fn select(
-        &self,
-        query: &FleetQuery,
-        unwanted: &CancellationToken,
-    ) -> Result<Vec<MachineLine>, NodeError> {
+    fn select(&self, query: &FleetQuery, unwanted: &CancellationToken) -> Result<FleetLines, NodeError> {
         let (is_in_order, mut first) = (query.order == LineOrder::Urgency, BTreeMap::new());
+        let (mut before, mut matches) = (BTreeSet::new(), Some(0));
+        let total: u64 = self.figures.course.last().map_or(0, |(_, counts)| counts.values().sum());
         for record in self.lines.reader() {
             check_is_wanted(unwanted)?;
-            let (key, line) = record?;
-            if is_in_order && key <= query.after {
+            let line: MachineLine = format::decode(&record?.1)?;
+            if !line.matches(&query.filter) {
                 continue;
             }
-            let line: MachineLine = format::decode(&line)?;
-            let key = line.matches(&query.filter).then(|| line.sort_key(query.order));
-            first.extend(key.filter(|key| *key > query.after).map(|key| (key, line)));
+            matches = matches.map(|count| count + 1);
+            let key = line.sort_key(query.order);
+            if key > query.after {
+                first.insert(key, line);
+            } else if before.insert(key) && before.len() > query.limit {
+                before.pop_first();
+            }
             if first.len() > query.limit {
                 first.pop_last();
-            } else if is_in_order && first.len() == query.limit {
+            } else if is_in_order && first.len() == query.limit && total > COUNTED_MACHINES_MAX {
+                matches = None;
                 break;
             }
         }
-        Ok(first.into_values().collect())
+        Ok(FleetLines { lines: first.into_values().collect(), before, matches })
     }
 }
 

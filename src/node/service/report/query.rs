@@ -89,6 +89,7 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
     let ReportFilter {
         statuses,
         findings,
+        reasons,
         machine,
         domain,
         user,
@@ -103,6 +104,7 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
     let given = [
         ("statuses", !statuses.is_empty(), !audit && !computer),
         ("findings", !findings.is_empty(), !audit && !computer),
+        ("reasons", !reasons.is_empty(), !audit && !computer),
         ("machine", !machine.is_empty(), !computer),
         ("domain", !domain.is_empty(), !audit && !computer),
         ("user", !user.is_empty(), !computer),
@@ -123,6 +125,7 @@ pub fn machine_filter(message: &ReportFilter) -> Result<MachineFilter, Invalid> 
     let filter = MachineFilter {
         statuses: filter_values("status", &message.statuses)?,
         findings: filter_values("finding", &message.findings)?,
+        reasons: filter_values("reason", &message.reasons)?,
         machine: wire::optional(&message.machine, str::parse)?,
         domain: Some(message.domain.clone()).filter(|domain| !domain.is_empty()),
         domains: Domains::default(),

@@ -178,6 +178,10 @@ pub(super) async fn verify_keys(call: ApiCall) -> ApiResult {
     responses((status = OK, description = "A fresh `report migration`.", content_type = "text/csv", body = String)))]
 pub(super) async fn export_migration(call: ApiCall) -> ApiResult {
     call.parameters([])?;
-    call.caught_up(fleet::export_report(call.overseer(), (ReportKind::Migration, "migration.csv"), [""; 5]))
-        .await
+    call.caught_up(fleet::export_report(
+        call.overseer(),
+        (ReportKind::Migration, "migration.csv"),
+        Default::default(),
+    ))
+    .await
 }

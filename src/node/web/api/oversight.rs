@@ -19,6 +19,7 @@ use crate::web::oversight::cluster::ClusterAnswer;
 use crate::web::oversight::fleet::FleetAnswer;
 use crate::web::oversight::machine::MachineAnswer;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
+use crate::web::oversight::words::Reader;
 use crate::web::oversight::{Overseer, audit, cluster, fleet, machine, rules};
 use crate::web::with_header;
 
@@ -27,7 +28,7 @@ const COUNT_PATIENCE: Duration = Duration::from_secs(120);
 
 impl ApiCall {
     pub(super) fn overseer(&self) -> Overseer<'_> {
-        Overseer { http: &self.http, account: &self.account }
+        Overseer { http: &self.http, account: &self.account, reader: Reader::Program }
     }
 
     /// Makes the answer once this node has caught up as far as it can. A header says whether a quorum confirms that.
@@ -75,7 +76,8 @@ impl IntoParams for FleetFilters {
             "A part of the name, or a pattern with * and ?.",
             "Statuses as in reports, separated by commas.",
             "Findings as in reports, separated by commas.",
-            r"A user of the machine: DOMAIN\NAME or NAME@DOMAIN.",
+            r"A user of the machine: DOMAIN\NAME, NAME@DOMAIN, or NAME in any domain.",
+            "Reasons against compliance as in reports, separated by commas.",
         ];
         described(fleet::FILTERS, descriptions)
     }
@@ -108,7 +110,7 @@ impl IntoParams for TrailFilters {
     ),
     responses((status = OK, description = "The fleet.", body = FleetAnswer)))]
 pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<7>(and(&fleet::FILTERS, &["sort", "after"]))?;
+    let values = call.parameters::<8>(and(&fleet::FILTERS, &["sort", "after"]))?;
     let [filters @ .., sort, after] = texts(&values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);
     let answer = fleet::list(call.overseer(), filters, sort, after, COUNT_PATIENCE);

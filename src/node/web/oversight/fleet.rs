@@ -7,24 +7,26 @@ use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
-use strongroom_domain::compliance::{self, FindingKind};
+use strongroom_domain::compliance::{self, FindingKind, ReasonKind};
 use strongroom_domain::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
-use strongroom_domain::reports::census::{BY_URGENCY, LineOrder, MachineLine};
+use strongroom_domain::reports::census::{BY_URGENCY, LineOrder, MachineLine, UNPROTECTED};
+use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
-use super::{Overseer, UtcTime, given, past, words};
-use crate::service::ServiceError;
-use crate::service::report::census::FleetQuery;
+use super::words::Reader;
+use super::{Overseer, UtcTime, given, past};
+use crate::service::report::census::{FleetLines, FleetQuery};
 use crate::service::report::machine_filter;
+use crate::service::{ServiceError, now};
 
 /// The parameters that select computers, in the order in which they are passed.
-pub const FILTERS: [&str; 5] = ["at", "name", "status", "finding", "user"];
+pub const FILTERS: [&str; 6] = ["at", "name", "status", "finding", "user", "reason"];
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
 
@@ -40,12 +42,19 @@ pub struct FleetAnswer {
     pub total: u64,
     /// The most urgent first.
     pub findings: Vec<FindingCount>,
+    /// The machines that do not comply because a volume is not encrypted, or its protection is off.
+    #[schema(value_type = BTreeMap<String, u64>)]
+    pub unprotected: BTreeMap<ReasonKind, u64>,
     /// One for each of the twelve weeks before, and then one for this time.
     pub course: Vec<StatusCounts>,
     /// Up to 50 machines.
     pub machines: Vec<MachineSummary>,
     /// The parameter `after` of the next page.
     pub next: Option<String>,
+    /// The parameter `after` of the page before, which is empty for the first page.
+    pub previous: Option<String>,
+    /// The number of machines that pass the filters. It may be null in a fleet of more than 50,000.
+    pub matches: Option<u64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -77,6 +86,9 @@ pub struct MachineSummary {
     pub status_until: Option<UtcTime>,
     /// The reasons against compliance, in words.
     pub reasons: Vec<String>,
+    /// The name of each of those reasons, as the filter `reason` takes it.
+    #[schema(value_type = Vec<String>)]
+    pub reason_kinds: Vec<ReasonKind>,
     #[schema(value_type = Vec<String>)]
     pub findings: Vec<FindingKind>,
     /// The one seen last comes first. Empty for the role helpdesk.
@@ -87,13 +99,14 @@ pub struct MachineSummary {
 }
 
 impl MachineSummary {
-    pub(super) fn of(line: &MachineLine) -> Self {
+    pub(super) fn of(line: &MachineLine, reader: Reader) -> Self {
         Self {
             machine: line.machine.clone(),
             name: line.name.clone(),
             status: line.verdict.status,
             status_until: line.verdict.until.map(UtcTime),
-            reasons: line.verdict.reasons.iter().map(words::reason).collect(),
+            reasons: line.verdict.reasons.iter().map(|reason| reader.reason(reason)).collect(),
+            reason_kinds: line.verdict.reasons.iter().map(|reason| reason.kind).collect(),
             findings: BY_URGENCY.into_iter().filter(|kind| line.has(*kind)).collect(),
             users: line.users.iter().rev().map(ToString::to_string).collect(),
             reported_at: line.reported_at.map(UtcTime),
@@ -105,7 +118,7 @@ impl MachineSummary {
 /// `None` if the node has not counted the fleet within `patience`. It goes on counting.
 pub async fn list(
     by: Overseer<'_>,
-    filters: [&str; 5],
+    filters: [&str; FILTERS.len()],
     sort: &str,
     after: &str,
     patience: Duration,
@@ -121,7 +134,8 @@ pub async fn list(
         limit: PAGE_LINES + 1,
         patience,
     };
-    let Some((census, lines)) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
+    let Some((census, FleetLines { lines, before, matches })) =
+        by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
     else {
         return Ok(None);
     };
@@ -145,23 +159,31 @@ pub async fn list(
         outdated: by.service().why_outdated(&census)?,
         total: figures.course.last().map_or(0, |(_, counts)| counts.values().sum()),
         findings: BY_URGENCY.map(count).into(),
+        unprotected: UNPROTECTED
+            .map(|kind| (kind, figures.unprotected.get(&kind).copied().unwrap_or(0)))
+            .into(),
         course: course.collect(),
-        machines: lines.iter().take(PAGE_LINES).map(MachineSummary::of).collect(),
+        machines: lines.iter().take(PAGE_LINES).map(|line| MachineSummary::of(line, by.reader)).collect(),
         next: (lines.len() > PAGE_LINES)
             .then(|| BASE64URL_NOPAD.encode(&lines[PAGE_LINES - 1].sort_key(order))),
+        previous: before
+            .first()
+            .map(|key| BASE64URL_NOPAD.encode(if before.len() > PAGE_LINES { key } else { &[] })),
+        matches,
     }))
 }
 
 /// A fresh `report enterprise --details` of the selected computers.
-pub async fn export(by: Overseer<'_>, filters: [&str; 5]) -> Result<Response, ServiceError> {
-    export_report(by, (ReportKind::EnterpriseDetails, "computers.csv"), filters).await
+pub async fn export(by: Overseer<'_>, filters: [&str; FILTERS.len()]) -> Result<Response, ServiceError> {
+    let name = format!("computers-{}.csv", UtcTime(past(filters[0])?.unwrap_or_else(now)).day());
+    export_report(by, (ReportKind::EnterpriseDetails, &name), filters).await
 }
 
 /// A fresh report of the selected computers, as a file with a name.
 pub async fn export_report(
     by: Overseer<'_>,
     (kind, name): (ReportKind, &str),
-    filters: [&str; 5],
+    filters: [&str; FILTERS.len()],
 ) -> Result<Response, ServiceError> {
     let message = ReportRequest {
         report: kind.to_string(),
@@ -182,18 +204,23 @@ pub async fn export_report(
 }
 
 /// A name without wildcards is looked for anywhere in the names of computers.
-fn read_filter([_, name, status, finding, user]: [&str; 5]) -> Result<ReportFilter, Invalid> {
+fn read_filter(
+    [_, name, status, finding, user, reason]: [&str; FILTERS.len()],
+) -> Result<ReportFilter, Invalid> {
     check_is_none("name", name)?;
     let list = |text: &str| text.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
     Ok(ReportFilter {
         statuses: list(status),
         findings: list(finding),
+        reasons: list(reason),
         machine: if name.is_empty() || name.contains(['*', '?']) {
             name.to_owned()
         } else {
             format!("*{name}*")
         },
-        user: given(user, |user| UserName::typed(user, None))?.map(String::from).unwrap_or_default(),
+        user: given(user, |user| UserName::typed(user, Some(ANY_DOMAIN)))?
+            .map(String::from)
+            .unwrap_or_default(),
         ..ReportFilter::default()
     })
 }

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::compliance::{DeviceError, FindingKind, VolumeState};
+use strongroom_domain::compliance::{FindingKind, VolumeState};
 use strongroom_domain::ids::{MachineId, Timestamp};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::{KeyRecord, KeyState};
@@ -16,7 +16,8 @@ use strongroom_protocol::proto::CustodyRequest;
 use utoipa::ToSchema;
 
 use super::fleet::MachineSummary;
-use super::{Overseer, UtcTime, past, words};
+use super::words::Reader;
+use super::{Overseer, UtcTime, past};
 use crate::service::ServiceError;
 
 /// Most keys and most events in an answer. An earlier `at` shows older ones.
@@ -33,6 +34,9 @@ pub struct MachineAnswer {
     pub make: String,
     pub model: String,
     pub os: String,
+    pub serial: Option<String>,
+    /// Its last report, escrow or other request; null if there was none, and for the past.
+    pub last_contact: Option<UtcTime>,
     pub volumes: Vec<VolumeAnswer>,
     /// Up to 100: those that are not replaced first, and then the newest.
     pub keys: Vec<KeptKeyAnswer>,
@@ -63,6 +67,8 @@ pub struct KeptKeyAnswer {
     pub kind: &'static str,
     /// active, pending, disclosed, retired, disputed or withdrawn.
     pub state: String,
+    /// The last report lists the keys of its volume, and this one is missing there.
+    pub is_mismatched: bool,
     pub escrowed_at: UtcTime,
     /// The members that were asked to open it just now. Only the first 8 keys are tried.
     pub asked: usize,
@@ -76,9 +82,6 @@ pub struct HistoryEvent {
     /// What happened, in words.
     pub what: String,
     pub detail: String,
-    /// The detail for the page. The API gives the code of an error in decimal, and the page as manuals do.
-    #[serde(skip)]
-    pub shown_detail: String,
 }
 
 pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineAnswer, ServiceError> {
@@ -90,15 +93,17 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
     keys.sort_by_key(|(key, state)| (*state == KeyState::Retired, Reverse(key.escrowed_at)));
     let keys = keys.iter().take(LISTED_MAX).enumerate();
     let keys: Vec<_> =
-        keys.map(|(place, (key, state))| describe_key(by, key, *state, place < PROVED_MAX)).collect();
+        keys.map(|(place, (key, state))| describe_key(by, &line, key, *state, place < PROVED_MAX)).collect();
     Ok(MachineAnswer {
         keys: join_all(keys).await,
-        summary: MachineSummary::of(&line),
+        summary: MachineSummary::of(&line, by.reader),
         as_of: past.map(UtcTime),
         domain: description.domain,
         make: description.make,
         model: description.model,
         os: description.os,
+        serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
+        last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
         volumes: state
             .iter()
             .flat_map(|state| &state.volumes)
@@ -113,10 +118,16 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
 pub async fn summary(by: Overseer<'_>, id: &str) -> Result<MachineSummary, ServiceError> {
     let (portrait, _) =
         by.service().portrait(&by.caller(Operation::ReadCompliance), (id.parse()?, None)).await?;
-    Ok(MachineSummary::of(&portrait.line))
+    Ok(MachineSummary::of(&portrait.line, by.reader))
 }
 
-async fn describe_key(by: Overseer<'_>, key: &KeyRecord, state: KeyState, is_tried: bool) -> KeptKeyAnswer {
+async fn describe_key(
+    by: Overseer<'_>,
+    line: &MachineLine,
+    key: &KeyRecord,
+    state: KeyState,
+    is_tried: bool,
+) -> KeptKeyAnswer {
     let caller = by.caller(Operation::Custody);
     let request = CustodyRequest { key_id: key.id.to_string(), secret: Vec::new() };
     let custody = if is_tried { by.service().custody(&caller, request).await.ok() } else { None };
@@ -126,6 +137,9 @@ async fn describe_key(by: Overseer<'_>, key: &KeyRecord, state: KeyState, is_tri
         volume: key.volume.to_string(),
         kind: key.kind.as_str(),
         state: state.to_string(),
+        is_mismatched: line.findings.iter().any(|finding| {
+            finding.kind == FindingKind::RecoveryKeyMismatch && finding.key_id == Some(key.id)
+        }),
         escrowed_at: UtcTime(key.escrowed_at),
         asked: nodes.len(),
         opened_by: nodes.iter().filter(|node| node.outcome == "proven").count(),
@@ -153,49 +167,48 @@ fn history(
     bundle: &Bundle,
     past: Option<Timestamp>,
 ) -> Result<Vec<HistoryEvent>, ServiceError> {
+    let reader = by.reader;
     let event = |at, what: &str, detail: String| HistoryEvent {
         at: UtcTime(at),
-        what: what.to_owned(),
-        shown_detail: detail.clone(),
+        what: reader.word("history", what),
         detail,
     };
-    let mut events = vec![event(bundle.machine.first_seen, "First known to the cluster", String::new())];
+    let mut events = vec![event(bundle.machine.first_seen, "first-seen", String::new())];
     for known in &bundle.keys {
         let (key, history) = (&known.key, &known.history);
-        let detail = format!("Key {:.8} of disk {}", key.id.to_string().to_uppercase(), key.volume);
+        let id = format!("{:.8}", key.id.to_string().to_uppercase());
+        let detail = reader.phrase("key", &[("id", &id), ("disk", &key.volume.to_string())]);
         let shown_at = by.service().shown_at(known)?;
         let steps = [
-            (Some(key.escrowed_at), "Key stored"),
+            (Some(key.escrowed_at), "key-stored"),
             (
                 history.disclosed_at.filter(|at| shown_at.is_none_or(|shown_at| *at < shown_at)),
-                "New key requested",
+                "key-requested",
             ),
-            (shown_at, "Key shown"),
-            (history.retired_at, "Key replaced"),
+            (shown_at, "key-shown"),
+            (history.retired_at, "key-replaced"),
         ];
         events.extend(steps.into_iter().filter_map(|(at, what)| Some(event(at?, what, detail.clone()))));
     }
     if let Some(MachineAccess { life, .. }) = &bundle.access {
         for retirement in &life.retirements {
-            events.push(event(retirement.since, "Retired", String::new()));
-            events.extend(retirement.until.map(|until| event(until, "In use again", String::new())));
+            events.push(event(retirement.since, "retired", String::new()));
+            events.extend(retirement.until.map(|until| event(until, "reactivated", String::new())));
         }
-        events.extend(life.loss.as_ref().map(|loss| event(loss.at, "Lost or stolen", String::new())));
+        events.extend(life.loss.as_ref().map(|loss| event(loss.at, "lost", String::new())));
     }
     let mut before: &[VolumeState] = &[];
     for change in &bundle.changes {
         let now = &change.state.volumes;
         let gone = before.iter().filter(|old| now.iter().all(|volume| volume.volume != old.volume));
-        let changed = now.iter().filter(|volume| !before.contains(volume)).map(volume_in_words);
-        let details = changed.chain(gone.map(|old| format!("Disk {} is gone", old.volume)));
-        let detail = |code_text: fn(u32) -> String| {
-            let error = change.state.error.map(|code| format!("Error {}", code_text(code)));
-            details.clone().chain(error).collect::<Vec<_>>().join(". ")
-        };
-        events.push(HistoryEvent {
-            shown_detail: detail(DeviceError::code_text),
-            ..event(change.at, "Reported a new state", detail(|code| code.to_string()))
-        });
+        let changed = now
+            .iter()
+            .filter(|volume| !before.contains(volume))
+            .map(|volume| volume_in_words(volume, reader));
+        let gone = gone.map(|old| reader.phrase("disk-gone", &[("disk", &old.volume.to_string())]));
+        let details: Vec<_> =
+            changed.chain(gone).chain(change.state.error.map(|code| reader.error(code))).collect();
+        events.push(event(change.at, "new-state", details.join(". ")));
         before = now;
     }
     events.retain(|event| past.is_none_or(|past| event.at.0 <= past));
@@ -203,11 +216,14 @@ fn history(
     Ok(events.into_iter().rev().take(LISTED_MAX).collect())
 }
 
-fn volume_in_words(volume: &VolumeState) -> String {
-    let mut parts = vec![format!("Disk {} {}", volume.volume, words::conversion(volume.conversion.as_str()))];
+fn volume_in_words(volume: &VolumeState, reader: Reader) -> String {
+    let mut parts = vec![reader.on_disk(&volume.volume, &reader.inner_word("conversion", volume.conversion))];
     if volume.is_encrypted() {
-        parts.extend([volume.method.as_str().to_uppercase(), format!("protection {}", volume.protection)]);
-        parts.extend(volume.protectors.iter().map(|protector| words::protector(*protector).to_owned()));
+        parts.extend([
+            reader.word("cipher", volume.method),
+            reader.inner_word("protection", volume.protection),
+        ]);
+        parts.extend(volume.protectors.iter().map(|protector| reader.word("protector", protector)));
     }
     parts.join(", ")
 }

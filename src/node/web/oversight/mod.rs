@@ -19,6 +19,7 @@ use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::tally::DAY_MS;
 use utoipa::ToSchema;
 
+use self::words::Reader;
 use super::account::Account;
 use super::http_request::HttpRequest;
 use crate::service::authz::Caller;
@@ -29,6 +30,7 @@ use crate::service::{Service, now};
 pub struct Overseer<'a> {
     pub(super) http: &'a HttpRequest,
     pub(super) account: &'a Account,
+    pub(super) reader: Reader,
 }
 
 impl<'a> Overseer<'a> {

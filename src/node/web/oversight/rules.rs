@@ -13,7 +13,7 @@ use strongroom_protocol::proto::{
 };
 use utoipa::ToSchema;
 
-use super::{Overseer, UtcTime, given, moment, words};
+use super::{Overseer, UtcTime, given, moment};
 use crate::service::ServiceError;
 use crate::service::report::preview::PolicyEffect;
 
@@ -99,25 +99,23 @@ impl PolicyKind {
                 by.service().preview_compliance(&caller, request).await?
             }
         };
+        let reader = by.reader;
         let in_words = |effect| match effect {
             PolicyEffect::Status(before, after) => {
-                format!("{} instead of {}", words::status(after), words::status(before).to_lowercase())
+                let (before, after) = (reader.inner_word("status", before), reader.word("status", after));
+                reader.phrase("other-status", &[("before", &before), ("after", &after)])
             }
-            PolicyEffect::Finding(kind, true) => {
-                format!("Needs attention: {}", words::finding(kind).0.to_lowercase())
-            }
-            PolicyEffect::Finding(kind, false) => {
-                format!("No longer needs attention: {}", words::finding(kind).0.to_lowercase())
-            }
-            PolicyEffect::Approval(true) => "Keys need a second person".to_owned(),
-            PolicyEffect::Approval(false) => "Keys no longer need a second person".to_owned(),
-            PolicyEffect::Enforcement(true) => {
-                "The agent enforces the rules, and may start to encrypt".to_owned()
-            }
-            PolicyEffect::Enforcement(false) => "The agent no longer enforces the rules".to_owned(),
-            PolicyEffect::Group(Some(group)) => format!("The rules for the group {group} apply"),
-            PolicyEffect::Group(None) => "The rules for a group no longer apply".to_owned(),
-            PolicyEffect::Unmatched(pattern) => format!("The pattern {pattern} matches no computer"),
+            PolicyEffect::Finding(kind, is_new) => reader.phrase(
+                if is_new { "finding" } else { "no-finding" },
+                &[("finding", &reader.inner_word("finding", kind))],
+            ),
+            PolicyEffect::Approval(true) => reader.phrase("approval", &[]),
+            PolicyEffect::Approval(false) => reader.phrase("no-approval", &[]),
+            PolicyEffect::Enforcement(true) => reader.phrase("enforcement", &[]),
+            PolicyEffect::Enforcement(false) => reader.phrase("no-enforcement", &[]),
+            PolicyEffect::Group(Some(group)) => reader.phrase("group", &[("group", &group)]),
+            PolicyEffect::Group(None) => reader.phrase("no-group", &[]),
+            PolicyEffect::Unmatched(pattern) => reader.phrase("unmatched", &[("pattern", &pattern)]),
         };
         let answer =
             |(effect, (machines, examples))| EffectAnswer { effect: in_words(effect), machines, examples };

@@ -1,177 +1,80 @@
-//! States, reasons, findings and events in the words of the portal.
+//! States, reasons, findings and events in words. Pages and the API take them from the same texts.
 
-use std::borrow::Borrow;
+use std::fmt::Display;
+use std::sync::LazyLock;
 
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::compliance::{ExemptionRuling, FindingKind, Reason, ReasonKind, Status};
+use strongroom_domain::compliance::{DeviceError, ExemptionRuling, Reason, ReasonKind};
 use strongroom_domain::ids::Identity;
 use strongroom_domain::records::KeyState;
-use strongroom_domain::secrets::SecretKind;
 
-pub fn status(status: impl Borrow<Status>) -> &'static str {
-    match status.borrow() {
-        Status::Compliant => "Compliant",
-        Status::NonCompliant => "Not compliant",
-        Status::Exempt => "Exempt",
-        Status::TemporarilyExempt => "Exempt for a time",
-        Status::NotEnforced => "Not managed",
-        Status::Unknown => "Not known",
-    }
+/// By section, name and language.
+static WORDS: LazyLock<toml::Table> =
+    LazyLock::new(|| include_str!("../texts/words.toml").parse().expect("a test reads this file"));
+
+/// The reader of a document, for whom its plain text is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reader {
+    /// A caller of the API, who gets English.
+    Program,
+    /// A visitor of a page, with a language.
+    Person(&'static str),
 }
 
-/// A finding, and why it matters.
-pub fn finding(kind: impl Borrow<FindingKind>) -> (&'static str, &'static str) {
-    match kind.borrow() {
-        FindingKind::RecoveryKeyMissing => {
-            ("Encrypted, but no key is stored", "If such a disk locks, its data is lost.")
+impl Reader {
+    /// The text for a value. A value of a newer release stays as it is.
+    pub fn word(self, section: &str, value: impl Display) -> String {
+        let name = value.to_string();
+        let text = || WORDS.get(section)?.get(&name)?.get(self.language())?.as_str();
+        text().map_or_else(|| name.clone(), str::to_owned)
+    }
+
+    /// The text for a value, as it is written inside a sentence.
+    pub fn inner_word(self, section: &str, value: impl Display) -> String {
+        let text = self.word(section, value);
+        let is_acronym = text.chars().nth(1).is_some_and(char::is_uppercase);
+        if is_acronym || self.language() == "de" {
+            return text;
         }
-        FindingKind::RecoveryKeyDoesNotOpen => {
-            ("The stored key failed its test", "The computer tried it, and could not replace it.")
+        text.chars().take(1).flat_map(char::to_lowercase).chain(text.chars().skip(1)).collect()
+    }
+
+    /// A text of the section `phrase`. It is filled in one pass, so that braces in a value stay braces.
+    pub fn phrase(self, name: &str, values: &[(&str, &str)]) -> String {
+        let pattern = self.word("phrase", name);
+        let value = |part: &str| values.iter().find(|(name, _)| *name == part).map_or("", |(_, value)| value);
+        let parts = pattern.split(['{', '}']).enumerate();
+        parts.map(|(place, part)| if place % 2 == 0 { part } else { value(part) }).collect()
+    }
+
+    /// A reason against compliance, with its disk.
+    pub fn reason(self, reason: &Reason) -> String {
+        let (section, name) = match reason.code.filter(|_| reason.kind == ReasonKind::DeviceReason) {
+            Some(code) => ("fault", code.number().to_string()),
+            None => ("reason", reason.kind.to_string()),
+        };
+        match &reason.volume {
+            Some(disk) => self.on_disk(disk, &self.inner_word(section, name)),
+            None => self.word(section, name),
         }
-        FindingKind::RecoveryKeyMismatch => {
-            ("The stored key does not fit the disk", "The computer must store its key again.")
+    }
+
+    /// `Disk C: not encrypted`.
+    pub fn on_disk(self, disk: impl Display, what: &str) -> String {
+        self.phrase("on-disk", &[("disk", &disk.to_string()), ("what", what)])
+    }
+
+    /// The error of a device. Programs get its code in decimal, and people as the manuals write it.
+    pub fn error(self, code: u32) -> String {
+        let code = if self == Self::Program { code.to_string() } else { DeviceError::code_text(code) };
+        self.phrase("error", &[("code", &code)])
+    }
+
+    fn language(self) -> &'static str {
+        match self {
+            Self::Program => "en",
+            Self::Person(language) => language,
         }
-        FindingKind::RecoveryAtNextStart => (
-            "Will ask for recovery at the next start",
-            "Only a recovery key opens the system disk. Add a protector, such as the TPM, before it restarts.",
-        ),
-        FindingKind::TpmDoesNotOpen => (
-            "The TPM no longer opens the disk",
-            "Each start needs a passphrase or the recovery key, until the TPM is set up again.",
-        ),
-        FindingKind::OtherHardware => (
-            "The hardware has changed",
-            "The computer has a new mainboard, or it is a copy of another one. A copy needs its own name.",
-        ),
-        FindingKind::KeyNotProved => (
-            "A device has not proved that it is this computer",
-            "It may be a new installation, or a stranger. An officer accepts or rejects it.",
-        ),
-        FindingKind::KeyDisputed => (
-            "A key is in doubt",
-            "Two keys came with one ID, or its source calls it invalid. An officer decides.",
-        ),
-        FindingKind::KeyShared => (
-            "Another computer has the same key",
-            "A disk was moved or copied. Whoever sees the key can open both.",
-        ),
-        FindingKind::MachineCloned => (
-            "Several computers call under this name",
-            "They are copies of one image. Each needs its own name.",
-        ),
-        FindingKind::RotationOverdue => {
-            ("A key was shown and not replaced", "Whoever saw it can still open the disk.")
-        }
-        FindingKind::MachineSilent => ("No contact", "Lost, in a drawer, or no longer used."),
-    }
-}
-
-/// The state of a TPM, by its name; empty if it is not known.
-pub fn tpm(state: &str) -> &'static str {
-    match state {
-        "absent" => "No TPM",
-        "off" => "TPM turned off",
-        "not-ready" => "TPM not ready",
-        "ready" => "TPM ready",
-        _ => "",
-    }
-}
-
-/// The source of an assignment.
-pub fn assigned_by(source: &str) -> &'static str {
-    match source {
-        "device" => "By the computer",
-        "import" => "By an import",
-        _ => "By an officer",
-    }
-}
-
-pub fn end_cause(cause: &str) -> &'static str {
-    match cause {
-        "lapsed" => "somebody else uses it",
-        "new-volume" => "it has a new system disk",
-        "undone" => "its import was undone or corrected",
-        "newer-import" => "a newer import names others",
-        "removed" => "removed by an officer",
-        "released" => "the name was released",
-        "retired" => "the computer was retired",
-        _ => "its device is gone",
-    }
-}
-
-/// How far a device is believed.
-pub fn standing(standing: &str) -> &'static str {
-    match standing {
-        "unproved" => "Has not proved a stored key",
-        "alone" => "Has stored all keys",
-        "proved" => "Has proved a stored key",
-        "accepted" => "Named or accepted by an officer",
-        "rejected" => "Rejected",
-        "enrolled" => "Enrolled, and has not called yet",
-        _ => "Revoked",
-    }
-}
-
-pub fn name_source(source: &str) -> &'static str {
-    match source {
-        "sign-in" => "Signs in with it",
-        "claim" => "From the identity provider",
-        "import" => "From an import",
-        "policy" => "By the other names of domains",
-        _ => "",
-    }
-}
-
-pub fn reason(reason: &Reason) -> String {
-    let text = match reason.kind {
-        ReasonKind::NoReport => "no report yet",
-        ReasonKind::Stale => "the last report is too old",
-        ReasonKind::NotEnforced => "its management enforces no policy",
-        ReasonKind::ExemptByDevice => "its management exempts it",
-        ReasonKind::NoOsVolume => "no system disk is reported",
-        ReasonKind::NotEncrypted => "not encrypted",
-        ReasonKind::StateUnknown => "state not known",
-        ReasonKind::ProtectionOff => "protection is off",
-        ReasonKind::WeakCipher => "the cipher is too weak",
-        ReasonKind::ProtectorMissing => "not unlocked as the rules ask",
-        ReasonKind::RecoveryKeyMissing => "key not stored",
-        ReasonKind::DeviceReason => reason.code.map_or("the computer reports a fault", |code| code.text()),
-        ReasonKind::ReportDropped => "the reports of that time are no longer kept",
-    };
-    reason.volume.as_ref().map_or_else(|| capitalised(text), |volume| format!("Disk {volume} {text}"))
-}
-
-/// The name of a [`Conversion`](strongroom_domain::compliance::words::Conversion).
-pub fn conversion(name: &str) -> String {
-    if name == "decrypted" { "not encrypted".to_owned() } else { name.replace('-', " ") }
-}
-
-pub fn protector(protector: impl Borrow<Protector>) -> &'static str {
-    match protector.borrow() {
-        Protector::Tpm => "TPM",
-        Protector::TpmPin => "TPM and PIN",
-        Protector::TpmStartupKey => "TPM and startup key",
-        Protector::TpmPinStartupKey => "TPM, PIN and startup key",
-        Protector::NetworkUnlock => "Network",
-        Protector::StartupKey => "Startup key",
-        Protector::Password => "Password",
-        Protector::RecoveryPassword => "Recovery key",
-        Protector::PublicKey => "Certificate",
-        Protector::Account => "Account",
-        Protector::Fido2 => "FIDO2 token",
-        Protector::Other => "Other",
-    }
-}
-
-pub fn secret(kind: SecretKind) -> &'static str {
-    match kind {
-        SecretKind::BitlockerPassword => "BitLocker keys",
-        SecretKind::BitlockerPackage => "BitLocker key packages",
-        SecretKind::TpmOwner => "TPM owner passwords",
-        SecretKind::LuksRecovery => "LUKS keys",
-        SecretKind::FilevaultRecovery => "FileVault keys",
-        SecretKind::Generic => "Other keys",
     }
 }
 
@@ -271,4 +174,56 @@ pub fn who(text: &str) -> String {
 
 pub fn capitalised(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::access::assignments::EndCause;
+    use strongroom_domain::access::devices::Standing;
+    use strongroom_domain::compliance::words::{
+        Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
+    };
+    use strongroom_domain::compliance::{Code, FindingKind, Status};
+    use strongroom_domain::people::NameSource;
+    use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
+    use strongroom_domain::secrets::SecretKind;
+
+    use super::*;
+
+    #[test]
+    fn every_value_has_its_word() {
+        fn check(section: &str, values: &[impl Display]) {
+            for value in values {
+                assert!(WORDS[section].get(value.to_string()).is_some(), "{section}: {value}");
+            }
+        }
+        check("status", &Status::ALL);
+        check("finding", &FindingKind::ALL);
+        check("finding_why", &FindingKind::ALL);
+        check("reason", &ReasonKind::ALL);
+        check("reason_why", &UNPROTECTED);
+        check("fault", &Code::ALL.map(Code::number));
+        check("protector", &Protector::ALL);
+        check("secret", &SecretKind::ALL);
+        check("cipher", &Cipher::ALL);
+        check("conversion", &Conversion::ALL);
+        check("protection", &Protection::ALL);
+        check("disk_kind", &VolumeKind::ALL);
+        check("tpm_state", &TpmState::ALL);
+        check("key_state", &KeyState::ALL);
+        check("end_cause", &EndCause::ALL);
+        check("standing", &Standing::ALL);
+        check("name_source", &NameSource::ALL);
+        check("line_order", &LineOrder::ALL);
+    }
+
+    #[test]
+    fn programs_and_people_get_the_same_words() {
+        let reason = Reason { volume: "C:".parse().ok(), kind: ReasonKind::NotEncrypted, code: None };
+        assert_eq!(Reader::Program.reason(&reason), "Disk C: not encrypted");
+        assert_eq!(Reader::Person("de").reason(&reason), "Nicht verschlüsselt (Laufwerk C:)");
+        assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Disk {what} gone");
+        assert_eq!(Reader::Program.error(0x8031_0000), "Error 2150694912");
+        assert_eq!(Reader::Person("en").error(0x8031_0000), "Error 0x80310000");
+    }
 }

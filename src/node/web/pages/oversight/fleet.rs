@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use askama::Template;
+use strongroom_domain::compliance::{FindingKind, ReasonKind};
+use strongroom_domain::reports::census::LineOrder;
 
 use super::pictures::FleetPictures;
 use super::{answer, or_problem};
 use crate::service::ServiceError;
-use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer};
+use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, MachineSummary};
 use crate::web::oversight::words;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
@@ -16,12 +18,6 @@ use crate::web::with_header;
 
 /// Longest wait for the first census of a day. After that the page says so, and reloads.
 const PATIENCE: Duration = Duration::from_secs(2);
-const ORDERS: [(&str, &str); 4] = [
-    ("", "Most urgent first"),
-    ("name", "By name"),
-    ("oldest-report", "Oldest report first"),
-    ("newest-report", "Newest report first"),
-];
 
 #[derive(Template)]
 #[template(path = "oversight/fleet.html", config = "web/askama.toml")]
@@ -37,7 +33,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (fleet, problem) =
         match or_problem(fleet::list(by, filters, v.field("sort"), v.field("after"), PATIENCE).await)? {
             Ok(fleet) => (fleet, None),
-            Err(problem) => (fleet::list(by, [""; 5], "", "", PATIENCE).await?, Some(problem)),
+            Err(problem) => (fleet::list(by, Default::default(), "", "", PATIENCE).await?, Some(problem)),
         };
     let counted = fleet.map(|fleet| (FleetPictures::of(&fleet.course), fleet));
     let page = FleetPage { v, counted, problem: problem.as_ref() };
@@ -49,7 +45,67 @@ pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
     fleet::export(v.overseer()?, FILTERS.map(|name| v.field(name))).await
 }
 
+/// An entry of "Needs attention".
+struct Concern {
+    machines: u64,
+    class: &'static str,
+    link: String,
+    title: Text,
+    why: Text,
+}
+
 impl FleetPage<'_> {
+    /// What can lose data comes first, then what leaves it open, and then the rest.
+    fn concerns(&self, fleet: &FleetAnswer) -> Vec<Concern> {
+        let v = self.v;
+        let findings = fleet.findings.iter().map(|found| Concern {
+            machines: found.machines,
+            class: v.finding_class(found.finding),
+            link: self.only("finding", found.finding.as_str()),
+            title: match (v.word("finding", found.finding), found.after_days) {
+                (finding, None) => finding,
+                (finding, Some(1)) => v.t("fleet.for_a_day").nested("finding", &finding),
+                (finding, Some(days)) => v.t("fleet.for_days").nested("finding", &finding).with("days", days),
+            },
+            why: v.word("finding_why", found.finding),
+        });
+        let unprotected = fleet.unprotected.iter().map(|(reason, machines)| Concern {
+            machines: *machines,
+            class: "bad",
+            link: v.link("/computers", &["at"], ("reason", reason.as_str())) + "&status=non-compliant#list",
+            title: v.word("reason", reason),
+            why: v.word("reason_why", reason),
+        });
+        let mut all: Vec<_> = findings.chain(unprotected).filter(|concern| concern.machines > 0).collect();
+        all.sort_by_key(|concern| concern.class != "bad");
+        all
+    }
+
+    /// The findings of a computer, and the reasons that no finding says already.
+    fn problems(&self, line: &MachineSummary) -> Vec<Text> {
+        let is_said = |kind: &ReasonKind| match kind {
+            ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing),
+            ReasonKind::Stale => line.findings.contains(&FindingKind::MachineSilent),
+            _ => false,
+        };
+        let reasons = line.reasons.iter().zip(&line.reason_kinds).filter(|(_, kind)| !is_said(kind));
+        let findings = line.findings.iter().map(|kind| self.v.word("finding", kind));
+        findings.chain(reasons.map(|(reason, _)| Text::quote(reason))).collect()
+    }
+
+    /// The filters of the list in words, which a phone shows in place of their fields.
+    fn chosen(&self) -> Vec<Text> {
+        let v = self.v;
+        let values = |name: &'static str| {
+            v.echo(name).split(',').filter(|value| !value.is_empty()).map(move |value| v.word(name, value))
+        };
+        FILTERS.into_iter().filter(|name| *name != "at").flat_map(values).collect()
+    }
+
+    fn percent(&self, number: &str) -> String {
+        number.replace('.', &self.v.t("fleet.decimal_mark").to_string())
+    }
+
     /// The list with one filter alone.
     fn only(&self, name: &str, value: &str) -> String {
         self.v.link("/computers", &["at"], (name, value)) + "#list"

@@ -7,7 +7,7 @@ use strongroom_protocol::proto::{Exemption, KeyFacts, MachineFacts};
 use super::{answer, or_problem, shell_word};
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
-use crate::web::oversight::machine::{self, MachineAnswer, VolumeAnswer};
+use crate::web::oversight::machine::{self, KeptKeyAnswer, MachineAnswer, VolumeAnswer};
 use crate::web::oversight::{access, rules, words};
 use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
@@ -91,9 +91,30 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
 }
 
 impl MachinePage<'_> {
-    fn facts<'a>(&self, machine: &'a MachineAnswer) -> Vec<&'a String> {
-        let MachineAnswer { summary, domain, make, model, os, .. } = machine;
-        [&summary.name, domain, make, model, os].into_iter().filter(|fact| !fact.is_empty()).collect()
+    /// Label and value of each fact that is known, and does not repeat the heading.
+    fn facts(&self, machine: &MachineAnswer) -> Vec<(Text, Text)> {
+        let (v, MachineAnswer { summary, domain, make, model, os, serial, .. }) = (self.v, machine);
+        let said = |text: &str| {
+            (!text.is_empty() && !text.eq_ignore_ascii_case(summary.machine.as_str()))
+                .then(|| Text::quote(text))
+        };
+        let model = if model.starts_with(make.as_str()) { model.clone() } else { format!("{make} {model}") };
+        let approval = self.access.as_ref().map(|access| {
+            v.t(if access.needs_approval { "machine.approval_needed" } else { "machine.approval_not_needed" })
+        });
+        let facts = [
+            ("control.name", said(&summary.name)),
+            ("machine.model", said(model.trim())),
+            ("machine.os", said(os)),
+            ("machine.serial", serial.as_deref().and_then(said)),
+            ("machine.domain", said(domain)),
+            ("machine.tpm", machine.tpm.map(|state| v.word("tpm_state", state))),
+            ("machine.users", said(&summary.users.join(", "))),
+            ("machine.last_contact", machine.last_contact.map(|at| at.shown())),
+            ("control.last_report", summary.reported_at.map(|at| at.shown())),
+            ("machine.approval", approval),
+        ];
+        facts.into_iter().filter_map(|(label, value)| Some((v.t(label), value?))).collect()
     }
 
     fn recover_link(&self, machine: &MachineAnswer) -> Option<String> {
@@ -109,14 +130,14 @@ impl MachinePage<'_> {
         self.v.link("/audit", &[], ("machine", machine.summary.machine.as_str()))
     }
 
-    fn key_state(&self, state: &str) -> (&'static str, &'static str) {
-        match state {
-            "active" => ("state", "In use"),
-            "pending" => ("state none", "New, not confirmed by the computer"),
-            "disclosed" => ("state warn", "To be replaced"),
-            "disputed" => ("state bad", "In doubt"),
-            "withdrawn" => ("soft", "Withdrawn"),
-            _ => ("soft", "Replaced"),
+    fn key_class(&self, key: &KeptKeyAnswer) -> &'static str {
+        match key.state.as_str() {
+            _ if key.is_mismatched => "state bad",
+            "active" => "state",
+            "pending" => "state none",
+            "disclosed" => "state warn",
+            "disputed" => "state bad",
+            _ => "soft",
         }
     }
 
@@ -134,7 +155,7 @@ impl MachinePage<'_> {
     }
 
     /// Advice and commands that store the key of the first disk without one.
-    fn rescue(&self, machine: &MachineAnswer) -> Vec<(&'static str, String)> {
+    fn rescue(&self, machine: &MachineAnswer) -> Vec<(Text, String)> {
         let Some(VolumeAnswer { volume, .. }) =
             machine.volumes.iter().find(|volume| volume.recoverable == Some(false))
         else {
@@ -146,20 +167,17 @@ impl MachinePage<'_> {
         );
         let store = |kind| {
             (
-                "Store it before the next restart, with the profile of an importer:",
+                self.v.t("machine.rescue_store"),
                 format!("strongroom escrow --machine {name} --volume {disk} --kind {kind}"),
             )
         };
         match volume {
             _ if volume.ends_with(':') => vec![
-                (
-                    "On the computer, this shows the key and its ID:",
-                    format!("manage-bde -protectors -get {disk}"),
-                ),
+                (self.v.t("machine.rescue_windows"), format!("manage-bde -protectors -get {disk}")),
                 store("bitlocker-password --key-id ID"),
             ],
             _ if volume.starts_with("luks-") => {
-                vec![("On the computer, this says what to do:", "strongroom agent status".to_owned())]
+                vec![(self.v.t("machine.rescue_linux"), "strongroom agent status".to_owned())]
             }
             _ => vec![store("KIND")],
         }

@@ -1,5 +1,5 @@
 //! The pages about the fleet, the audit trail, the rules and the cluster. They show the documents of
-//! [`oversight`](crate::web::oversight), in English.
+//! [`oversight`](crate::web::oversight), in the visitor's language.
 
 pub mod access;
 pub mod audit;
@@ -27,11 +27,16 @@ use super::texts::Text;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
+use crate::web::oversight::words::Reader;
 use crate::web::oversight::{Overseer, UtcTime};
 
 impl PageRequest {
     fn overseer(&self) -> Result<Overseer<'_>, ServiceError> {
-        Ok(Overseer { http: &self.http, account: &self.signed_in()?.account })
+        Ok(Overseer { http: &self.http, account: &self.signed_in()?.account, reader: self.reader() })
+    }
+
+    fn reader(&self) -> Reader {
+        Reader::Person(self.language.0)
     }
 
     /// A link to `path` with those fields of this request that are `kept`, and one more.
@@ -61,6 +66,16 @@ impl PageRequest {
 
     fn time_of(&self, milliseconds: impl Borrow<u64>) -> UtcTime {
         UtcTime(Timestamp(*milliseconds.borrow()))
+    }
+
+    /// The text with this key, whose `{date}` is the day of a time.
+    fn dated(&self, key: &'static str, at: impl Borrow<UtcTime>) -> Text {
+        self.t(key).date(at.borrow().0)
+    }
+
+    /// The day of a time alone.
+    fn date_of(&self, at: impl Borrow<UtcTime>) -> Text {
+        self.dated("control.date", at)
     }
 
     fn status_class(&self, status: impl Borrow<compliance::Status>) -> &'static str {

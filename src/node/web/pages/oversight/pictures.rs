@@ -1,21 +1,22 @@
-//! The geometry of the two pictures of the fleet. They hold numbers and our own words, and no text of a user.
+//! The geometry of the two pictures of the fleet. They hold numbers, and no text of a user.
 
 use strongroom_domain::compliance::Status;
 
 use crate::web::oversight::fleet::StatusCounts;
 
-/// Name, class in the style sheet and statuses of each part of the fleet.
-const PARTS: [(&str, &str, &[Status]); 4] = [
-    ("Not compliant", "fail", &[Status::NonCompliant]),
-    ("Not known", "mute", &[Status::Unknown]),
-    ("Exempt or not managed", "open", &[Status::Exempt, Status::TemporarilyExempt, Status::NotEnforced]),
-    ("Compliant", "well", &[Status::Compliant]),
+/// Class in the style sheet and statuses of each part of the fleet. The first status names the part.
+const PARTS: [(&str, &[Status]); 5] = [
+    ("fail", &[Status::NonCompliant]),
+    ("mute", &[Status::Unknown]),
+    ("idle", &[Status::NotEnforced]),
+    ("open", &[Status::Exempt, Status::TemporarilyExempt]),
+    ("well", &[Status::Compliant]),
 ];
 /// The height of the course, in the units of its picture.
 const HEIGHT: u64 = 600;
 
 pub(super) struct FleetPart {
-    pub name: &'static str,
+    pub status: Status,
     pub class: &'static str,
     /// The filter that lists its computers.
     pub filter: String,
@@ -48,21 +49,19 @@ impl FleetPictures {
         let point =
             |(week, count): (usize, &u64)| format!("{week},{} ", HEIGHT.saturating_sub(count * HEIGHT / top));
         let parts =
-            PARTS.into_iter().zip(&series).zip(counts).map(|(((name, class, statuses), weeks), count)| {
-                FleetPart {
-                    name,
-                    class,
-                    filter: statuses.iter().map(|status| status.as_str()).collect::<Vec<_>>().join(","),
-                    first: weeks.first().copied().unwrap_or(0),
-                    count,
-                    percent: format!("{:.1}", 100.0 * count as f64 / total.max(1) as f64),
-                    points: weeks.iter().enumerate().map(point).collect(),
-                }
+            PARTS.into_iter().zip(&series).zip(counts).map(|(((class, statuses), weeks), count)| FleetPart {
+                status: statuses[0],
+                class,
+                filter: statuses.iter().map(|status| status.as_str()).collect::<Vec<_>>().join(","),
+                first: weeks.first().copied().unwrap_or(0),
+                count,
+                percent: format!("{:.1}", 100.0 * count as f64 / total.max(1) as f64),
+                points: weeks.iter().enumerate().map(point).collect(),
             });
         let classes = PARTS
             .into_iter()
             .zip(shares(counts))
-            .flat_map(|((_, class, _), share)| (0..share).map(move |_| class));
+            .flat_map(|((class, _), share)| (0..share).map(move |_| class));
         let boxes =
             classes.enumerate().map(|(place, class)| (class, place / 4 * 20, place % 4 * 20)).collect();
         Self { parts: parts.collect(), boxes, top }
@@ -70,7 +69,7 @@ impl FleetPictures {
 }
 
 /// Shares of a hundred. One computer in a million still gets a box, at the cost of the largest part.
-fn shares(counts: [u64; 4]) -> [u64; 4] {
+fn shares<const N: usize>(counts: [u64; N]) -> [u64; N] {
     let total = counts.iter().sum::<u64>().max(1);
     let mut shares = counts.map(|count| ((200 * count + total) / (2 * total)).max(count.min(1)));
     let sum: u64 = shares.iter().sum();

@@ -1,11 +1,13 @@
-//! The pages of the rules: see them, fill in a form, read what the change would do, and save it.
+//! The pages of the policy: see it, fill in a form, read what the change would do, and save it.
 
 use askama::Template;
 use serde_json::Value;
 use strongroom_domain::ids::Invalid;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::secrets::SecretKind;
 
-use super::settings::{RuleSetting, SettingControl, settings_of};
+use super::settings::{RuleSetting, SettingControl, SettingSection, sections_of, settings_of};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
@@ -15,11 +17,17 @@ use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::redirect;
 use crate::web::pages::texts::Text;
 
+/// Most computers and groups that the summary names. The settings below it list them all.
+const NAMED_MAX: usize = 5;
+const CHANGED_MEANWHILE: &str = "somebody has changed the policy meanwhile";
+
 #[derive(Template)]
 #[template(path = "oversight/rules.html", config = "web/askama.toml")]
 struct RulesPage<'a> {
     v: &'a PageRequest,
-    policies: Vec<(PolicyKind, PolicyAnswer, Vec<RuleSetting>)>,
+    /// Who may see what, in a few sentences.
+    summary: Vec<Text>,
+    policies: Vec<(PolicyKind, PolicyAnswer, Vec<SettingSection>)>,
     may_change: bool,
 }
 
@@ -30,7 +38,9 @@ struct RulesForm<'a> {
     kind: PolicyKind,
     /// The version that the entries began with.
     version: u64,
-    fields: Vec<(RuleSetting, Vec<String>)>,
+    sections: Vec<SettingSection>,
+    /// The policy that fills the form; `None` if the visitor's entries do.
+    stored: Option<&'a Value>,
     problem: Option<ServiceError>,
 }
 
@@ -40,17 +50,49 @@ struct RulesPreview<'a> {
     v: &'a PageRequest,
     kind: PolicyKind,
     /// Label, old value and new value.
-    changes: Vec<[String; 3]>,
+    changes: Vec<[Text; 3]>,
     /// A node that is busy or short of disk cannot count them, which must not stop a change.
     effects: Result<Vec<EffectAnswer>, ServiceError>,
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let (by, mut policies) = (v.overseer()?, Vec::new());
+    let mut summary = Vec::new();
     for kind in PolicyKind::ALL {
-        policies.push((kind, kind.show(by).await?, settings_of(kind)));
+        let stored = kind.show(by).await?;
+        if kind == PolicyKind::Reveals {
+            let policy = serde_json::from_value(stored.policy.clone());
+            summary = who_sees_what(v, &policy.map_err(|error| ServiceError::internal(error.to_string()))?);
+        }
+        policies.push((kind, stored, sections_of(kind)));
     }
-    answer(&RulesPage { v, policies, may_change: by.may(Operation::SetPolicy) }, None)
+    answer(&RulesPage { v, summary, policies, may_change: by.may(Operation::SetPolicy) }, None)
+}
+
+fn who_sees_what(v: &PageRequest, policy: &Policy) -> Vec<Text> {
+    let sees = |kinds: &[SecretKind], [all, some, none]: [&'static str; 3]| {
+        let seen = SecretKind::ALL.into_iter().filter(|kind| kinds.contains(kind));
+        let seen: Vec<_> = seen.map(|kind| v.reader().inner_word("secret", kind)).collect();
+        match seen.len() {
+            0 => v.t(none),
+            count if count == SecretKind::ALL.len() => v.t(all),
+            _ => v.t(some).with("kinds", seen.join(", ")),
+        }
+    };
+    let guarded = policy.approval.groups.iter().chain(&policy.approval.machines).map(String::as_str);
+    let names: Vec<_> =
+        guarded.clone().take(NAMED_MAX).chain(guarded.skip(NAMED_MAX).take(1).map(|_| "…")).collect();
+    vec![
+        sees(&policy.kinds.self_service, ["policy.users_all", "policy.users_some", "policy.users_none"]),
+        sees(&policy.kinds.helpdesk, ["policy.desk_all", "policy.desk_some", "policy.desk_none"]),
+        sees(&policy.kinds.helpdesk_advanced, ["policy.lead_all", "policy.lead_some", "policy.lead_none"]),
+        if names.is_empty() {
+            v.t("policy.second_lost")
+        } else {
+            v.t("policy.second_some").with("names", names.join(", "))
+        },
+        v.t("policy.nobody_else"),
+    ]
 }
 
 pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
@@ -66,15 +108,12 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     };
     // Entries that began with another version would undo the change of somebody else.
     let keeps_entries = v.is_post() && is_of(v, &stored);
-    let field = |setting: RuleSetting| {
-        let entries = if keeps_entries { entries(v, &setting) } else { setting.entries(&stored.policy) };
-        (setting, entries)
-    };
     let form = RulesForm {
         v,
         kind,
         version: stored.version,
-        fields: settings_of(kind).into_iter().map(field).collect(),
+        sections: sections_of(kind),
+        stored: (!keeps_entries).then_some(&stored.policy),
         problem,
     };
     answer(&form, form.problem.as_ref())
@@ -98,9 +137,7 @@ async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> 
         .into_iter()
         .filter(|setting| setting.entries(&policy) != setting.entries(&stored.policy));
     let changes = changed
-        .map(|setting| {
-            [setting.label.to_owned(), setting.in_words(&stored.policy), setting.in_words(&policy)]
-        })
+        .map(|setting| [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)])
         .collect();
     let effects = match or_problem(kind.preview(by, &text).await) {
         Ok(counted) => Ok(counted?),
@@ -110,9 +147,7 @@ async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> 
 }
 
 fn changed_meanwhile() -> ServiceError {
-    ServiceError::already_exists(
-        "somebody has changed these rules meanwhile, and the form now shows their version",
-    )
+    ServiceError::already_exists(CHANGED_MEANWHILE)
 }
 
 fn is_of(v: &PageRequest, stored: &PolicyAnswer) -> bool {
@@ -131,15 +166,31 @@ fn entries(v: &PageRequest, setting: &RuleSetting) -> Vec<String> {
 }
 
 impl PolicyKind {
+    /// The key of its title.
     fn title(self) -> &'static str {
         match self {
-            Self::Reveals => "Rules for showing keys",
-            Self::Compliance => "Rules for compliance",
+            Self::Reveals => "policy.reveals",
+            Self::Compliance => "policy.compliance",
         }
     }
 }
 
 impl RulesForm<'_> {
+    fn entries_of(&self, setting: &RuleSetting) -> Vec<String> {
+        self.stored.map_or_else(|| entries(self.v, setting), |policy| setting.entries(policy))
+    }
+
+    fn is_changed_meanwhile(&self) -> bool {
+        self.problem.as_ref().is_some_and(|problem| problem.message() == CHANGED_MEANWHILE)
+    }
+
+    fn at_fault(&self) -> Option<&RuleSetting> {
+        self.sections
+            .iter()
+            .flat_map(|section| &section.settings)
+            .find(|setting| self.problem_of(setting).is_some())
+    }
+
     /// What is expected of this setting, if the problem is with it.
     fn problem_of(&self, setting: &RuleSetting) -> Option<&str> {
         let problem = self.problem.as_ref()?;

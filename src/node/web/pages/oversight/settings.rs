@@ -1,28 +1,48 @@
 //! The settings of both policies as the fields of a form. The policies check the values themselves.
 
+use std::fmt::Display;
+
 use serde_json::{Value, json};
 use strongroom_domain::compliance::Code;
 use strongroom_domain::compliance::words::{Cipher, Protector};
 use strongroom_domain::ids::Invalid;
+use strongroom_domain::policy::document::LAPSE_DAYS_DEFAULT;
 use strongroom_domain::policy::patterns::is_of_people;
+use strongroom_domain::policy::retention::PURGE_AFTER_DAYS_DEFAULT;
 use strongroom_domain::secrets::SecretKind;
 
 use super::group_lines;
 use crate::web::oversight::rules::PolicyKind;
-use crate::web::oversight::words;
+use crate::web::pages::page_request::PageRequest;
+use crate::web::pages::texts::Text;
+
+/// Settings that belong together.
+pub(super) struct SettingSection {
+    /// The key of its heading.
+    pub title: &'static str,
+    pub settings: Vec<RuleSetting>,
+}
 
 /// A setting of a policy.
 pub(super) struct RuleSetting {
     /// Its place in the policy, and the name of its field.
     pub path: &'static str,
-    pub label: &'static str,
-    /// What an empty value means; nothing if it must not be empty.
-    pub if_empty: &'static str,
+    /// The key of its label.
+    label: &'static str,
+    if_empty: IfEmpty,
     pub control: SettingControl,
 }
 
-/// Values as JSON, each with its words.
-type SettingChoices = Vec<(String, String)>;
+/// What it means if a setting has no value.
+enum IfEmpty {
+    Refused,
+    /// The text with this key.
+    Means(&'static str),
+    Days(u32),
+}
+
+/// Values as JSON, each with the section and the name of its word.
+type SettingChoices = Vec<(String, &'static str, String)>;
 
 pub(super) enum SettingControl {
     One(SettingChoices),
@@ -41,66 +61,103 @@ pub(super) enum SettingControl {
 }
 
 /// The settings of a policy, in the order of its form.
-#[rustfmt::skip]
 pub(super) fn settings_of(kind: PolicyKind) -> Vec<RuleSetting> {
-    use SettingControl::*;
-    let switch = || One(choices([(true, "Yes"), (false, "No")]));
-    let kinds = || Several(choices(SecretKind::ALL.map(|kind| (kind, words::secret(kind)))));
-    let ciphers = || {
-        let named = Cipher::RANKED.map(|cipher| (Some(cipher), cipher.as_str().to_uppercase()));
-        One(choices([(None, "Any".to_owned())].into_iter().chain(named)))
-    };
-    let approvers = choices([("helpdesk-advanced", "Advanced help desk"), ("officer", "Officers")]);
-    let alone = choices([("allow", "Shows keys"), ("approve", "Needs a second person"), ("deny", "Shows no keys")]);
-    let protectors = choices(Protector::ALL.map(|protector| (protector, words::protector(protector))));
-    let codes = choices(Code::ALL.map(|code| (code, words::capitalised(code.text()))));
-    let table = match kind {
-        PolicyKind::Reveals => vec![
-            ("approval.machines", "Computers that need a second person", "None", Lines),
-            ("approval.groups", "Groups that need a second person", "None", Lines),
-            ("groups", "Groups of computers and people", "None", Groups),
-            ("approval.approvers", "Who approves", "", Several(approvers)),
-            ("approval.expires_minutes", "Minutes that a request is good for", "", Number),
-            ("invitations.second_person", "Invitations need a second person", "", One(choices([(None, "No"), (Some(true), "Yes")]))),
-            ("without_quorum", "A node without a majority", "", One(alone)),
-            ("reasons.listed", "Reasons to choose from", "None", Lines),
-            ("reasons.free_text", "Reasons in own words are allowed", "", switch()),
-            ("reasons.min_chars", "Fewest characters of such a reason", "", Number),
-            ("limits.person_per_hour", "Keys for one person in an hour", "No limit", Number),
-            ("limits.person_per_day", "Keys for one person in a day", "No limit", Number),
-            ("limits.cluster_per_hour", "Keys for everybody in an hour", "No limit", Number),
-            ("limits.cluster_per_day", "Keys for everybody in a day", "No limit", Number),
-            ("kinds.helpdesk", "The help desk sees", "Nothing", kinds()),
-            ("kinds.helpdesk-advanced", "The advanced help desk sees", "Nothing", kinds()),
-            ("kinds.self-service", "Users see", "Nothing", kinds()),
-            ("users.lapse_days", "Days until a former user loses a computer", "30", Number),
-            ("retention.audit_days", "Days to keep audit records (a shorter time applies after a week)", "For ever", Number),
-            ("retention.purge_after_days", "Days until a retired computer may be purged", "30", Number),
-            ("domains", "Other names of domains", "None", Names),
-        ],
-        PolicyKind::Compliance => vec![
-            ("enforce", "Agents enforce these rules", "", One(choices([(None, "No"), (Some(true), "Yes")]))),
-            ("required.os", "System disks must be encrypted", "", switch()),
-            ("required.fixed", "Other built-in disks must be encrypted", "", switch()),
-            ("required.removable", "Removable disks must be encrypted", "", switch()),
-            ("recovery_key", "Keys of encrypted disks must be stored", "", switch()),
-            ("minimum_cipher.os", "Weakest cipher of system disks", "", ciphers()),
-            ("minimum_cipher.fixed", "Weakest cipher of other built-in disks", "", ciphers()),
-            ("minimum_cipher.removable", "Weakest cipher of removable disks", "", ciphers()),
-            ("grace_days", "Days of grace for a new computer", "", Number),
-            ("stale_days", "Days until a report is too old", "", Number),
-            ("rotation_days", "Days to replace a key that was shown", "", Number),
-            ("os_protectors", "System disks are unlocked by one of", "Anything", Several(protectors)),
-            ("device_reasons", "Faults that count if a computer reports them", "None", Several(codes)),
-            ("groups", "Other rules for groups of computers", "None", GroupSettings),
-            ("organisation", "Organisation that users see in dialogs", "The name of the cluster", Line),
-        ],
-    };
-    table.into_iter().map(|(path, label, if_empty, control)| RuleSetting { path, label, if_empty, control }).collect()
+    sections_of(kind).into_iter().flat_map(|section| section.settings).collect()
 }
 
-fn choices<V: serde::Serialize, W: ToString>(all: impl IntoIterator<Item = (V, W)>) -> SettingChoices {
-    all.into_iter().map(|(value, words)| (json!(value).to_string(), words.to_string())).collect()
+#[rustfmt::skip]
+pub(super) fn sections_of(kind: PolicyKind) -> Vec<SettingSection> {
+    use IfEmpty::*;
+    use SettingControl::*;
+    let switch = || One(choices("choice", [(true, "yes"), (false, "no")]));
+    let option = || One(choices("choice", [(None, "no"), (Some(true), "yes")]));
+    let kinds = || Several(choices("secret", SecretKind::ALL.map(|kind| (kind, kind))));
+    let ciphers = || {
+        let named = choices("cipher", Cipher::RANKED.map(|cipher| (cipher, cipher)));
+        One([choices("choice", [(Value::Null, "any")]), named].concat())
+    };
+    let approvers = choices("choice", ["helpdesk-advanced", "officer"].map(|role| (role, role)));
+    let alone = choices("choice", ["allow", "approve", "deny"].map(|rule| (rule, rule)));
+    let protectors = choices("protector", Protector::ALL.map(|protector| (protector, protector)));
+    let codes = choices("fault", Code::ALL.map(|code| (code, code.number())));
+    match kind {
+        PolicyKind::Reveals => vec![
+            section("setting.who_sees", [
+                ("kinds.self-service", "setting.kinds_self_service", Means("setting.nothing"), kinds()),
+                ("kinds.helpdesk", "setting.kinds_helpdesk", Means("setting.nothing"), kinds()),
+                ("kinds.helpdesk-advanced", "setting.kinds_helpdesk_advanced", Means("setting.nothing"), kinds()),
+                ("users.lapse_days", "setting.users_lapse_days", Days(LAPSE_DAYS_DEFAULT), Number),
+                ("without_quorum", "setting.without_quorum", Refused, One(alone)),
+            ]),
+            section("setting.second_person", [
+                ("approval.machines", "setting.approval_machines", Means("setting.none"), Lines),
+                ("approval.groups", "setting.approval_groups", Means("setting.none"), Lines),
+                ("approval.approvers", "setting.approval_approvers", Refused, Several(approvers)),
+                ("approval.expires_minutes", "setting.approval_expires_minutes", Refused, Number),
+                ("invitations.second_person", "setting.invitations_second_person", Refused, option()),
+            ]),
+            section("setting.reasons", [
+                ("reasons.listed", "setting.reasons_listed", Means("setting.none"), Lines),
+                ("reasons.free_text", "setting.reasons_free_text", Refused, switch()),
+                ("reasons.min_chars", "setting.reasons_min_chars", Refused, Number),
+            ]),
+            section("setting.limits", [
+                ("limits.person_per_hour", "setting.limits_person_per_hour", Means("setting.no_limit"), Number),
+                ("limits.person_per_day", "setting.limits_person_per_day", Means("setting.no_limit"), Number),
+                ("limits.cluster_per_hour", "setting.limits_cluster_per_hour", Means("setting.no_limit"), Number),
+                ("limits.cluster_per_day", "setting.limits_cluster_per_day", Means("setting.no_limit"), Number),
+            ]),
+            section("setting.names", [
+                ("groups", "setting.groups", Means("setting.none"), Groups),
+                ("domains", "setting.domains", Means("setting.none"), Names),
+            ]),
+            section("setting.retention", [
+                ("retention.audit_days", "setting.retention_audit_days", Means("setting.no_limit"), Number),
+                ("retention.purge_after_days", "setting.retention_purge_after_days", Days(PURGE_AFTER_DAYS_DEFAULT), Number),
+            ]),
+        ],
+        PolicyKind::Compliance => vec![
+            section("setting.encryption", [
+                ("required.os", "setting.required_os", Refused, switch()),
+                ("required.fixed", "setting.required_fixed", Refused, switch()),
+                ("required.removable", "setting.required_removable", Refused, switch()),
+                ("recovery_key", "setting.recovery_key", Refused, switch()),
+            ]),
+            section("setting.strength", [
+                ("minimum_cipher.os", "setting.minimum_cipher_os", Refused, ciphers()),
+                ("minimum_cipher.fixed", "setting.minimum_cipher_fixed", Refused, ciphers()),
+                ("minimum_cipher.removable", "setting.minimum_cipher_removable", Refused, ciphers()),
+                ("os_protectors", "setting.os_protectors", Means("setting.anything"), Several(protectors)),
+            ]),
+            section("setting.deadlines", [
+                ("grace_days", "setting.grace_days", Refused, Number),
+                ("stale_days", "setting.stale_days", Refused, Number),
+                ("rotation_days", "setting.rotation_days", Refused, Number),
+            ]),
+            section("setting.agents", [
+                ("enforce", "setting.enforce", Refused, option()),
+                ("organisation", "setting.organisation", Means("setting.cluster_name"), Line),
+                ("device_reasons", "setting.device_reasons", Means("setting.none"), Several(codes)),
+                ("groups", "setting.of_groups", Means("setting.none"), GroupSettings),
+            ]),
+        ],
+    }
+}
+
+fn section<const N: usize>(
+    title: &'static str,
+    rows: [(&'static str, &'static str, IfEmpty, SettingControl); N],
+) -> SettingSection {
+    let settings =
+        rows.map(|(path, label, if_empty, control)| RuleSetting { path, label, if_empty, control });
+    SettingSection { title, settings: settings.into() }
+}
+
+fn choices<V: serde::Serialize, W: Display>(
+    words: &'static str,
+    all: impl IntoIterator<Item = (V, W)>,
+) -> SettingChoices {
+    all.into_iter().map(|(value, name)| (json!(value).to_string(), words, name.to_string())).collect()
 }
 
 impl RuleSetting {
@@ -115,7 +172,7 @@ impl RuleSetting {
             (SettingControl::One(_), value) => vec![value.to_string()],
             (SettingControl::Several(all), Value::Array(chosen)) => {
                 let chosen: Vec<_> = chosen.iter().map(Value::to_string).collect();
-                all.iter().map(|(value, _)| value.clone()).filter(|value| chosen.contains(value)).collect()
+                all.iter().map(|(value, ..)| value.clone()).filter(|value| chosen.contains(value)).collect()
             }
             (SettingControl::GroupSettings, Value::Array(groups)) => {
                 groups.iter().map(group_lines::write).collect()
@@ -128,17 +185,30 @@ impl RuleSetting {
         }
     }
 
+    pub fn label(&self, v: &PageRequest) -> Text {
+        v.t(self.label)
+    }
+
     /// Its value in `policy`, in words.
-    pub fn in_words(&self, policy: &Value) -> String {
-        let mut entries = self.entries(policy);
-        if let SettingControl::One(all) | SettingControl::Several(all) = &self.control {
-            entries = all
-                .iter()
-                .filter(|(value, _)| entries.contains(value))
-                .map(|(_, words)| words.clone())
-                .collect();
+    pub fn in_words(&self, v: &PageRequest, policy: &Value) -> Text {
+        let items = self.items(v, policy);
+        self.if_empty(v).filter(|_| items.is_empty()).unwrap_or_else(|| Text::quote(items.join("; ")))
+    }
+
+    /// The items of its value in `policy`, as plain text.
+    pub fn items(&self, v: &PageRequest, policy: &Value) -> Vec<String> {
+        let entries = self.entries(policy);
+        let (SettingControl::One(all) | SettingControl::Several(all)) = &self.control else { return entries };
+        let chosen = all.iter().filter(|(value, ..)| entries.contains(value));
+        chosen.map(|(_, section, name)| v.reader().word(section, name)).collect()
+    }
+
+    fn if_empty(&self, v: &PageRequest) -> Option<Text> {
+        match self.if_empty {
+            IfEmpty::Refused => None,
+            IfEmpty::Means(key) => Some(v.t(key)),
+            IfEmpty::Days(days) => Some(Text::quote(days)),
         }
-        if entries.is_empty() { self.if_empty.to_owned() } else { entries.join("; ") }
     }
 
     /// Sets it in `policy`. A value that is unchanged stays exactly as it is stored.
@@ -152,7 +222,9 @@ impl RuleSetting {
         let value = match self.control {
             SettingControl::One(_) => choice(&entries.concat())?,
             SettingControl::Several(_) => entries.iter().map(choice).collect::<Result<_, _>>()?,
-            SettingControl::Number if entries.is_empty() && !self.if_empty.is_empty() => Value::Null,
+            SettingControl::Number if entries.is_empty() && !matches!(self.if_empty, IfEmpty::Refused) => {
+                Value::Null
+            }
             SettingControl::Number => {
                 entries.concat().parse::<u32>().map_err(|_| refused("a whole number"))?.into()
             }
@@ -169,11 +241,13 @@ impl RuleSetting {
                 for line in entries {
                     let (name, rest) =
                         line.split_once(':').ok_or_else(|| refused("a name and a colon on each line"))?;
-                    // Only the name of a person has spaces.
+                    // Only the names of people and of organisational units have spaces.
                     let patterns = rest
                         .split(',')
                         .flat_map(|part| {
-                            part.trim().split(move |letter| letter == ' ' && !is_of_people(part))
+                            part.trim().split(move |letter| {
+                                letter == ' ' && !is_of_people(part) && !part.contains('/')
+                            })
                         })
                         .filter(|pattern| !pattern.is_empty());
                     let value = if matches!(self.control, SettingControl::Groups) {
@@ -198,20 +272,20 @@ impl RuleSetting {
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     }
 
-    /// How to fill in its field; may be empty.
-    pub fn hint(&self) -> String {
-        match self.control {
-            SettingControl::Groups => "One on each line, such as board: CEO-*, name@corp.example".to_owned(),
-            SettingControl::Names => "One on each line, such as corp.example: CORP".to_owned(),
-            SettingControl::GroupSettings => {
-                "One on each line, such as pilot: enforce=true, required.fixed=false, os_protectors=tpm tpm-pin. \
-                 The first group that has a computer counts."
-                    .to_owned()
-            }
-            SettingControl::Lines => "One on each line.".to_owned(),
-            _ if self.if_empty.is_empty() => String::new(),
-            _ => format!("If left empty: {}.", self.if_empty.to_lowercase()),
-        }
+    /// How to fill in its field.
+    pub fn hint(&self, v: &PageRequest) -> Option<Text> {
+        Some(match self.control {
+            SettingControl::Groups => v
+                .t("setting.hint_groups")
+                .code("example", "board: CEO-*, name@corp.example")
+                .code("unit", "corp.example/Sites/Berlin"),
+            SettingControl::Names => v.t("setting.hint_names").code("example", "corp.example: CORP"),
+            SettingControl::GroupSettings => v
+                .t("setting.hint_settings")
+                .code("example", "pilot: enforce=true, required.fixed=false, os_protectors=tpm tpm-pin"),
+            SettingControl::Lines => v.t("setting.hint_lines"),
+            _ => v.t("setting.hint_empty").nested("value", &self.if_empty(v)?),
+        })
     }
 }
 
@@ -221,6 +295,14 @@ mod tests {
     use strongroom_domain::policy::document::Policy;
 
     use super::*;
+
+    #[test]
+    fn an_organisational_unit_may_have_spaces() {
+        let groups = settings_of(PolicyKind::Reveals).into_iter().find(|setting| setting.path == "groups");
+        let mut policy = json!({});
+        groups.unwrap().write(&["us: A B, corp.example/New York".to_owned()], &mut policy).unwrap();
+        assert_eq!(policy["groups"]["us"], json!(["A", "B", "corp.example/New York"]));
+    }
 
     #[test]
     fn the_forms_have_every_setting_and_lose_no_value() {
