@@ -32,8 +32,9 @@ impl Reader {
     /// The text for a value, as it is written inside a sentence.
     pub fn inner_word(self, section: &str, value: impl Display) -> String {
         let text = self.word(section, value);
-        let is_acronym = text.chars().nth(1).is_some_and(char::is_uppercase);
-        if is_acronym || self.language() == "de" {
+        // Such as TPM or BitLocker.
+        let is_name = text.chars().skip(1).take_while(|letter| *letter != ' ').any(char::is_uppercase);
+        if is_name || self.language() == "de" {
             return text;
         }
         text.chars().take(1).flat_map(char::to_lowercase).chain(text.chars().skip(1)).collect()
@@ -222,6 +223,7 @@ mod tests {
         let reason = Reason { volume: "C:".parse().ok(), kind: ReasonKind::NotEncrypted, code: None };
         assert_eq!(Reader::Program.reason(&reason), "Disk C: not encrypted");
         assert_eq!(Reader::Person("de").reason(&reason), "Nicht verschlüsselt (Laufwerk C:)");
+        assert_eq!(Reader::Program.inner_word("secret", SecretKind::BitlockerPassword), "BitLocker keys");
         assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Disk {what} gone");
         assert_eq!(Reader::Program.error(0x8031_0000), "Error 2150694912");
         assert_eq!(Reader::Person("en").error(0x8031_0000), "Error 0x80310000");
