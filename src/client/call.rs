@@ -176,6 +176,18 @@ impl UnaryRequest for FindRequest {
     }
 }
 
+impl UnaryRequest for SearchRequest {
+    type Response = SearchResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<SearchResponse>, Status> {
+        // As many machines as keys, and none is larger than a key with its users.
+        RecoveryServiceClient::new(channel)
+            .max_decoding_message_size(2 * FOUND_MAX_BYTES)
+            .search(request)
+            .await
+    }
+}
+
 impl Client {
     /// Makes a unary call. `request` builds the message for each attempt; it is given the id of the call,
     /// which tells a node that a repeated command is the same one.

@@ -178,6 +178,11 @@ impl Client {
         self.call(|_| request.clone()).await
     }
 
+    /// Finds machines and their keys by a key id, or by a part of a name; never returns a secret.
+    pub async fn search(&self, request: &proto::SearchRequest) -> Result<proto::SearchResponse, ClientError> {
+        self.call(|_| request.clone()).await
+    }
+
     /// Reveals one secret. The reveal is recorded in the audit trail.
     pub async fn recover(
         &self,

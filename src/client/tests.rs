@@ -141,6 +141,7 @@ impl RecoveryService for NodeScript {
     unused_methods! {
         custody(CustodyRequest) -> CustodyResponse;
         recover(RecoverRequest) -> RecoverResponse;
+        search(SearchRequest) -> SearchResponse;
     }
 }
 

@@ -18,6 +18,7 @@
 //! | [`records`] | the stored records: machines, keys, nodes, the keyring |
 //! | [`rows`] | the table and the key of each record |
 //! | [`lookup`] | reading the state, and finding keys |
+//! | [`search`] | the forgiving search for key ids, and for parts of names |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`disclosure`] | the rules of a reveal |
 //! | [`access`] | the users and devices of a machine, and which keys they get |
@@ -82,6 +83,7 @@ pub mod reports;
 pub mod revocation;
 pub mod rotation;
 pub mod rows;
+pub mod search;
 pub mod secret;
 pub mod secrets;
 pub mod sources;

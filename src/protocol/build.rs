@@ -37,7 +37,7 @@ const SECRET_MESSAGES: [&str; 7] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
+const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 50] = [
     ("AccessList", &[]),
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
@@ -56,6 +56,18 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("EnrolmentKeyFacts", &[("machine", TEXT_OR_NULL)]),
     ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
     ("FindResponse", &[]),
+    (
+        "FoundMachine",
+        &[
+            ("found_as", TEXT_OR_NULL),
+            ("make", TEXT_OR_NULL),
+            ("model", TEXT_OR_NULL),
+            ("name", TEXT_OR_NULL),
+            ("no_key", TEXT_OR_NULL),
+            ("os", TEXT_OR_NULL),
+            ("serial", TEXT_OR_NULL),
+        ],
+    ),
     ("Freshness", &[]),
     ("ImportFacts", &[]),
     ("Invitation", &[("approved_by", TEXT_OR_NULL), ("name", TEXT_OR_NULL)]),
@@ -86,6 +98,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("ReportTotals", &[("next", TEXT_OR_NULL)]),
     ("RotationKey", &[]),
     ("RotationResponse", &[]),
+    ("SearchResponse", &[]),
     ("ShowCompliancePolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
     ("ShowPolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
     ("SignInLinkResponse", &[]),
@@ -94,7 +107,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 48] = [
     ("VerifyKeysResponse", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
-const API_MESSAGES: [&str; 31] = [
+const API_MESSAGES: [&str; 33] = [
     "AccessList",
     "AssignmentFacts",
     "BackupStatus",
@@ -106,6 +119,7 @@ const API_MESSAGES: [&str; 31] = [
     "DriveRequirements",
     "Exemption",
     "FindResponse",
+    "FoundMachine",
     "Freshness",
     "ImportFacts",
     "Invitation",
@@ -123,6 +137,7 @@ const API_MESSAGES: [&str; 31] = [
     "Profile",
     "RotationKey",
     "RotationResponse",
+    "SearchResponse",
     "StepChange",
     "VerifiedKey",
     "VerifyKeysResponse",

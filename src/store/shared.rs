@@ -1,6 +1,6 @@
 //! The state that the users of the state store and the flusher share.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -9,6 +9,7 @@ use strongroom_util::mutex::lock;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
+use super::changed::ChangedMachines;
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
 use super::memtable::{Changes, Generation, Memtable};
@@ -54,6 +55,7 @@ struct CurrentState {
     /// `None` once closed.
     database: Option<Database>,
     memtable: Memtable,
+    changed: ChangedMachines,
     /// The digests after the last entries, the newest last.
     recent: VecDeque<Digest>,
     /// The failure that ended applying, if there was one.
@@ -68,6 +70,7 @@ impl CurrentState {
             applied,
             database: Some(database),
             memtable: Memtable::new(only_rows),
+            changed: ChangedMachines::default(),
             recent: VecDeque::new(),
             failure: None,
             suspicion: None,
@@ -129,6 +132,7 @@ impl SharedState {
     pub fn commit(&self, effect: Effect) -> bool {
         let mut state = self.lock();
         state.memtable.put(&effect.changes);
+        state.changed.note(&effect.changes);
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();
@@ -142,6 +146,10 @@ impl SharedState {
         let upto = state.applied.clone();
         state.memtable.seal(upto);
         true
+    }
+
+    pub fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
+        self.lock().changed.take()
     }
 
     /// Notes the space on the disk, which bounds the next generations.

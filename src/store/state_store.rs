@@ -4,7 +4,7 @@
 //! the flusher moves the rows of whole entries to the database. So the database always stands at the end of
 //! an entry, and whatever a crash leaves of it, replaying the log from there restores the state.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -211,6 +211,12 @@ impl StateStore {
     /// The state as it is now, to read from.
     pub fn view(&self) -> Result<View, StoreError> {
         self.0.shared.view()
+    }
+
+    /// The row keys of the machines whose names may have changed since the last call; `None` stands for all. Only one
+    /// reader can follow the changes.
+    pub fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
+        self.0.shared.take_changed_machines()
     }
 
     /// Whether a read waits for nothing but the disk: as far as is known, nothing is being written to the

@@ -101,7 +101,8 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
         decision: "reject",
       });
       const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
-      const query = (!body && { "/api/v1/keys": `?machine=${machine}`, "/computer": `?name=${machine}` }[route]) || "";
+      const field = !body && { "/api/v1/keys": "machine", "/api/v1/search": "text", "/computer": "name" }[route];
+      const query = field ? `?${field}=${machine}` : "";
       const id = /policies|rules/.test(route) ? "compliance" : route.includes("people") ? NOBODY : key_id;
       const path = route.replace("{id}", route.includes("machines") ? machine : id) + query;
       const { status, text } = await cluster.call(profile, path, { body, headers: { cookie } });

@@ -275,6 +275,7 @@ adapter! {
 adapter! {
     RecoveryService {
         find(FindRequest) -> FindResponse, ReadAssignments, Find;
+        search(SearchRequest) -> SearchResponse, ReadAssignments, Find;
         recover(RecoverRequest) -> RecoverResponse, Recover;
         custody(CustodyRequest) -> CustodyResponse, Custody;
     }

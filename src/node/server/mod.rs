@@ -300,6 +300,7 @@ impl Server {
             group_signer: Default::default(),
             backups: BackupKeeper::new(&node, &tls, config),
             censuses: Censuses::default(),
+            search_index: Default::default(),
             followed_chain: Arc::default(),
             node,
             tls,
@@ -356,6 +357,7 @@ impl Server {
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
+        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_search_index()));
         spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };

@@ -40,6 +40,7 @@ pub mod report;
 pub mod revocation;
 mod rotation;
 mod salvage;
+pub mod search;
 mod serving;
 pub mod sessions;
 pub mod wire;
@@ -105,6 +106,8 @@ pub struct Service {
     pub backups: Arc<BackupKeeper>,
     /// The figures of the fleet.
     pub censuses: report::census::Censuses,
+    /// The names of all machines, for the search.
+    pub search_index: search::SearchIndex,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
     /// Which other node has applied the most, for requests while there is no leader.

@@ -21,7 +21,9 @@ use strongroom_domain::typed::lower;
 use strongroom_protocol::proto::peer::relay_request::Question;
 use strongroom_protocol::proto::peer::relay_response::Answer;
 use strongroom_protocol::proto::peer::{DescribeRequest, RelayRequest, RelayResponse, RelayedKey};
-use strongroom_protocol::proto::{FindRequest, FindResponse, RecoverRequest, RecoverResponse};
+use strongroom_protocol::proto::{
+    FindRequest, FindResponse, RecoverRequest, RecoverResponse, SearchRequest, SearchResponse,
+};
 use strongroom_store::format;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -33,7 +35,7 @@ use crate::raft::NodeError;
 
 /// Longest wait for the other nodes to say how much they have applied.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long lookups rely on one survey. A search in the portal is many lookups.
+/// How long lookups rely on one survey.
 const SURVEY_LIFETIME: Duration = Duration::from_secs(2);
 /// Longest wait for the answer of the other node. It may wait for its own peers first.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,7 +57,20 @@ impl Service {
         let node = self.node_ahead(SURVEY_LIFETIME).await?;
         match self.relay(node, caller, Question::Find(request.clone())).await? {
             Answer::Found(found) => Some(found),
-            Answer::Refusal(_) | Answer::Revealed(_) => None,
+            Answer::Refusal(_) | Answer::Revealed(_) | Answer::Searched(_) => None,
+        }
+    }
+
+    /// As [`Service::find_ahead`], for a search.
+    pub(super) async fn search_ahead(
+        &self,
+        caller: &Caller,
+        request: &SearchRequest,
+    ) -> Option<SearchResponse> {
+        let node = self.node_ahead(SURVEY_LIFETIME).await?;
+        match self.relay(node, caller, Question::Search(request.clone())).await? {
+            Answer::Searched(found) => Some(found),
+            Answer::Found(_) | Answer::Refusal(_) | Answer::Revealed(_) => None,
         }
     }
 
@@ -72,7 +87,7 @@ impl Service {
             // The fault of that node, such as a damaged row, is no decision.
             Answer::Refusal(refusal) if refusal.code == ErrorKind::Internal.number() => None,
             Answer::Refusal(refusal) => Some(Err(refusal.into())),
-            Answer::Found(_) => None,
+            Answer::Found(_) | Answer::Searched(_) => None,
         }
     }
 
@@ -150,6 +165,10 @@ impl Service {
             Question::Find(find) => {
                 self.authorize(&caller, Operation::Find)?;
                 self.find_here(&caller, find).await.map(Answer::Found)
+            }
+            Question::Search(search) => {
+                self.authorize(&caller, Operation::Find)?;
+                self.search_here(&caller, &search).await.map(Answer::Searched)
             }
             Question::Recover(recover) => self.reveal_sealed(&caller, recover).await,
         };

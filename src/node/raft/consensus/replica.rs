@@ -1,5 +1,6 @@
 //! Reads this node's replica without blocking other tasks.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -23,6 +24,11 @@ impl Consensus {
     /// [`NodeError::Store`] if it cannot be read.
     pub fn view(&self) -> Result<View, NodeError> {
         Ok(self.core.storage.state_store.view()?)
+    }
+
+    /// See [`StateStore::take_changed_machines`](strongroom_store::state_store::StateStore::take_changed_machines).
+    pub(crate) fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
+        self.core.storage.state_store.take_changed_machines()
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the

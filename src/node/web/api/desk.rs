@@ -9,7 +9,8 @@ use strongroom_domain::secret::Secret;
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
 use strongroom_protocol::proto::{
-    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest,
+    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest, SearchRequest,
+    SearchResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use utoipa::ToSchema;
@@ -72,17 +73,47 @@ pub(super) async fn find(call: ApiCall) -> ApiResult {
         machine: machine.map(String::from).unwrap_or_default(),
         user: user.unwrap_or_default(),
         limit: number("limit", limit)?,
-        consistency: match consistency.as_deref() {
-            None | Some("local") => Consistency::Local.into(),
-            Some("quorum") => Consistency::Quorum.into(),
-            Some(_) => return Err(Invalid::new("consistency", "local or quorum").into()),
-        },
+        consistency: prepare_read(&call, consistency.as_deref()).await?.into(),
         min_index: 0,
     };
-    if consistency.is_none() {
-        call.service().catch_up().await;
-    }
     Ok(json_response(&call.service().find(&call.caller(Operation::Find), message).await?))
+}
+
+/// Search for machines and their keys
+///
+/// Case, accents and separators do not count. For the role helpdesk, only the whole account name of a user matches. An
+/// end user finds only keys of own machines.
+#[utoipa::path(get, path = "/api/v1/search",
+    params(
+        ("text" = String, Query, min_length = 1, max_length = 256, example = "LT-0001",
+            description = "A key id, or a part of a machine's name, its serial number or its user."),
+        ("limit" = Option<u32>, Query, description = "Most machines; 20 by default.", maximum = 1000),
+        ("consistency" = Option<String>, Query, pattern = "^(local|quorum)$",
+            description = "By default the node catches up if a quorum answers, and answers in any case."),
+    ),
+    responses((status = OK, description = "The machines and their keys, without secrets.", body = SearchResponse)))]
+pub(super) async fn search(call: ApiCall) -> ApiResult {
+    let [text, limit, consistency] = call.parameters(["text", "limit", "consistency"])?;
+    let message = SearchRequest {
+        text: text.unwrap_or_default(),
+        limit: number("limit", limit)?,
+        consistency: prepare_read(&call, consistency.as_deref()).await?.into(),
+        min_index: 0,
+    };
+    Ok(json_response(&call.service().search(&call.caller(Operation::Find), message).await?))
+}
+
+/// Reads the parameter `consistency`. Without it, the node catches up if a quorum answers.
+async fn prepare_read(call: &ApiCall, consistency: Option<&str>) -> Result<Consistency, Invalid> {
+    match consistency {
+        None => {
+            call.service().catch_up().await;
+            Ok(Consistency::Local)
+        }
+        Some("local") => Ok(Consistency::Local),
+        Some("quorum") => Ok(Consistency::Quorum),
+        Some(_) => Err(Invalid::new("consistency", "local or quorum")),
+    }
 }
 
 #[derive(Deserialize, ToSchema)]

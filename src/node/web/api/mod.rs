@@ -50,6 +50,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
     let (router, document) = OpenApiRouter::new()
         .routes(routes!(desk::me))
         .routes(routes!(desk::find, devices::escrow))
+        .routes(routes!(desk::search))
         .routes(routes!(desk::reveal))
         .routes(routes!(desk::requests))
         .routes(routes!(desk::approvals))
