@@ -18,6 +18,7 @@
 //! | [`records`] | the stored records: machines, keys, nodes, the keyring |
 //! | [`rows`] | the table and the key of each record |
 //! | [`lookup`] | reading the state, and finding keys |
+//! | [`search`] | the forgiving search for key ids, and for parts of names |
 //! | [`policy`] | which role may do what, and the policy of reveals |
 //! | [`disclosure`] | the rules of a reveal |
 //! | [`scope`] | the groups of machines that a desk is limited to |
@@ -86,6 +87,7 @@ pub mod revocation;
 pub mod rotation;
 pub mod rows;
 pub mod scope;
+pub mod search;
 pub mod secret;
 pub mod secrets;
 pub mod sources;

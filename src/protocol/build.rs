@@ -37,7 +37,7 @@ const SECRET_MESSAGES: [&str; 7] = [
 
 /// Messages that the command line prints as JSON, with those of their fields that have a format of their own. Fields of
 /// times are known by their names, see [`time_field`].
-const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 51] = [
+const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("AccessList", &[]),
     ("Approval", &[("granted_by", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
     ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
@@ -57,6 +57,18 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 51] = [
     ("Exemption", &[("decided_by", TEXT_OR_NULL)]),
     ("FindResponse", &[]),
     ("ForgottenReceiver", &[]),
+    (
+        "FoundMachine",
+        &[
+            ("found_as", TEXT_OR_NULL),
+            ("make", TEXT_OR_NULL),
+            ("model", TEXT_OR_NULL),
+            ("name", TEXT_OR_NULL),
+            ("no_key", TEXT_OR_NULL),
+            ("os", TEXT_OR_NULL),
+            ("serial", TEXT_OR_NULL),
+        ],
+    ),
     ("Freshness", &[]),
     ("ImportFacts", &[]),
     ("Invitation", &[("approved_by", TEXT_OR_NULL), ("name", TEXT_OR_NULL)]),
@@ -89,6 +101,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 51] = [
     ("ReportTotals", &[("next", TEXT_OR_NULL)]),
     ("RotationKey", &[]),
     ("RotationResponse", &[]),
+    ("SearchResponse", &[]),
     ("ShowCompliancePolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
     ("ShowPolicyResponse", &[("policy", DOCUMENT), ("set_by", TEXT_OR_NULL)]),
     ("SignInLinkResponse", &[]),
@@ -97,7 +110,7 @@ const PRINTED_MESSAGES: [(&str, &[(&str, &str)]); 51] = [
     ("VerifyKeysResponse", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
-const API_MESSAGES: [&str; 34] = [
+const API_MESSAGES: &[&str] = &[
     "AccessList",
     "AssignmentFacts",
     "BackupStatus",
@@ -111,6 +124,7 @@ const API_MESSAGES: [&str; 34] = [
     "Exemption",
     "FindResponse",
     "ForgottenReceiver",
+    "FoundMachine",
     "Freshness",
     "ImportFacts",
     "Invitation",
@@ -130,6 +144,7 @@ const API_MESSAGES: [&str; 34] = [
     "ReceiverTests",
     "RotationKey",
     "RotationResponse",
+    "SearchResponse",
     "StepChange",
     "VerifiedKey",
     "VerifyKeysResponse",

@@ -154,9 +154,10 @@ impl Census {
         fn add<K: Ord + Copy>(sum: &mut BTreeMap<K, u64>, part: &BTreeMap<K, u64>) {
             part.iter().for_each(|(key, count)| *sum.entry(*key).or_default() += count);
         }
-        let Self { policy: _, course, findings } = other;
+        let Self { policy: _, course, findings, unprotected } = other;
         self.course.iter_mut().zip(course).for_each(|((_, sum), (_, part))| add(sum, part));
         add(&mut self.findings, findings);
+        add(&mut self.unprotected, unprotected);
     }
 }
 

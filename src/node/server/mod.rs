@@ -302,6 +302,7 @@ impl Server {
             backups: BackupKeeper::new(&node, &tls, config),
             notifier: Notifier::new(config),
             censuses: Censuses::default(),
+            search_index: Default::default(),
             followed_chain: Arc::default(),
             waiting_exemptions: Arc::default(),
             node,
@@ -359,6 +360,7 @@ impl Server {
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
+        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_search_index()));
         spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
         service.notifier.start(&service.node, &service.draining);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;

@@ -42,6 +42,7 @@ pub mod report;
 pub mod revocation;
 mod rotation;
 mod salvage;
+pub mod search;
 mod serving;
 pub mod sessions;
 mod sign_ins;
@@ -112,6 +113,8 @@ pub struct Service {
     pub notifier: Notifier,
     /// The figures of the fleet.
     pub censuses: report::census::Censuses,
+    /// The names of all machines, for the search.
+    pub search_index: search::SearchIndex,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
     /// The requests for exemptions that wait.

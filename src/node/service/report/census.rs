@@ -130,7 +130,7 @@ impl Service {
         let mut query = request;
         let scope = members.scope().clone().narrowed(&query.group, &policy)?;
         let Some(census) = self.census(query.past, query.patience).await? else { return Ok(None) };
-        query.filter.domains = policy.domains.clone();
+        query.filter.domains = policy.domains;
         let (slot, unwanted) = (self.streams.lists.take()?, self.draining.child_token());
         let _until_the_caller_leaves = unwanted.clone().drop_guard();
         let list = move || {
@@ -141,8 +141,6 @@ impl Service {
                 list.lines.extend(members.has(&view, &line.machine)?.then_some(line));
             }
             list.lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
-            // Their keys have names too, and were not checked again.
-            list.before.retain(|_| !members.is_limited() || census.groups.is_by(&policy));
             let (figures, groups) = (census.groups.figures(&scope), census.groups.by_group(members.scope()));
             Ok(Some(FleetPart { census, figures, groups, list }))
         };
@@ -326,8 +324,8 @@ impl KeptCensus {
         let total: u64 = self.figures.course.last().map_or(0, |(_, counts)| counts.values().sum());
         for record in self.lines.reader() {
             check_is_wanted(unwanted)?;
-            let line: MachineLine = format::decode(&record?.1)?;
-            if !line.matches(&query.filter) {
+            let (groups, line): (Combination, MachineLine) = format::decode(&record?.1)?;
+            if !is_in_scope(&groups) || !line.matches(&query.filter) {
                 continue;
             }
             matches = matches.map(|count| count + 1);
