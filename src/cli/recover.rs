@@ -9,6 +9,7 @@ use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
+use strongroom_domain::policy::ticket;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::SecretKind;
 use strongroom_protocol::proto;
@@ -33,6 +34,9 @@ pub(super) struct RecoverCommand {
     /// Why the key is needed; recorded in the audit trail.
     #[arg(long, value_name = "TEXT", value_parser = reason)]
     reason: String,
+    /// The number of the ticket; recorded at the end of the reason.
+    #[arg(long, value_name = "NUMBER")]
+    ticket: Option<String>,
     /// The locked-out user; required for the role helpdesk. A local user is `'.\NAME'`.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
@@ -70,6 +74,7 @@ fn reason(text: &str) -> Result<String, String> {
 
 impl RecoverCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let reason = ticket::join(&self.reason, self.ticket.as_deref().unwrap_or_default())?;
         let client = global.client()?;
         let key_id = match &self.key_id {
             Some(KeyReference::Whole(id)) => *id,
@@ -79,7 +84,7 @@ impl RecoverCommand {
         let package_out = self.package_out.as_deref().map(package_file).transpose()?;
         let receipt_out = self.receipt_out.as_deref().map(receipt::prepare).transpose()?;
         let recovered =
-            client.recover_with(key_id, &self.reason, self.user.as_ref(), package_out.is_some()).await?;
+            client.recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some()).await?;
         if let Some(warning) = warning(&recovered.details).filter(|_| printer.is_watched()) {
             printer.note(&warning);
         }

@@ -82,6 +82,8 @@ pub const NO_DISPUTES: LegacyRule = before(FeatureLevel::VERSION_0_2);
 pub const TWO_NAMES_OF_DATA_VOLUMES: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, keys that have the same secret know nothing of each other.
 pub const NO_INDEX_OF_SECRETS: LegacyRule = before(FeatureLevel::VERSION_0_2);
+/// Up to level 11, a ticket number is a part of the reason like any other.
+pub const NO_TICKETS: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, imports are not recorded.
 pub const NO_IMPORT_LOG: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, a restored or recovered cluster does not record its predecessor.

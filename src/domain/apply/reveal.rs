@@ -39,7 +39,7 @@ pub(super) fn apply<S: State>(
     }
     // A caller who may not reveal keys is recorded, whatever the reason.
     if allows(context.by().role, Operation::Recover) {
-        policy.reasons.admit(reason)?;
+        policy.reasons.admit_at(level, reason)?;
     }
     denials::admit(context)?;
     let grounds = RevealGrounds {

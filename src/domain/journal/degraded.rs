@@ -104,7 +104,7 @@ pub fn decide_reveal<R: Rows>(
     let Some(grounds) = Grounds::read(rows, pending, circumstances, asked.at)? else {
         return Ok(Err(DegradedOutcome::Closed));
     };
-    if let Err(invalid) = grounds.policy.reasons.admit(asked.reason) {
+    if let Err(invalid) = grounds.policy.reasons.admit_at(lookup::feature_level(rows)?, asked.reason) {
         return Ok(Err(DegradedOutcome::Refused(invalid.into())));
     }
     if let Err(refusal) = grounds.check_denials(rows, asked.by)? {

@@ -11,10 +11,12 @@ use serde::{Deserialize, Serialize};
 use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
-use super::{Domains, patterns};
+use super::{Domains, patterns, ticket};
 use crate::command::Refusal;
+use crate::features::FeatureLevel;
 use crate::ids::{Identity, Invalid, MachineId, Role};
 use crate::json;
+use crate::legacy;
 use crate::records::Approval;
 use crate::secrets::SecretKind;
 use crate::state::StateError;
@@ -333,6 +335,19 @@ impl Reasons {
             return Err(Invalid::new("policy.reasons.min_chars", format!("1 to {REASON_MAX_CHARS}")));
         }
         Ok(())
+    }
+
+    /// As [`Reasons::admit`], for a reason that may end with a [`ticket`].
+    ///
+    /// # Errors
+    /// As [`Reasons::admit`].
+    pub fn admit_at(&self, level: FeatureLevel, reason: &str) -> Result<(), Invalid> {
+        let is_listed = self.listed.iter().any(|listed| listed == reason);
+        self.admit(if is_listed || legacy::NO_TICKETS.holds_at(level) {
+            reason
+        } else {
+            ticket::split(reason).0
+        })
     }
 
     /// Checks that `reason` is accepted.

@@ -4,7 +4,7 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::ids::{Invalid, MachineId};
 use strongroom_domain::lookup;
-use strongroom_domain::policy::Operation;
+use strongroom_domain::policy::{Operation, ticket};
 use strongroom_domain::secret::Secret;
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
@@ -91,6 +91,9 @@ struct RevealBody {
     /// Why the key is needed. It goes on record.
     #[schema(min_length = 1, max_length = 1000, example = "forgotten PIN")]
     reason: String,
+    /// The number of the ticket. It goes on record at the end of the reason.
+    #[schema(max_length = 40, example = "INC0012345")]
+    ticket: Option<String>,
     /// The locked-out user. The role helpdesk must name one.
     user: Option<String>,
     /// Whether the BitLocker key package is wanted too.
@@ -118,7 +121,8 @@ struct RevealAnswer<'a> {
     request_body = RevealBody,
     responses((status = OK, description = "The key.", body = RevealAnswer<'_>)))]
 pub(super) async fn reveal(call: ApiCall) -> ApiResult {
-    let RevealBody { reason, user, package } = call.http.json()?;
+    let RevealBody { reason, ticket: number, user, package } = call.http.json()?;
+    let reason = ticket::join(&reason, &number.unwrap_or_default())?;
     let (request_id, key_id, user) = (call.request_id(), call.http.id.clone(), user.unwrap_or_default());
     let caller = call.caller(Operation::Recover);
     let request = RecoverRequest { request_id, key_id, reason, user, package };
