@@ -34,7 +34,7 @@ pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};
 pub use self::proxies::TrustedProxies;
 use self::read::FieldReader;
-pub use self::web::{OidcSettings, WEB_PORT, WebSettings, provider_url};
+pub use self::web::{LANGUAGES, OidcSettings, PortalTexts, WEB_PORT, WebSettings, provider_url};
 pub use tls::TlsFiles;
 
 /// Default port of the API (gRPC over mTLS).

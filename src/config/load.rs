@@ -84,7 +84,9 @@ impl Loaded {
 
     /// The source of the value of `field`.
     pub fn source(&self, field: &str) -> ValueSource {
-        self.sources.get(field).cloned().unwrap_or(ValueSource::Default)
+        // The entries of a table of texts have the source of the table.
+        let names = field.match_indices('.').map(|(end, _)| &field[..end]).chain([field]);
+        names.filter_map(|name| self.sources.get(name)).next_back().cloned().unwrap_or(ValueSource::Default)
     }
 
     /// Every field that has a value, with the value and its source, section by section.

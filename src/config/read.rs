@@ -100,6 +100,20 @@ impl<'a> FieldReader<'a> {
         })
     }
 
+    /// A table of texts; empty if it is missing. Variables and flags write it as an inline table.
+    pub(super) fn text_table(&mut self, field: &str) -> BTreeMap<String, String> {
+        let table = match self.take(field) {
+            None => return BTreeMap::new(),
+            Some(Value::String(text)) => text.parse::<Value>().ok(),
+            other => other,
+        };
+        let texts = table.and_then(|table| table.try_into::<BTreeMap<String, String>>().ok());
+        texts.filter(|texts| texts.values().all(|text| !text.trim().is_empty())).unwrap_or_else(|| {
+            self.refuse(field, r#"a table of texts: { "one" = "eins" }"#);
+            BTreeMap::new()
+        })
+    }
+
     /// A text that may be missing.
     pub(super) fn text(&mut self, field: &str) -> Option<String> {
         match self.take(field)? {

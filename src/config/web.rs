@@ -15,6 +15,9 @@ use super::{Advertise, CheckinSettings, Listen, check_host_and_port, clash, prox
 /// Default port of the portal and the JSON API (HTTPS).
 pub const WEB_PORT: u16 = 7443;
 
+/// The languages of the portal.
+pub const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];
+
 /// From a second to a day.
 const SESSION_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 
@@ -49,10 +52,26 @@ pub struct WebSettings {
     pub escalation_contact: Option<String>,
     /// The organisation's own notice, which end users accept before they see a key.
     pub notice: Option<String>,
+    /// The organisation's logo: PNG, JPEG or SVG.
+    pub logo: Option<PathBuf>,
+    /// The listed reasons that end users are offered (default: all).
+    pub self_service_reasons: Vec<String>,
+    /// The organisation's own texts, by language.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub texts: BTreeMap<String, PortalTexts>,
     /// Single sign-on.
     pub oidc: Option<OidcSettings>,
     /// The check-in of Crypt's clients.
     pub checkin: CheckinSettings,
+}
+
+/// The organisation's own texts in one language.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PortalTexts {
+    /// Takes the place of `web.notice`.
+    pub notice: Option<String>,
+    /// How each reason that the policy lists is shown.
+    pub reasons: BTreeMap<String, String>,
 }
 
 /// An OpenID provider, and how its claims become identities.
@@ -130,6 +149,9 @@ impl WebSettings {
             help_contact: filled(reader, "web.help_contact"),
             escalation_contact: filled(reader, "web.escalation_contact"),
             notice: filled(reader, "web.notice"),
+            logo: reader.path("web.logo"),
+            self_service_reasons: reader.texts("web.self_service_reasons"),
+            texts: portal_texts(reader),
             oidc: reader.has_section("web.oidc").then(|| OidcSettings::read(reader)),
             checkin: CheckinSettings::read(reader),
         }
@@ -203,6 +225,18 @@ impl OidcSettings {
             roles: roles(reader),
         }
     }
+}
+
+fn portal_texts(reader: &mut FieldReader<'_>) -> BTreeMap<String, PortalTexts> {
+    let mut texts = BTreeMap::new();
+    for language in LANGUAGES {
+        let notice = filled(reader, &format!("web.texts.{language}.notice"));
+        let reasons = reader.text_table(&format!("web.texts.{language}.reasons"));
+        if notice.is_some() || !reasons.is_empty() {
+            texts.insert(language.to_owned(), PortalTexts { notice, reasons });
+        }
+    }
+    texts
 }
 
 fn entra_v1_issuer(issuer: &str) -> Option<String> {

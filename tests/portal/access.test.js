@@ -19,10 +19,10 @@ test("an officer invites a person in the browser, and a revocation ends that per
   await officer.goto("/rules");
   await officer.getByRole("link", { name: "Access" }).click();
   await officer.getByLabel("Account name").fill("user1");
-  await press(officer, "Make a token");
+  await press(officer, "Create invitation");
   assert.match(await officer.getByRole("alert").innerText(), /Role/);
-  for (const role of ["helpdesk-advanced", "auditor"]) await officer.getByLabel(role, { exact: true }).check();
-  await press(officer, "Make a token");
+  for (const role of ["Advanced help desk", "Auditor"]) await officer.getByLabel(role, { exact: true }).check();
+  await press(officer, "Create invitation");
   await inspect(officer, "access");
   const token = (await officer.locator(".command code").innerText()).split(" ")[2];
   await cluster.cli("user1", "login", token);

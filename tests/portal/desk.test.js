@@ -148,9 +148,9 @@ test("wrong input gets the next step, and keeps what was typed unless it is a ke
   await says(page, "Nothing found for 655FC984", "Call 4410.");
   await inspect(page, "none");
 
-  await ask(page, { ...key(6), user: "user6" }, "PIN");
+  await ask(page, { ...key(6), user: "user2" }, "PIN");
   await says(page, "Enter the user name with its domain", "at least 5 characters");
-  assert.deepEqual([await page.inputValue("#user"), await page.inputValue("#words")], ["user6", "PIN"]);
+  assert.deepEqual([await page.inputValue("#user"), await page.inputValue("#words")], ["user2", "PIN"]);
   await inspect(page, "reason-error");
   await ask(page, key(6), key(6).secret);
   await says(page, "must not contain a recovery key");

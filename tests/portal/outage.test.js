@@ -96,7 +96,7 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   assert.deepEqual([status, headers["retry-after"], json.error.code], [503, "2", "unavailable"]);
   const isAccepted = await copyOfCookie(page);
   await press(page, "Sign out");
-  await says(page, "The other nodes follow");
+  await says(page, "Your other browsers follow");
   assert.equal(await isAccepted(1), false, BROKEN);
   await cluster.restart([2, 3]);
   await eventually(async () => assert.equal(await isAccepted(2), false));

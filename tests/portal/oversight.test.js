@@ -70,9 +70,9 @@ test("each role has its own pages, and all of them work without scripts", async 
   for (const [role, names] of Object.entries({
     helpdesk: ["Recover a key", "Computers"],
     "helpdesk-advanced": ["Recover a key", "Approvals", "Computers"],
-    officer: ["Approvals", "Computers", "Rules", "Cluster"],
-    auditor: ["Computers", "Audit trail", "Rules", "Cluster"],
-    operator: ["Computers", "Rules", "Cluster"],
+    officer: ["Approvals", "Computers", "Policy", "Cluster"],
+    auditor: ["Computers", "Audit trail", "Policy", "Cluster"],
+    operator: ["Computers", "Policy", "Cluster"],
   })) {
     const page = await signedIn(cluster, role, { javaScriptEnabled: false });
     const links = page.getByRole("navigation").getByRole("link");

@@ -12,6 +12,7 @@
 //! | `pages` | the portal, made from `templates/` and `texts`; sessions |
 //! | `api` | the JSON API and its OpenAPI document; the check-in of Crypt's clients |
 //! | `health` | tells a load balancer whether this node can reveal |
+//! | `logo` | the organisation's logo |
 //! | `failure` | errors as HTTP statuses |
 
 mod account;
@@ -20,6 +21,7 @@ mod failure;
 mod health;
 mod http_request;
 pub mod https;
+mod logo;
 mod oidc;
 mod oversight;
 mod pages;
@@ -39,6 +41,7 @@ use strongroom_protocol::tls::{ForeignAuthority, TlsError, WebCertificate, https
 use tracing::Instrument as _;
 
 pub use self::http_request::{LongAnswer, WebConnection};
+use self::logo::Logo;
 use self::oidc::Provider;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
@@ -65,6 +68,7 @@ pub struct WebSetup {
     /// The organisation's own CAs for devices that check in.
     pub device_ca: Option<Arc<ForeignAuthority>>,
     envelope_keys: Vec<EnvelopeKey>,
+    logo: Option<Logo>,
     settings: WebSettings,
     provider: Option<Provider>,
 }
@@ -103,6 +107,10 @@ impl WebSetup {
         let envelope_keys = EnvelopeKey::load_all(settings.checkin.envelope_key_files())
             .map_err(|error| faults.push(("web.checkin.envelope_key", error)))
             .unwrap_or_default();
+        let logo = settings
+            .logo
+            .as_ref()
+            .and_then(|path| Logo::load(path).map_err(|error| faults.push(("web.logo", error))).ok());
         if !faults.is_empty() {
             return Err(faults);
         }
@@ -110,6 +118,7 @@ impl WebSetup {
             certificate: certificate.map(Arc::new),
             device_ca,
             envelope_keys,
+            logo,
             settings: settings.clone(),
             provider,
         })
@@ -120,6 +129,7 @@ impl WebSetup {
 struct Web {
     service: Service,
     checkins: Checkins,
+    logo: Option<Logo>,
     settings: WebSettings,
     provider: Option<Provider>,
 }
@@ -127,8 +137,15 @@ struct Web {
 /// The routes of the web port. Each request must carry a [`WebConnection`].
 pub fn router(service: Service, setup: WebSetup) -> Router {
     let checkins = Checkins::new(service.clone(), setup.settings.checkin.clone(), setup.envelope_keys);
-    let web = Arc::new(Web { service, checkins, settings: setup.settings, provider: setup.provider });
-    let routes = pages::router().merge(api::router()).merge(api::checkin::router());
+    let web = Arc::new(Web {
+        service,
+        checkins,
+        logo: setup.logo,
+        settings: setup.settings,
+        provider: setup.provider,
+    });
+    let routes =
+        pages::router().route("/logo", get(logo::serve)).merge(api::router()).merge(api::checkin::router());
     // After the layer, so that the checks of a load balancer are not counted as pages.
     routes
         .layer(from_fn_with_state(web.clone(), observe))

@@ -1,5 +1,5 @@
 // Every page works without this script. It adds buttons to copy a command, and to copy and print the key. It deletes
-// the key once the stylesheet has hidden it.
+// the key once the stylesheet has hidden it, makes times local, and keeps a form filled for the way back.
 
 /** @param {HTMLElement} button
  * @param {Element} source */
@@ -28,6 +28,51 @@ if (whole && copyButton && printButton) {
   printButton.hidden = false;
   printButton.addEventListener("click", () => print());
 }
+
+const zone = document.getElementById("zone");
+const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone;
+zone?.replaceChildren(zone.dataset.text?.replace("ZONE", zoneName) ?? "");
+
+/** As `2030-01-31 17:45`, like the days in tables.
+ * @param {Date} at */
+function local(at) {
+  return new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().slice(0, 16).replace("T", " ");
+}
+
+function showTimes() {
+  const [today, relative] = [
+    local(new Date()).slice(0, 11),
+    new Intl.RelativeTimeFormat(document.documentElement.lang),
+  ];
+  for (const time of document.querySelectorAll("time")) {
+    const at = new Date(time.dateTime);
+    if (!time.dataset.local || Number.isNaN(at.getTime())) continue;
+    const text = time.dataset.local === "time" ? local(at).replace(today, "") : local(at);
+    const minutes = Math.round((Number(time.dataset.left ?? 0) - performance.now()) / 60_000);
+    const left = minutes < 120 ? relative.format(minutes, "minute") : relative.format(Math.round(minutes / 60), "hour");
+    time.textContent = minutes > 0 ? `${text} (${left})` : text;
+    time.dataset.zone = zoneName;
+  }
+}
+showTimes();
+if (document.querySelector("time[data-left]")) setInterval(showTimes, 30_000);
+
+// Replacing the entry in the history also drops its POST, so Back leads to the filled form and sends nothing again.
+const kept = document.querySelector("form.kept");
+function keepForm() {
+  if (!(kept instanceof HTMLFormElement)) return;
+  const names = ["user", "key", "reason", "words", "ticket"];
+  const fields = [...new FormData(kept)].filter(([name]) => names.includes(name));
+  history.replaceState(Object.fromEntries(fields), "", location.href);
+}
+for (const input of kept?.querySelectorAll("input") ?? []) {
+  const value = history.state?.[input.name];
+  if (value === undefined || input.type === "hidden") continue;
+  if (input.type === "radio") input.checked = input.value === value;
+  else input.value = value;
+}
+addEventListener("submit", ({ submitter }) => submitter?.getAttribute("name") === "save" || keepForm());
+addEventListener("click", ({ target }) => target instanceof Element && target.closest("a") && keepForm());
 
 function forget() {
   whole?.replaceChildren();

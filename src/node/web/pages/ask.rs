@@ -5,9 +5,12 @@
 use askama::Template;
 use strongroom_domain::apply::check_reason;
 use strongroom_domain::command::Reveal;
-use strongroom_domain::ids::{KeyId, Role, UserName};
+use strongroom_domain::ids::{Identity, KeyId, Role, UserName};
+use strongroom_domain::key_requests::KeyRequest;
+use strongroom_domain::lookup;
+use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Reasons;
-use strongroom_domain::policy::must_name_user;
+use strongroom_domain::policy::{must_name_user, ticket};
 use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::{FindRequest, Key};
 
@@ -25,6 +28,9 @@ use crate::web::form_encoded;
 /// The reasons of end users, if the policy lists none. They go on record in English.
 const END_USER_REASONS: [&str; 3] = ["self.why_pin", "self.why_update", "self.why_unknown"];
 
+/// Most domains in which a user name without one is tried.
+const DOMAINS_MAX: usize = 16;
+
 #[derive(Template)]
 #[template(path = "ask.html", config = "web/askama.toml")]
 struct DeskForm<'a> {
@@ -32,6 +38,7 @@ struct DeskForm<'a> {
     key: Key,
     needs_user: bool,
     lacks_user: bool,
+    has_bad_ticket: bool,
     reason: ReasonField,
     /// The query of the search that led here.
     back: String,
@@ -41,14 +48,56 @@ pub(super) async fn at_the_desk(v: &PageRequest) -> PageResult {
     let (identity, unknown) = (v.identity(DESK)?, || ServiceError::not_found("no such key"));
     let key_id: KeyId = v.http.id.parse().map_err(|_| unknown())?;
     let reason = ReasonField::read(v, v.service().policy()?.reasons, &[]);
-    let (user, needs_user) = (v.field("user").parse::<UserName>().ok(), must_name_user(identity.role));
+    let (user, needs_user) = (named_user(v, identity).await?, must_name_user(identity.role));
     let lacks_user = v.is_post() && user.is_none() && (needs_user || !v.field("user").is_empty());
-    if let Some(reason) = reason.given.clone().filter(|_| !lacks_user) {
+    let has_bad_ticket = v.is_post() && ticket::join("any", v.field("ticket")).is_err();
+    let recorded = reason.given.as_ref().and_then(|reason| ticket::join(reason, v.field("ticket")).ok());
+    if let Some(reason) = recorded.filter(|_| !lacks_user) {
         return key::reveal(v, identity, Reveal { key_id, user, reason }).await;
     }
     let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
     let key = find(v, identity, query).await?.keys.pop().ok_or_else(unknown)?;
-    form(v, &DeskForm { v, key, needs_user, lacks_user, reason, back: form_encoded(&[("q", v.echo("q"))]) })
+    form(
+        v,
+        &DeskForm {
+            v,
+            key,
+            needs_user,
+            lacks_user,
+            has_bad_ticket,
+            reason,
+            back: form_encoded(&[("q", v.echo("q"))]),
+        },
+    )
+}
+
+/// The user of a form that was sent. A name without a domain counts only if one person has it, on any computer: the
+/// users of the key's own computer must not decide between namesakes.
+async fn named_user(v: &PageRequest, desk: &Identity) -> Result<Option<UserName>, ServiceError> {
+    let name = v.field("user").to_owned();
+    if !v.is_post() || name.is_empty() || name.parse::<UserName>().is_ok() {
+        return Ok(name.parse().ok());
+    }
+    let people = v.service().read_state(move |view| {
+        let (domains, policy) = (lookup::user_domains(view, DOMAINS_MAX + 1)?, lookup::policy(view)?);
+        let mut people: Vec<UserName> = Vec::new();
+        let tried = domains.iter().filter(|_| domains.len() <= DOMAINS_MAX);
+        for user in tried.filter_map(|domain| UserName::typed(&name, Some(domain.as_str())).ok()) {
+            let names = UserNames::of(view, &policy.domains, &user)?;
+            if !people.iter().any(|known| names.contains(known)) {
+                people.push(user);
+            }
+        }
+        Ok(people)
+    });
+    let mut known = Vec::new();
+    for user in people.await? {
+        let query = FindRequest { user: user.clone().into(), limit: 1, ..FindRequest::default() };
+        if !find(v, desk, query).await?.keys.is_empty() {
+            known.push(user);
+        }
+    }
+    Ok(known.pop().filter(|_| known.is_empty()))
 }
 
 #[derive(Template)]
@@ -68,7 +117,13 @@ struct EndUserForm<'a> {
 
 pub(super) async fn as_end_user(v: &PageRequest) -> PageResult {
     let (identity, policy) = (v.identity(END_USER)?, v.service().policy()?);
-    let reason = ReasonField::read(v, policy.reasons.clone(), &END_USER_REASONS);
+    let (mut rules, offered) = (policy.reasons.clone(), &v.settings().self_service_reasons);
+    let is_offered = |listed: &String| offered.iter().any(|one| one.to_lowercase() == listed.to_lowercase());
+    // A setting that no longer fits the policy must not leave an end user without a reason.
+    if rules.listed.iter().any(is_offered) {
+        rules.listed.retain(is_offered);
+    }
+    let reason = ReasonField::read(v, rules, &END_USER_REASONS);
     let key_id = v.field("key").parse::<KeyId>().ok();
     if let Some((key_id, reason)) = key_id.zip(reason.given.clone()).filter(|_| !v.field("notice").is_empty())
     {
@@ -107,7 +162,7 @@ impl ReasonField {
     /// `defaults` are the texts to choose from if the policy lists no reasons.
     fn read(v: &PageRequest, rules: Reasons, defaults: &[&'static str]) -> Self {
         let mut choices: Vec<_> =
-            rules.listed.iter().map(|reason| (reason.clone(), Text::quote(reason))).collect();
+            rules.listed.iter().map(|reason| (reason.clone(), v.listed_reason(reason))).collect();
         if choices.is_empty() {
             choices.extend(
                 defaults.iter().map(|key| (Language::ENGLISH.text(key).pattern.to_owned(), v.t(key))),
@@ -136,6 +191,31 @@ impl ReasonField {
 }
 
 impl PageRequest {
+    /// The form of an earlier request at the desk, for a caller who rings back.
+    pub fn ask_again(&self, request: &KeyRequest) -> Option<String> {
+        request.machine.as_ref().filter(|_| request.by.role != Role::SelfService)?;
+        let user = request.user.clone().map(String::from).unwrap_or_default();
+        let (reason, number) = ticket::split(&request.reason);
+        let query = form_encoded(&[("user", user.as_str()), ("reason", reason), ("ticket", number)]);
+        Some(format!("/keys/{}?{query}", request.key_id))
+    }
+
+    /// A reason of the policy, in the visitor's language if the settings have it.
+    fn listed_reason(&self, reason: &str) -> Text {
+        let texts = self.settings().texts.get(self.language.0);
+        Text::quote(texts.and_then(|texts| texts.reasons.get(reason)).map_or(reason, String::as_str))
+    }
+
+    /// The notice that an end user accepts.
+    fn notice(&self) -> Text {
+        let translated = self.settings().texts.get(self.language.0).and_then(|texts| texts.notice.as_ref());
+        let own = translated.or(self.settings().notice.as_ref());
+        own.map_or_else(
+            || self.t("self.notice"),
+            |notice| Text::quote(notice.split_whitespace().collect::<Vec<_>>().join(" ")),
+        )
+    }
+
     /// A field, to fill its input again. A recovery key in the wrong field is not repeated.
     pub fn echo(&self, name: &str) -> &str {
         Some(self.field(name)).filter(|text| check_is_none(name, text).is_ok()).unwrap_or_default()

@@ -8,8 +8,8 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
-use strongroom_domain::ids::{Identity, Timestamp};
-use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
+use strongroom_domain::ids::{Identity, Role, Timestamp};
+use strongroom_domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS};
 use strongroom_protocol::metadata::TraceId;
 use uuid::Uuid;
 
@@ -54,6 +54,42 @@ impl PageRequest {
         ];
         let own = all.into_iter().filter(|(roles, ..)| self.identity(roles).is_ok());
         own.map(|(_, path, name)| (path, self.t(name))).collect()
+    }
+
+    /// The path of the tab that this page belongs to.
+    pub fn tab(&self) -> &'static str {
+        match self.path().split('/').nth(1).unwrap_or_default() {
+            "approvals" => "/approvals",
+            "computers" | "computer" | "person" => "/computers",
+            "audit" | "evidence" => "/audit",
+            "rules" | "access" | "enrolment" | "exemptions" => "/rules",
+            "cluster" => "/cluster",
+            "self" => "/self",
+            "requests" if self.identity(DESK).is_err() => "/self",
+            _ => "/",
+        }
+    }
+
+    /// The name that the compliance policy gives the organisation.
+    pub fn organisation(&self) -> Option<Text> {
+        let name = lookup::compliance_policy(&self.service().node.view().ok()?).ok()?.organisation;
+        (!name.is_empty()).then(|| Text::quote(name))
+    }
+
+    /// Only staff are told about nodes.
+    pub fn is_staff(&self) -> bool {
+        self.identity(STAFF).is_ok()
+    }
+
+    /// A computer as its user knows it. The id of a Mac is its serial number, so its name comes first.
+    pub fn known_as(&self, machine: &str) -> String {
+        let name = || {
+            let access = lookup::access(&self.service().node.view().ok()?, &machine.parse().ok()?).ok()??;
+            let is_serial = access.serial.is_none_or(|serial| serial.as_str().eq_ignore_ascii_case(machine));
+            let is_former = |name: &str| access.former_ids.iter().any(|id| id.as_str() == name);
+            access.names.last().filter(|name| is_serial && !is_former(name)).cloned()
+        };
+        name().map_or_else(|| machine.to_owned(), |name| format!("{name} ({machine})"))
     }
 
     /// Tells one form from another: see [`PageRequest::request_id`].
@@ -103,16 +139,18 @@ impl PageRequest {
 
     /// Where anybody gets help.
     pub fn call_help(&self) -> Text {
-        self.call(self.settings().help_contact.as_deref())
+        self.call(self.settings().help_contact.as_deref(), "common.ask_support")
     }
 
     /// Where the help desk gets help.
     pub fn call_lead(&self) -> Text {
-        self.call(self.settings().escalation_contact.as_deref())
+        let is_advanced = self.identity(&[Role::HelpdeskAdvanced]).is_ok();
+        let otherwise = if is_advanced { "common.ask_officer" } else { "common.ask_advanced" };
+        self.call(self.settings().escalation_contact.as_deref(), otherwise)
     }
 
-    fn call(&self, contact: Option<&str>) -> Text {
-        contact.map_or_else(|| self.t("common.ask_support"), |contact| self.t("common.call").contact(contact))
+    fn call(&self, contact: Option<&str>, otherwise: &'static str) -> Text {
+        contact.map_or_else(|| self.t(otherwise), |contact| self.t("common.call").contact(contact))
     }
 
     pub fn ago(&self, at: &Timestamp) -> Text {

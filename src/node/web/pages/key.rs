@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp};
+use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::lookup;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::SecretKind;
@@ -54,6 +54,8 @@ struct DeniedPage<'a> {
     key_id: KeyId,
     why: Text,
     is_end_user: bool,
+    /// Whether the advanced help desk would get the key.
+    is_for_advanced: bool,
     /// The query of the form, if another user name may help.
     again: Option<String>,
 }
@@ -85,6 +87,7 @@ pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> Pag
             Ok(page.file("KeyPackage", Secret::new(package).into_bytes()))
         }
         "package" => Ok(page.file("KeyPackage", key.package.clone())),
+        _ if kind == SecretKind::TpmOwner => Ok(page.file("tpm", page.tpm_file())),
         // The secret alone, as `cryptsetup --key-file` takes it.
         _ => Ok(page.file("txt", key.secret.clone())),
     }
@@ -107,16 +110,28 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
     let why = match (error.kind(), error.denial_cause()) {
         (ErrorKind::PermissionDenied, Some(DenialCause::User)) if is_end_user => v.t("denied.not_yours"),
         (ErrorKind::PermissionDenied, Some(DenialCause::User)) => {
-            again = Some(form_encoded(&["user", "reason", "words", "q"].map(|name| (name, v.field(name)))));
-            v.t("denied.user").code("user", asked.user.clone().map(String::from).unwrap_or_default())
+            again = Some(form_encoded(
+                &["user", "reason", "words", "ticket", "q"].map(|name| (name, v.field(name))),
+            ));
+            // As it was typed: the help desk is not told the domain of a name.
+            v.t("denied.user").code("user", v.echo("user"))
         }
         (ErrorKind::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
         (ErrorKind::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
+        (ErrorKind::PermissionDenied, _) if is_end_user => v.t("denied.not_here"),
         (ErrorKind::PermissionDenied, _) => v.t("denied.role"),
         (ErrorKind::AlreadyExists, _) => v.t("denied.too_many"),
         _ => return Err(error),
     };
-    Ok(failed(render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, again })?, &error))
+    let policy = v.service().policy()?;
+    let key = v.service().node.view().ok().and_then(|view| lookup::key(&view, asked.key_id).ok()?);
+    let is_for_advanced = to.role == Role::Helpdesk
+        && !matches!(error.denial_cause(), None | Some(DenialCause::Limit(_)))
+        && key.is_some_and(|key| policy.allows_kind(Role::HelpdeskAdvanced, key.kind));
+    Ok(failed(
+        render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, is_for_advanced, again })?,
+        &error,
+    ))
 }
 
 /// Whether a locked screen shows the id of such a key.
@@ -133,9 +148,39 @@ impl KeyPage<'_> {
         Ok(with_header(page, "refresh", &format!("{}; url=/", (SHOWN_MINUTES + 1) * 60)))
     }
 
-    fn file(&self, extension: &str, content: Bytes) -> Response {
+    /// The file in which Windows takes a TPM owner password. Base64 needs no escaping in XML.
+    fn tpm_file(&self) -> Bytes {
+        let head =
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\r\n<tpmOwnerData version=\"1.0\">\r\n<ownerAuth>";
+        Secret::from([head, self.secret, "</ownerAuth>\r\n</tpmOwnerData>\r\n"].concat()).into_bytes()
+    }
+
+    fn tpm_command(&self) -> String {
+        format!("Unblock-Tpm -File {}", self.file_name("tpm"))
+    }
+
+    fn heading(&self) -> Text {
+        let text = match self.kind {
+            SecretKind::TpmOwner => "key.tpm_title",
+            _ if self.is_end_user() => "self.key_title",
+            _ => "key.title",
+        };
+        self.v.t(text).with("computer", self.v.known_as(&self.key.machine))
+    }
+
+    /// Whether the name of the volume tells a person anything.
+    fn names_disk(&self) -> bool {
+        !matches!(self.kind, SecretKind::TpmOwner | SecretKind::FilevaultRecovery)
+            && self.key.volume != VolumeId::UNKNOWN
+    }
+
+    fn file_name(&self, extension: &str) -> String {
         let machine = self.key.machine.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        let name = format!("{machine}-{}.{extension}", self.v.short(&self.key.key_id));
+        format!("{machine}-{}.{extension}", self.v.short(&self.key.key_id))
+    }
+
+    fn file(&self, extension: &str, content: Bytes) -> Response {
+        let name = self.file_name(extension);
         with_header(
             content.into_response(),
             "content-disposition",

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`page_request`], [`session`] | who asks for a page |
 //! | [`frame`], [`texts`] | what all pages share, in the visitor's language |
+//! | [`language`] | the language switch |
 //! | [`sign_in`] | begins and ends sessions |
 //! | [`search`], [`ask`], [`key`] | the three steps to a key: find it, give a reason, read it |
 //! | [`approvals`] | both sides of a request that needs a second person |
@@ -13,6 +14,7 @@ mod approvals;
 mod ask;
 mod frame;
 mod key;
+mod language;
 mod oversight;
 mod page_request;
 mod search;
@@ -90,6 +92,7 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/access", OVERSEERS, access::page;
     POST "/access", OFFICERS, access::change;
     GET "/cluster", OVERSEERS, cluster::page;
+    GET "/language", ANYONE, language::switch;
     GET "/signin/certificate", ANYONE, sign_in::by_certificate;
     GET "/signin/link", ANYONE, sign_in::by_link;
     GET "/signin/oidc", ANYONE, sign_in::to_provider;

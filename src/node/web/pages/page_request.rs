@@ -5,6 +5,7 @@ use axum::response::Response;
 use strongroom_config::WebSettings;
 use strongroom_domain::ids::{Identity, RequestId, Role};
 
+use super::language::LANGUAGE_COOKIE;
 use super::session::{NoSession, SESSION_COOKIE, Session, sealed, with_cookie};
 use super::texts::Language;
 use super::{PageHandler, PageResult, approvals, frame, sign_in};
@@ -35,7 +36,10 @@ impl PageRequest {
         };
         let mut page = Self {
             fields: fields.into_owned().take(FIELDS_MAX).collect(),
-            language: Language::accepted(http.header("accept-language").unwrap_or_default()),
+            language: http
+                .cookie(LANGUAGE_COOKIE)
+                .and_then(Language::named)
+                .unwrap_or_else(|| Language::accepted(http.header("accept-language").unwrap_or_default())),
             http,
             session: Err(NoSession::New),
             is_current: false,
@@ -44,8 +48,12 @@ impl PageRequest {
         let response =
             page.answer(roles, handler).await.unwrap_or_else(|error| frame::error_page(&page, &error));
         // Each page renews the session, unless it has begun or ended one.
-        let session =
-            page.session.as_ref().ok().filter(|_| !response.headers().contains_key(header::SET_COOKIE));
+        let sets_session = response
+            .headers()
+            .get_all(header::SET_COOKIE)
+            .iter()
+            .any(|cookie| cookie.as_bytes().starts_with(SESSION_COOKIE.as_bytes()));
+        let session = page.session.as_ref().ok().filter(|_| !sets_session);
         match session.and_then(|session| sealed(page.service(), session).ok()) {
             Some(cookie) => with_cookie(response, SESSION_COOKIE, &cookie),
             None => response,

@@ -178,7 +178,7 @@ fn pending_cookie(state: impl std::fmt::Display) -> String {
 
 /// `next` if it is a page of the portal, and otherwise the first page. A link must not lead a person from our
 /// sign-in to another site, or into the session of somebody else.
-fn own_page(next: &str) -> &str {
+pub(super) fn own_page(next: &str) -> &str {
     let (path, _) = next.split_once('?').unwrap_or((next, ""));
     let is_ours = path.starts_with('/')
         && !["//", "/sign"].iter().any(|other| path.starts_with(other))

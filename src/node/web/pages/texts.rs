@@ -10,11 +10,10 @@ use std::fmt::{self, Display};
 use std::sync::LazyLock;
 
 use askama::filters::{Html, HtmlSafe, escape};
+pub(super) use strongroom_config::LANGUAGES;
 use strongroom_domain::ids::{Timestamp, is_plain};
 
 use crate::service::now;
-
-const LANGUAGES: [&str; 5] = ["en", "de", "fr", "es", "ja"];
 
 macro_rules! files {
     ($($name:literal),+) => { concat!($(include_str!(concat!("../texts/", $name, ".toml"))),+) };
@@ -38,6 +37,10 @@ pub(super) struct Language(pub &'static str);
 
 impl Language {
     pub const ENGLISH: Self = Self("en");
+
+    pub fn named(tag: &str) -> Option<Self> {
+        LANGUAGES.into_iter().find(|ours| *ours == tag).map(Self)
+    }
 
     /// The language that an `Accept-Language` header likes best; English if it names none of ours.
     pub fn accepted(header: &str) -> Self {
@@ -91,7 +94,7 @@ impl Text {
 
     /// A date with its time.
     pub fn moment(at: Timestamp) -> Self {
-        Self::of("{date} {time}").date(at).clock("time", at, 11..16)
+        Self::of("{time}").clock(at, 0..16, r#"data-local="moment""#)
     }
 
     pub fn with(self, name: &'static str, value: impl Display) -> Self {
@@ -116,21 +119,27 @@ impl Text {
         self.markup("contact", format!(r#"<a href="tel:{}">{contact}</a>"#, contact.replace([' ', '/'], "")))
     }
 
-    /// Fills in `{date}`.
+    /// Fills in `{date}`, a day in UTC for every visitor.
     pub fn date(self, at: Timestamp) -> Self {
-        self.clock("date", at, 0..10)
+        self.markup("date", format!(r#"<time datetime="{at}">{:.10}</time>"#, at.to_string()))
     }
 
-    /// Fills in `{time}`, with the date unless that is today.
+    /// Fills in `{time}`, with the date unless that is today. The script adds how long it is until a future time.
     pub fn time(self, at: Timestamp) -> Self {
         let is_today = at.to_string().get(..10) == now().to_string().get(..10);
-        self.clock("time", at, if is_today { 11..16 } else { 0..16 })
+        // By the clock of the node: that of a visitor's computer may be wrong.
+        let left = at.0.saturating_sub(now().0);
+        self.clock(
+            at,
+            if is_today { 11..16 } else { 0..16 },
+            &format!(r#"data-local="time" data-left="{left}""#),
+        )
     }
 
-    /// Fills in a part of the RFC 3339 form of `at`.
-    fn clock(self, name: &'static str, at: Timestamp, part: std::ops::Range<usize>) -> Self {
+    /// Fills in `{time}` with a part of the RFC 3339 form of `at`. The script makes it local.
+    fn clock(self, at: Timestamp, part: std::ops::Range<usize>, attributes: &str) -> Self {
         let shown = at.to_string().get(part).unwrap_or_default().replace('T', " ");
-        self.markup(name, format!(r#"<time datetime="{at}">{shown}</time>"#))
+        self.markup("time", format!(r#"<time datetime="{at}" {attributes}>{shown} UTC</time>"#))
     }
 
     fn markup(mut self, name: &'static str, html: String) -> Self {

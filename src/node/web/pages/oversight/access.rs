@@ -1,6 +1,7 @@
 //! The page of profiles and invitations, on which an officer invites and revokes people.
 
 use askama::Template;
+use strongroom_domain::ids::{Identity, Timestamp};
 use strongroom_domain::invitations::PROFILE_ROLES;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{AccessList, Invitation};
@@ -22,6 +23,42 @@ struct AccessPage<'a> {
     made: Option<(Invitation, String)>,
     may_change: bool,
     problem: Option<ServiceError>,
+}
+
+impl AccessPage<'_> {
+    fn role_name(&self, role: &str) -> Text {
+        self.v.t(match role {
+            "helpdesk" => "role.helpdesk",
+            "helpdesk-advanced" => "role.lead",
+            "officer" => "role.officer",
+            "self-service" => "role.user",
+            "auditor" => "access.auditor",
+            "operator" => "access.operator",
+            // The last of `PROFILE_ROLES`.
+            _ => "access.importer",
+        })
+    }
+
+    fn role_names(&self, roles: &[String]) -> String {
+        roles.iter().map(|role| self.role_name(role).pattern).collect::<Vec<_>>().join(", ")
+    }
+
+    fn person(&self, identity: &str) -> String {
+        identity.parse::<Identity>().map_or_else(|_| identity.to_owned(), |by| self.v.name(&by))
+    }
+
+    fn end_of(&self, invitation: &Invitation) -> Timestamp {
+        Timestamp(invitation.expires_at_ms)
+    }
+
+    fn nodes(&self, invitation: &Invitation) -> Text {
+        let left = invitation.nodes.saturating_sub(invitation.used);
+        match invitation.replaces {
+            Some(old) => self.v.t("access.replaces").with("node", old),
+            None if invitation.learner => self.v.t("access.learners").with("count", left),
+            None => self.v.t("access.voters").with("count", left),
+        }
+    }
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {

@@ -31,26 +31,24 @@ impl ClusterPage<'_> {
             .collect()
     }
 
-    fn heading(&self) -> String {
-        match &self.down()[..] {
-            _ if self.cluster.failure_tolerance.is_none() => {
-                "There is no majority. No new keys can be stored.".to_owned()
-            }
-            [] if self.cluster.warnings.is_empty() => "All nodes are running.".to_owned(),
-            [] => "All nodes are running. Something needs attention.".to_owned(),
-            [one] => format!("Node {one} is down. Keys stay available."),
-            several => format!("Nodes {} are down. Keys stay available.", several.join(", ")),
-        }
+    fn heading(&self) -> Text {
+        let down = self.down();
+        let text = match down.len() {
+            _ if self.cluster.failure_tolerance.is_none() => "cluster.no_majority",
+            0 if self.cluster.warnings.is_empty() => "cluster.well",
+            0 => "cluster.attention",
+            1 => "cluster.one_down",
+            _ => "cluster.some_down",
+        };
+        self.v.t(text).with("down", down.join(", "))
     }
 
-    fn tolerance(&self) -> String {
-        let outlook = match self.cluster.failure_tolerance {
-            None => "Stored keys are still shown, if the rules allow it.".to_owned(),
-            Some(0) => "If one of them stops, no new keys can be stored until it is back.".to_owned(),
-            Some(spare) => format!("{spare} of them can stop without harm."),
-        };
-        let all = self.cluster.nodes.len();
-        format!("Running: {} of {all}. {outlook}", all - self.down().len())
+    fn tolerance(&self) -> Text {
+        match self.cluster.failure_tolerance {
+            None => self.v.t("cluster.still_shown"),
+            Some(0) => self.v.t("cluster.no_spare"),
+            Some(spare) => self.v.t("cluster.spare").with("count", spare),
+        }
     }
 
     fn leads(&self, node: &u64) -> bool {
