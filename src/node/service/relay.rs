@@ -167,7 +167,7 @@ impl Service {
                 self.find_here(&caller, find).await.map(Answer::Found)
             }
             Question::Search(search) => {
-                self.authorize(&caller, Operation::Find)?;
+                self.authorize_within(&caller, Operation::Find)?;
                 self.search_here(&caller, &search).await.map(Answer::Searched)
             }
             Question::Recover(recover) => self.reveal_sealed(&caller, recover).await,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use strongroom_domain::lookup::{self, Query};
 use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::scope::Members;
 use strongroom_domain::search::index::NameIndex;
 use strongroom_domain::search::term::Term;
 use strongroom_domain::search::{FoundMachine, search};
@@ -44,7 +45,7 @@ impl Service {
         caller: &Caller,
         request: SearchRequest,
     ) -> Result<SearchResponse, ServiceError> {
-        self.authorize(caller, Operation::Find)?;
+        self.authorize_within(caller, Operation::Find)?;
         // Before the text may go to another node.
         request.text.parse::<Term>()?;
         self.unless_removed(async {
@@ -74,12 +75,12 @@ impl Service {
         self.node.wait_applied(request.min_index).await?;
         // Before the index and the rows are read, so that they are at least as fresh.
         let freshness = self.fresh(request.consistency).await?;
-        let (node, index) = (self.node.clone(), self.search_index.clone());
+        let (node, index, source) = (self.node.clone(), self.search_index.clone(), caller.source.clone());
         let found = on_own_thread(move || {
             let index = index.follow(&node, NameIndex::clone)?;
             let view = node.view()?;
             query.domains = lookup::policy(&view)?.domains;
-            Ok(search(&view, &index, &term, &query, now())?)
+            Ok(search(&Members::of(&view, &source)?.over(&view), &index, &term, &query, now())?)
         })
         .await?;
         Ok(SearchResponse {
