@@ -285,7 +285,9 @@ impl<'a> Target<'a> {
 
     /// The file, ready for the next line. If it was rotated meanwhile, this is the new one at its path.
     fn end(&mut self, printer: Printer) -> io::Result<&File> {
-        if fs::metadata(self.path).ok().map(|named| named.len()) != Some(self.file.metadata()?.len()) {
+        if fs::metadata(self.path).ok().map(|named| identity(&named))
+            != Some(identity(&self.file.metadata()?))
+        {
             *self = Self::open(self.path).map_err(|failure| io::Error::other(failure.message))?;
         }
         let ExportedSoFar { bytes, whole_bytes, .. } = std::mem::take(&mut self.so_far);
@@ -296,6 +298,15 @@ impl<'a> Target<'a> {
         self.file.seek(SeekFrom::End(0))?;
         Ok(&self.file)
     }
+}
+
+/// Tells a file from the one that has taken its name, even if both are empty.
+fn identity(file: &fs::Metadata) -> impl PartialEq + use<> {
+    #[cfg(unix)]
+    let own = std::os::unix::fs::MetadataExt::ino(file);
+    #[cfg(not(unix))]
+    let own = file.created().ok();
+    (own, file.len())
 }
 
 /// Why an export ended early.

@@ -106,7 +106,7 @@ fn user_addresses<R: Rows>(
         let names = UserNames::of(rows, &policy.domains, &assignment.user)?;
         // A former name of the person may be somebody else's by now.
         let linked = names.current().filter(|_| names.have(assignment));
-        let mut candidates = linked.chain([&assignment.user]);
+        let mut candidates = linked.chain(Some(&assignment.user).filter(|_| !names.have(assignment)));
         addresses.extend(candidates.find_map(|user| settings.address_of(user.domain(), user.name())));
     }
     Ok(addresses)

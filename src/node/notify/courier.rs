@@ -27,6 +27,8 @@ const POLL: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// After this long, a slow batch commits its position. That bounds what a new leader repeats.
 const COMMIT_EVERY: Duration = Duration::from_secs(2);
+/// Attempts after which a user's mailbox that is busy or full no longer holds up other mail.
+const BUSY_TRIES_MAX: u32 = 20;
 /// Between two checks of the files at a node that has nothing to send.
 const CHECK_FILES_EVERY: Duration = Duration::from_secs(60);
 /// A batch ends with the record that takes it over this size.
@@ -51,6 +53,8 @@ pub(super) struct Batch {
     pub unsent: VecDeque<Message>,
     /// What was given up, and is not committed yet.
     pub given_up: Option<GivenUp>,
+    /// Attempts that have failed since the last message was sent.
+    failures: u32,
 }
 
 impl Courier {
@@ -132,16 +136,26 @@ impl Courier {
     async fn send(&self, batch: &mut Batch) -> Result<(), String> {
         let (began, output) = (Instant::now(), Output::open_in_background(self.receiver.clone()).await?);
         loop {
-            let count = batch.unsent.len().min(output.batch_max());
+            // A slow receiver gets fewer at once after each failure, or it would never take them in time.
+            let count = (batch.unsent.len() >> batch.failures.min(16))
+                .clamp(1, output.batch_max())
+                .min(batch.unsent.len());
             let next = &batch.unsent.make_contiguous()[..count];
             let Some(first) = next.first().cloned() else { return Ok(()) };
             if let Err(failure) = output.send(next).await {
+                batch.failures = batch.failures.saturating_add(1);
+                let settings = &self.receiver.settings;
                 let is_lost = match failure.blame {
                     Blame::Receiver => false,
+                    Blame::Busy if !first.is_for_user || batch.failures < BUSY_TRIES_MAX => false,
                     Blame::Mailbox => true,
                     // A receiver that rejects the notice too would reject everything, and must lose nothing.
-                    Blame::Message => {
-                        output.send(&[first.undelivered(self.receiver.settings.from.clone())]).await.is_ok()
+                    Blame::Busy | Blame::Message => {
+                        let other = settings.to.iter().find(|to| Some(*to) != first.mailbox.as_ref());
+                        output
+                            .send(&[first.undelivered(other.or(settings.from.as_ref()).cloned())])
+                            .await
+                            .is_ok()
                     }
                 };
                 if !is_lost {
@@ -153,6 +167,7 @@ impl Courier {
                 batch.given_up = Some(GivenUp { count, why });
             }
             batch.unsent.drain(..count);
+            batch.failures = 0;
             if began.elapsed() >= COMMIT_EVERY || !self.leads() {
                 return Ok(());
             }
@@ -213,7 +228,7 @@ impl Batch {
         if after < expired {
             let why = format!("audit records {} to {expired} expired before they were sent", after + 1);
             let given_up = Some(GivenUp { count: expired - after, why });
-            return Ok(Ok(Self { after, last: expired, unsent: VecDeque::new(), given_up }));
+            return Ok(Ok(Self { after, last: expired, unsent: VecDeque::new(), given_up, failures: 0 }));
         }
         let policy = lookup::policy(rows)?;
         // Otherwise a misspelt or renamed group would silence the receiver.
@@ -221,7 +236,7 @@ impl Batch {
             return Ok(Err(format!("the policy has no group {group}")));
         }
         let (mut batch, mut bytes) =
-            (Self { after, last: after, unsent: VecDeque::new(), given_up: None }, 0);
+            (Self { after, last: after, unsent: VecDeque::new(), given_up: None, failures: 0 }, 0);
         for record in lookup::audit(rows, after, lookup::AUDIT_PAGE_MAX)? {
             let messages = audience::messages(rows, &policy, settings, &record)?;
             bytes += messages.iter().map(|message| message.line.len()).sum::<usize>();

@@ -45,16 +45,24 @@ impl Mail {
     }
 
     pub async fn send(&self, message: &Message) -> Result<(), SendFailure> {
-        let failure = |blame, why: &str| {
+        let failure = |blame, code: u16, why: &str| {
+            let why = format!("mail to {}: {why}", message.mailbox.as_deref().unwrap_or_default());
+            if !message.is_for_user {
+                return SendFailure::new(blame, &why);
+            }
+            // Every role reads faults in the status, and must not learn whose key was shown.
+            tracing::warn!(why, "a mail to a user has failed");
+            let answer = if code == 0 { String::new() } else { format!(" with {code}") };
             SendFailure::new(
                 blame,
-                &format!("mail to {}: {why}", message.mailbox.as_deref().unwrap_or_default()),
+                &format!("a mail to a user has failed{answer}: see the log of the leader"),
             )
         };
-        let mail = compose(&self.from, &self.sender, message).map_err(|why| failure(Blame::Mailbox, &why))?;
+        let mail =
+            compose(&self.from, &self.sender, message).map_err(|why| failure(Blame::Mailbox, 0, &why))?;
         self.transport.send(mail).await.map(drop).map_err(|error| {
-            let why = error.to_string();
-            failure(blame(error.status().map_or(0, u16::from), &why), &why)
+            let (code, why) = (error.status().map_or(0, u16::from), error.to_string());
+            failure(blame(code, &why), code, &why)
         })
     }
 }
@@ -75,6 +83,7 @@ pub(super) fn blame(code: u16, answer: &str) -> Blame {
     const OF_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
     match code {
         550..=554 if answer.split_whitespace().any(|word| OF_MAILBOX.contains(&word)) => Blame::Mailbox,
+        450..=452 => Blame::Busy,
         501 | 550..=556 => Blame::Message,
         _ => Blame::Receiver,
     }

@@ -36,6 +36,8 @@ pub(super) struct SendFailure {
 /// What is at fault, which decides whether another attempt can help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Blame {
+    /// The mailbox takes nothing for now.
+    Busy,
     /// The receiver, the network or the settings.
     Receiver,
     /// The message, says the receiver. One with a wrong secret says so about every message.
