@@ -104,8 +104,8 @@ impl Source {
         self.address[self.network_address().len()..].strip_prefix(SCOPE_MARK)?.split(' ').next()
     }
 
-    /// The form in a journal entry: without a profile or a scope, which mean nothing to the readers of the audit trail.
-    pub(super) fn for_journal(&self) -> Self {
+    /// The form in a journal entry or the note of a sign-in: without a profile or a scope, which mean nothing to the readers of the audit trail.
+    pub fn without_rights(&self) -> Self {
         if self.profile().is_some() || self.scope().is_some() { self.for_audit() } else { self.clone() }
     }
 
@@ -140,7 +140,7 @@ mod tests {
         let limited =
             source.clone().with_subject_in(&person.subject().unwrap(), &Scope::new(["b", "A"]).unwrap());
         assert_eq!((limited.scope(), limited.subject()), (Some("a,b"), person.subject()));
-        assert_eq!([limited.for_audit(), limited.for_journal()], [person.clone(), person]);
+        assert_eq!([limited.for_audit(), limited.without_rights()], [person.clone(), person]);
         let laptop = source.clone().with_device(device);
         assert_eq!((laptop.subject(), laptop.device(), laptop.for_audit()), (None, Some(device), source));
         for wrong in ["", "a\nb", &"x".repeat(SUBJECT_MAX_BYTES)] {

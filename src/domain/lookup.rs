@@ -67,7 +67,7 @@ pub fn access<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineAccess>
 pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, StateError> {
     let (mut domains, mut after) = (Vec::new(), None);
     while domains.len() < limit
-        && let Some(UserMachine { user, .. }) = rows.rows(&[], after.as_deref(), 1)?.pop()
+        && let Some(UserMachine { user, .. }) = rows.rows_of_all(after.as_deref(), 1)?.pop()
     {
         // No name has the byte 0xff, so this comes after every user of the domain.
         after = Some([lower(user.domain()).as_bytes(), b"\\\xff"].concat());

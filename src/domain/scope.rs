@@ -201,6 +201,10 @@ impl<S: Rows> Rows for ScopedRows<'_, S> {
         Ok(self.shows(&row)?.then_some(row))
     }
 
+    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
+        self.all.rows_of_all(after, limit)
+    }
+
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
         if !self.members.is_limited() {
             return self.all.rows(prefix, after, limit);

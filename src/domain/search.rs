@@ -34,8 +34,10 @@ use crate::state::{Rows, StateError};
 
 /// Most machines found, if no limit is given.
 pub const MACHINES_DEFAULT: usize = 20;
-/// Most candidates that one search checks, rejected ones included. If there are more, the result is truncated.
+/// Most candidates that one search checks. If there are more, the result is truncated.
 pub const CANDIDATES_MAX: usize = 2_000;
+/// Most machines that it passes over beside those, because the caller may not see them.
+const HIDDEN_MAX: usize = 20_000;
 /// Most domains in which a user name without a domain is looked up. The index finds it in the others.
 const DOMAINS_MAX: usize = 16;
 
@@ -105,8 +107,18 @@ pub fn search<S: Rows>(
     };
     let own = query.seen_by.as_ref().map(|user| UserNames::of(rows, &query.domains, user)).transpose()?;
     let found = SearchResult::default();
-    let mut search =
-        Search { rows, term, query, at, own, limit, candidates: 0, keys_left: FIND_LIMIT_MAX, found };
+    let mut search = Search {
+        rows,
+        term,
+        query,
+        at,
+        own,
+        limit,
+        candidates: 0,
+        hidden: 0,
+        keys_left: FIND_LIMIT_MAX,
+        found,
+    };
     search.by_key_ids(term.key_id())?;
     let is_key_id = !search.found.machines.is_empty();
     search.by_exact_names()?;
@@ -139,6 +151,7 @@ struct Search<'a, S> {
     limit: usize,
     /// How many candidates were checked.
     candidates: usize,
+    hidden: usize,
     keys_left: usize,
     found: SearchResult,
 }
@@ -248,12 +261,15 @@ impl<S: Rows> Search<'_, S> {
         if self.found.truncated || self.found.machines.iter().any(is_listed) {
             return Ok(());
         }
-        if self.candidates == CANDIDATES_MAX {
+        if self.candidates == CANDIDATES_MAX || self.hidden == HIDDEN_MAX {
             self.found.truncated = true;
             return Ok(());
         }
+        let Some(machine) = self.admit(id)? else {
+            self.hidden += 1;
+            return Ok(());
+        };
         self.candidates += 1;
-        let Some(machine) = self.admit(id)? else { return Ok(()) };
         let Some(matched) = self.confirm(&machine, clue)? else { return Ok(()) };
         let (found_by, found_as, mut keys) = match matched {
             Match::Keys(keys) => (FoundBy::KeyId, String::new(), keys),

@@ -170,6 +170,14 @@ pub trait Rows {
     /// # Errors
     /// As [`Rows::row`].
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError>;
+
+    /// As [`Rows::rows`], with the rows that a [scope](super::scope) hides. They must not reach an answer.
+    ///
+    /// # Errors
+    /// As [`Rows::row`].
+    fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
+        self.rows(&[], after, limit)
+    }
 }
 
 /// The state while one entry is applied. Reads see the writes before them, and all writes take effect

@@ -142,6 +142,21 @@ impl MachineAccess {
         }
     }
 
+    /// Moves the machine to `unit`. An import must not end its need of approvals.
+    pub(crate) fn move_to(&mut self, unit: &str, policy: &Policy) {
+        let former = std::mem::replace(&mut self.unit, unit.to_owned());
+        if former != unit && policy.guards_unit(&former) {
+            self.remember_unit(&former);
+        }
+    }
+
+    /// The first ones stay, so that no series of moves drops them.
+    pub(super) fn remember_unit(&mut self, unit: &str) {
+        if !unit.is_empty() && !has(&self.former_units, unit) && self.former_units.len() < NAMES_MAX {
+            self.former_units.push(unit.to_owned());
+        }
+    }
+
     /// Adds a name of the machine.
     pub(crate) fn note_name(&mut self, name: &str) {
         if Mutation::ForgetFormerNames.is_active() && !name.is_empty() {

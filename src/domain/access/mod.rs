@@ -91,6 +91,8 @@ pub struct MachineAccess {
     pub tpm: TpmState,
     /// Its organisational unit by the last import that gave one, such as `corp.example/Sites/Berlin`; may be empty.
     pub unit: String,
+    /// Units that it has left, and that the policy listed then. They count only for approvals.
+    pub former_units: Vec<String>,
 }
 
 impl MachineAccess {
@@ -118,6 +120,7 @@ impl MachineAccess {
             life: MachineLife::default(),
             tpm: TpmState::Unknown,
             unit: String::new(),
+            former_units: Vec::new(),
         }
     }
 
@@ -198,6 +201,7 @@ impl MachineAccess {
         self.claimed_names.extend(other.claimed_names);
         other.names.iter().for_each(|name| self.note_name(name));
         self.serial = self.serial.take().or(other.serial);
+        other.former_units.iter().chain([&other.unit]).for_each(|unit| self.remember_unit(unit));
         if self.unit.is_empty() {
             self.unit = other.unit;
         }

@@ -126,6 +126,7 @@ pub(super) fn forget_description<S: State>(
         context.state.delete::<MachineName>(&row.key());
     }
     (access.names, access.serial, access.former_ids) = (Vec::new(), None, Vec::new());
+    access.move_to("", &lookup::policy(context.state)?);
     context.state.delete::<InventoryRecord>(&id.row_key());
     Ok(())
 }

@@ -82,8 +82,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
     if edit.access.takes_tpm(edit.device, label.tpm) {
         edit.access.tpm = label.tpm;
     }
-    if is_import && !label.unit.is_empty() {
-        edit.access.unit.clone_from(&label.unit);
+    if is_import && !label.unit.is_empty() && label.unit != edit.access.unit {
+        edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
     }
     edit.finish(context)
 }

@@ -53,7 +53,8 @@ impl PatternTargets {
         }
         let names = [access.all_names(rows)?, access.claimed_names.clone()].concat();
         let machine_names = names.iter().flat_map(|name| forms(name)).collect();
-        Ok(Self { machine_names, user_names, units: units(&access.unit) })
+        let units = access.former_units.iter().chain([&access.unit]).flat_map(|unit| units(unit)).collect();
+        Ok(Self { machine_names, user_names, units })
     }
 
     /// What no report of a device changes: the id, the domain and the name in the inventory, and the unit.
@@ -155,6 +156,12 @@ impl Policy {
     /// All patterns, those of unused groups too.
     pub fn patterns(&self) -> impl Iterator<Item = &String> {
         self.approval.machines.iter().chain(self.groups.values().flatten())
+    }
+
+    /// Whether the machines in this organisational unit need a second person because of it.
+    pub(crate) fn guards_unit(&self, unit: &str) -> bool {
+        let targets = PatternTargets { units: units(unit), ..PatternTargets::default() };
+        self.approval_patterns().any(|pattern| targets.matches(pattern))
     }
 
     /// Whether any pattern matches this name of a machine.

@@ -203,7 +203,8 @@ pub fn fold(text: &str) -> String {
 pub fn is_recovery_key(text: &str) -> bool {
     let plain = plain(text);
     // Each group of a password is a multiple of 11.
-    let is_group = |group: &&str| group.len() == 6 && group.parse().is_ok_and(|number: u32| number % 11 == 0);
+    let is_group =
+        |group: &&str| group.len() == 6 && group.parse().is_ok_and(|number: u32| number.is_multiple_of(11));
     let groups = plain.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(is_group).count();
     let signs = || plain.chars().filter(|letter| !is_separator(*letter));
     let is_long_number = signs().count() > KEY_ID_DIGITS && signs().all(|sign| sign.is_ascii_digit());

@@ -50,6 +50,8 @@ impl Service {
                 machines.push(machine);
                 news.extend(is_news.then_some(label));
             }
+            // The keys of one machine follow each other in an export.
+            news.dedup();
             Ok((machines, news))
         });
         read.await

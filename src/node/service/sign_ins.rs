@@ -70,7 +70,7 @@ impl Service {
             return;
         }
         // Without the profile, or revoking it would keep a sign-in that still waits out of the trail.
-        let caller = Caller { source: caller.source.without_profile(), ..caller };
+        let caller = Caller { source: caller.source.without_rights(), ..caller };
         let address = caller.source.network_address();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
         let SignIns { queue, added } = &self.sessions.sign_ins;

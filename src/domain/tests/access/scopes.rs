@@ -117,6 +117,13 @@ fn a_device_cannot_choose_its_group_and_an_import_moves_it() {
 }
 
 #[test]
+fn a_move_to_another_unit_does_not_end_the_need_of_approvals() {
+    let mut fleet = sites(r#", "approval": {"groups": ["berlin"]}"#);
+    fleet.place(&caller(Role::Importer, "import"), "PC-2", "corp.example/Elsewhere");
+    assert_eq!([2, 4].map(|number| fleet.needs_approval(number)), [true, false]);
+}
+
+#[test]
 fn a_key_that_also_opens_a_machine_of_another_desk_is_not_shown() {
     let mut fleet = sites("");
     let copy = Escrow { key_id: key_id(9), ..fleet.key("PC-4", "", 1, None) };

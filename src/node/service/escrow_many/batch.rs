@@ -156,6 +156,9 @@ impl Service {
 
     /// Drops a serial number that would take a stored key away from its machine: that has a new mainboard.
     fn keep_with_stored_key(&self, label: &mut MachineLabel, key_id: Option<KeyId>) -> Result<(), NodeError> {
+        if label.serial.is_none() {
+            return Ok(());
+        }
         let view = self.node.view()?;
         if let Some(stored) = key_id.map(|id| lookup::key(&view, id)).transpose()?.flatten()
             && resolve(&view, &label.machine, &label.domain)?.id() == stored.machine

@@ -124,6 +124,7 @@ fn rows_keep_decoding() {
         },
         tpm: TpmState::Ready,
         unit: "corp/Berlin".to_owned(),
+        former_units: vec!["corp/Board".to_owned()],
     };
     check("row access", &access);
     check("access standings", &Standing::ALL);
