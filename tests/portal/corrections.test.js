@@ -269,7 +269,7 @@ test("the help desk is offered the device's key first, and the one in doubt afte
   await search(page, short(pc));
   const [own, other] = await page.locator(".found li").allInnerTexts();
   assert.ok(own.startsWith(short(pc)) && !own.includes("in doubt"), own);
-  assert.match(other, /Key in doubt \(disk C:\)/);
+  assert.match(other, /Key for C: in doubt/);
   await Promise.all([page.waitForEvent("load"), page.locator(".found li a").last().click()]);
   await page.getByLabel("Reason").fill("The first key failed");
   await press(page, "Show the key");

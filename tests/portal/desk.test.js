@@ -120,14 +120,14 @@ test("one field takes a computer or a user, and says which key opens the disk to
   const page = await signedIn(cluster, "helpdesk");
   for (const words of [" pc-0003 ", "PC-0003$", '"PC-0003"', "ＰＣ－０００３", "User3", "user3@corp.example", user]) {
     await search(page, words);
-    await says(page, "655FC90D\nOpens disk C: today", "655FC90E\nNewer key for disk C:", "Older keys (1)");
+    await says(page, "655FC90D\nCurrent key for C:", "655FC90E\nNewer key for C:", "Older keys (1)");
     assert.equal(/user3/i.test(await page.content()), /user3/i.test(words), "the help desk is told no user");
   }
   await page.getByText("Older keys").click();
   await inspect(page, "found");
   await press(page, "Get this key 655FC903");
   assert.equal(await page.inputValue("#user"), user);
-  await says(page, "Opened disk C: until");
+  await says(page, "Key for C: until");
 });
 
 test("a name without a domain finds everybody of that name, and tells them apart", async () => {
@@ -145,7 +145,7 @@ test("wrong input gets the next step, and keeps what was typed unless it is a ke
   await says(page, "That is a recovery key");
   assert.ok(!(await page.content()).includes(key(6).secret), BROKEN);
   await search(page, "655FC984");
-  await says(page, "Nothing found for 655FC984", "Call 4410.");
+  await says(page, "No matches for 655FC984", "Call 4410.");
   await inspect(page, "none");
 
   await ask(page, { ...key(6), user: "user2" }, "PIN");

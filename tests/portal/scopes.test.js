@@ -58,6 +58,7 @@ async function walk(profile, method, route, { machine, key_id, user }) {
   const queries = {
     "/": [key_id, machine, user, "pc", "paris", "user1", `${key_id.slice(0, 7)}f`].map((text) => `?q=${text}`),
     "/api/v1/keys": [`?prefix=${key_id}`, `?machine=${machine}`, `?user=${user}`, `?user=${OWN.user}`],
+    "/api/v1/search": [key_id, machine, user, "pc", "paris", `${key_id.slice(0, 7)}f`].map((text) => `?text=${text}`),
     "/api/v1/fleet": ["", `?name=${machine}`, "?sort=name"],
     "/computer": [`?name=${name}`],
     "/person": [`?name=${name}`, `?name=${OWN.user}`],
@@ -110,7 +111,7 @@ test("a limited desk has its own computers, figures and keys", async () => {
     assert.ok(report.includes(OWN.machine) && !report.includes("PARIS"), report);
   }
   const page = await signedIn(cluster, desk);
-  await search(page, "pc");
+  await search(page, "pc-0");
   await says(page, OWN.machine, "berlin");
   const officer = await signedIn(cluster, "officer");
   await officer.goto("/computers");
@@ -137,7 +138,7 @@ test("a claim limits a desk, also at a node without a quorum", async () => {
     "web.oidc.roles.helpdesk_advanced": "Leads.{group}",
   });
   const claims = { sub: "dana", preferred_username: "dana@corp.example", roles: ["Leads.berlin"] };
-  const headers = provider.signed({ ...claims, iss: provider.issuer, scope: "api", client_id: "tickets" });
+  const headers = provider.signed({ ...claims, iss: provider.issuer, scope: "api", jti: "AT.1", cid: "tool", uid: "dana" });
   const check = async () => {
     for (const profile of [null, "b-helpdesk-advanced"]) {
       const options = { body: { reason: "x" }, headers: profile ? {} : headers };

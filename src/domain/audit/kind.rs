@@ -78,7 +78,7 @@ impl EventKind {
             | UserAdded { .. }
             | UserRemoved { .. }
             | UsersRestored { .. } => Self::Access,
-            PersonBound { .. } => Self::SignIns,
+            PersonBound { .. } | SignedIn { .. } => Self::SignIns,
             ComputerEnrolled { .. }
             | DeviceEnrolled { .. }
             | DeviceRevoked { .. }
@@ -110,6 +110,7 @@ impl EventKind {
             | KeyringRotated { .. }
             | NodeAdmitted { .. }
             | NodeRemoved { .. }
+            | ReceiverForgotten { .. }
             | RevocationListStored { .. } => Self::Cluster,
         }
     }

@@ -316,8 +316,8 @@ fn filter(
         }
         check_is_none(field, name)?;
     }
-    let is_whole_user = !message.partial && message.user.contains(['\\', '/', '@']);
     let user = message.user.parse().or_else(|_| UserName::typed(&message.user, None));
+    let is_whole_user = !message.partial && (user.is_ok() || message.user.contains(['\\', '/', '@']));
     let user_name = user.as_ref().map_or_else(|_| message.user.clone(), UserName::folded);
     let some = |text: &String| (!text.is_empty()).then(|| text.clone());
     Ok(Filter {

@@ -117,6 +117,9 @@ impl Service {
 
     async fn figures_at(&self, at: Timestamp) -> Result<FleetFigures, ServiceError> {
         let census = self.census(Some(at), COUNT_PATIENCE).await?;
+        // A slow count is not waited for, and may be by an older policy.
+        let policy = lookup::compliance_policy(&self.node.view()?)?;
+        let census = census.filter(|census| census.figures.policy == policy);
         let census = census.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))?;
         let statuses = census.figures.course.last().map(|(_, counts)| counts.clone()).unwrap_or_default();
         Ok(FleetFigures {

@@ -198,7 +198,9 @@ impl Service {
         Ok(match &*lock(&census.fault) {
             Some(fault) => Some(format!("the node cannot count again: {fault}")),
             None if has_old_rules => Some("the policy has changed: look again in a minute".to_owned()),
-            None if census.groups.is_cut => Some("the groups overlap in too many ways to count them all".to_owned()),
+            None if census.groups.is_cut => {
+                Some("the groups overlap in too many ways to count them all".to_owned())
+            }
             None => is_old.then(|| "newer ones are being counted: look again in a minute".to_owned()),
         })
     }
@@ -318,7 +320,12 @@ impl KeptCensus {
     }
 
     /// The first lines after `query.after`. Any order but that of the file takes a pass over all of it. Blocks.
-    fn select(&self, query: &FleetQuery, scope: &Scope, unwanted: &CancellationToken) -> Result<FleetLines, NodeError> {
+    fn select(
+        &self,
+        query: &FleetQuery,
+        scope: &Scope,
+        unwanted: &CancellationToken,
+    ) -> Result<FleetLines, NodeError> {
         let (is_in_order, mut first) = (query.order == LineOrder::Urgency, BTreeMap::new());
         let (mut before, mut matches, is_in_scope) = (BTreeSet::new(), Some(0), self.groups.selecting(scope));
         let total: u64 = self.figures.course.last().map_or(0, |(_, counts)| counts.values().sum());

@@ -62,7 +62,9 @@ const kept = document.querySelector("form.kept");
 function keepForm() {
   if (!(kept instanceof HTMLFormElement)) return;
   const names = ["user", "key", "reason", "words", "ticket"];
-  const fields = [...new FormData(kept)].filter(([name]) => names.includes(name));
+  // A recovery key in the wrong field must not stay in the history.
+  const isKey = (/** @type {unknown} */ text) => /(\d{6}\D?){3}|^\s*([a-z\d]{4}-){5}|([a-z]{8}-){3}/i.test(`${text}`);
+  const fields = [...new FormData(kept)].filter(([name, value]) => names.includes(name) && !isKey(value));
   history.replaceState(Object.fromEntries(fields), "", location.href);
 }
 for (const input of kept?.querySelectorAll("input") ?? []) {

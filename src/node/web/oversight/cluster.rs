@@ -88,8 +88,8 @@ pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
         nodes: status.nodes.into_iter().map(member).collect(),
         warnings,
     };
-    // End users and devices learn whether the cluster works, and nothing about its nodes.
-    if by.account.identities().all(|own| matches!(own.role, Role::SelfService | Role::Agent)) {
+    // End users learn whether the cluster works, and nothing about its nodes.
+    if by.account.identities().all(|own| own.role == Role::SelfService) {
         let (nodes, warnings, advice) = (Vec::new(), Vec::new(), Vec::new());
         return Ok(ClusterAnswer { leader: None, backup: None, nodes, warnings, advice, ..answer });
     }

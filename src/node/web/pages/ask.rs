@@ -196,7 +196,9 @@ impl PageRequest {
         request.machine.as_ref().filter(|_| request.by.role != Role::SelfService)?;
         let user = request.user.clone().map(String::from).unwrap_or_default();
         let (reason, number) = ticket::split(&request.reason);
-        let query = form_encoded(&[("user", user.as_str()), ("reason", reason), ("ticket", number)]);
+        let is_listed = self.service().policy().ok()?.reasons.listed.iter().any(|listed| listed == reason);
+        let field = if is_listed { "reason" } else { "words" };
+        let query = form_encoded(&[("user", user.as_str()), (field, reason), ("ticket", number)]);
         Some(format!("/keys/{}?{query}", request.key_id))
     }
 

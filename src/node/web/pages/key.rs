@@ -118,6 +118,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         }
         (ErrorKind::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
         (ErrorKind::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
+        (ErrorKind::PermissionDenied, Some(DenialCause::Scope)) => v.t("denied.scope"),
         (ErrorKind::PermissionDenied, _) if is_end_user => v.t("denied.not_here"),
         (ErrorKind::PermissionDenied, _) => v.t("denied.role"),
         (ErrorKind::AlreadyExists, _) => v.t("denied.too_many"),
@@ -126,7 +127,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
     let policy = v.service().policy()?;
     let key = v.service().node.view().ok().and_then(|view| lookup::key(&view, asked.key_id).ok()?);
     let is_for_advanced = to.role == Role::Helpdesk
-        && !matches!(error.denial_cause(), None | Some(DenialCause::Limit(_)))
+        && !matches!(error.denial_cause(), None | Some(DenialCause::Limit(_) | DenialCause::Scope))
         && key.is_some_and(|key| policy.allows_kind(Role::HelpdeskAdvanced, key.kind));
     Ok(failed(
         render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, is_for_advanced, again })?,

@@ -1,6 +1,6 @@
 //! The language switch: a link that sets a cookie and leads back.
 
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::search::term::is_recovery_key;
 
 use super::page_request::PageRequest;
 use super::session::with_cookie;
@@ -27,8 +27,7 @@ impl PageRequest {
     pub fn languages(&self) -> Vec<(&'static str, &'static str, String)> {
         let fields = self.fields.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         // A recovery key in the wrong field is not repeated.
-        let harmless =
-            fields.filter(|(name, value)| check_is_none("q", name).and(check_is_none("q", value)).is_ok());
+        let harmless = fields.filter(|(name, value)| !is_recovery_key(name) && !is_recovery_key(value));
         let query = form_encoded(&harmless.collect::<Vec<_>>());
         let is_of_key = ["/keys/", "/requests/"].iter().any(|begin| self.path().starts_with(begin));
         let next = if self.is_post() && !is_of_key {

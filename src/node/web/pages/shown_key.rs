@@ -1,6 +1,6 @@
 //! What the pages say about a key. The last report of its device counts more than its state.
 
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::ids::{Timestamp, VolumeId};
 use strongroom_domain::secrets::SecretKind;
 use strongroom_protocol::proto::Key;
 
@@ -50,16 +50,18 @@ impl ShownKey for Key {
     }
 
     fn purpose(&self, v: &PageRequest) -> Text {
+        let is_named = self.volume != VolumeId::UNKNOWN;
         let text = match (self.kind.parse(), self.retired_at_ms) {
             (Ok(SecretKind::TpmOwner), _) => v.t("found.tpm"),
             (Ok(SecretKind::BitlockerPackage), _) => v.t("key.package"),
             _ if self.state == "disputed" => v.t("found.disputed"),
             _ if self.state == "withdrawn" => v.t("found.withdrawn"),
             _ if self.is_unconfirmed() => v.t("found.pending"),
-            _ if !self.is_older() => v.t("found.current"),
+            _ if !self.is_older() && is_named => v.t("found.current"),
+            _ if !self.is_older() => v.t("found.current_unnamed"),
             (_, Some(at)) => v.t("found.replaced").date(Timestamp(at)),
             (_, None) => v.t("found.former"),
         };
-        text.with("disk", &self.volume)
+        if is_named { text.with("disk", &self.volume) } else { text.nested("disk", &v.t("found.a_disk")) }
     }
 }

@@ -22,25 +22,26 @@ struct AccessPage<'a> {
     /// The invitation that this request has made, with its token.
     made: Option<(Invitation, String)>,
     may_change: bool,
+    /// The groups that a help desk can be limited to.
+    groups: Vec<String>,
     problem: Option<ServiceError>,
 }
 
 impl AccessPage<'_> {
     fn role_name(&self, role: &str) -> Text {
-        self.v.t(match role {
-            "helpdesk" => "role.helpdesk",
-            "helpdesk-advanced" => "role.lead",
-            "officer" => "role.officer",
-            "self-service" => "role.user",
-            "auditor" => "access.auditor",
-            "operator" => "access.operator",
-            // The last of `PROFILE_ROLES`.
-            _ => "access.importer",
-        })
+        self.v.word("actor_role", role)
     }
 
-    fn role_names(&self, roles: &[String]) -> String {
-        roles.iter().map(|role| self.role_name(role).pattern).collect::<Vec<_>>().join(", ")
+    fn rights(&self, roles: &[String], groups: &[String]) -> Text {
+        let roles = roles.iter().map(|role| self.role_name(role).pattern).collect::<Vec<_>>().join(", ");
+        match groups {
+            [] => Text::quote(roles),
+            _ => self.v.t("access.for_groups").with("roles", roles).with("groups", groups.join(", ")),
+        }
+    }
+
+    fn has_group(&self, group: &str) -> bool {
+        chosen_groups(self.v).iter().any(|chosen| chosen == group)
     }
 
     fn person(&self, identity: &str) -> String {
@@ -70,7 +71,7 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     let outcome = match v.field("change") {
         "invite" => {
             let roles = PROFILE_ROLES.iter().map(ToString::to_string).filter(|role| v.field(role) == "yes");
-            invitations::invite(by, v.field("name"), roles.collect(), Vec::new(), HOURS_DEFAULT)
+            invitations::invite(by, v.field("name"), roles.collect(), chosen_groups(v), HOURS_DEFAULT)
                 .await
                 .map(Some)
         }
@@ -83,6 +84,10 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     }
 }
 
+fn chosen_groups(v: &PageRequest) -> Vec<String> {
+    v.fields.iter().filter(|(name, _)| name == "group").map(|(_, group)| group.clone()).collect()
+}
+
 async fn show(v: &PageRequest, outcome: Result<Option<(Invitation, String)>, ServiceError>) -> PageResult {
     let by = v.overseer()?;
     let (made, problem) = outcome.map_or_else(|problem| (None, Some(problem)), |made| (made, None));
@@ -90,6 +95,7 @@ async fn show(v: &PageRequest, outcome: Result<Option<(Invitation, String)>, Ser
         v,
         list: invitations::list(by).await?,
         made,
+        groups: v.service().policy()?.machine_groups().map(|(name, _)| name.clone()).collect(),
         may_change: by.may(Operation::ManageAccess),
         problem,
     };

@@ -89,8 +89,8 @@ fn changed_settings(
     let mut settings = settings_of(kind);
     settings.retain(|setting| before.is_none_or(|before| setting.entries(before) != setting.entries(after)));
     let row = |setting: &super::settings::RuleSetting| {
-        let in_words = |policy| Text::quote(setting.in_words(policy));
-        [Text::quote(setting.label), before.map_or_else(|| v.t("record.unknown"), in_words), in_words(after)]
+        let in_words = |policy| setting.in_words(v, policy);
+        [setting.label(v), before.map_or_else(|| v.t("record.unknown"), in_words), in_words(after)]
     };
     settings.iter().map(row).collect()
 }
@@ -153,6 +153,7 @@ impl PageRequest {
         match DenialCause::of(stored)? {
             DenialCause::User => Some(self.t("trail.denied_user")),
             DenialCause::NoUsers => Some(self.t("trail.denied_no_users")),
+            DenialCause::Scope => Some(self.t("trail.denied_scope")),
             DenialCause::Limit(_) => Some(self.t("trail.denied_limit")),
             // Its texts differ in what matters: the role, the kind of key, or a lost computer.
             _ => None,

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use askama::Template;
-use strongroom_domain::compliance::{FindingKind, ReasonKind};
+use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
 use strongroom_domain::reports::census::LineOrder;
 
 use super::pictures::FleetPictures;
 use super::{answer, or_problem};
 use crate::service::ServiceError;
-use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, MachineSummary};
+use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, GroupFigures, MachineSummary};
 use crate::web::oversight::words;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
@@ -72,7 +72,8 @@ impl FleetPage<'_> {
         let unprotected = fleet.unprotected.iter().map(|(reason, machines)| Concern {
             machines: *machines,
             class: "bad",
-            link: v.link("/computers", &["at"], ("reason", reason.as_str())) + "&status=non-compliant#list",
+            link: v.link("/computers", &["at", "group"], ("reason", reason.as_str()))
+                + "&status=non-compliant#list",
             title: v.word("reason", reason),
             why: v.word("reason_why", reason),
         });
@@ -99,16 +100,37 @@ impl FleetPage<'_> {
         let values = |name: &'static str| {
             v.echo(name).split(',').filter(|value| !value.is_empty()).map(move |value| v.word(name, value))
         };
-        FILTERS.into_iter().filter(|name| *name != "at").flat_map(values).collect()
+        FILTERS.into_iter().filter(|name| !["at", "group"].contains(name)).flat_map(values).collect()
     }
 
     fn percent(&self, number: &str) -> String {
         number.replace('.', &self.v.t("fleet.decimal_mark").to_string())
     }
 
+    /// The group that the page shows; empty for all. After an error, the page falls back to all.
+    fn group(&self) -> &str {
+        if self.problem.is_some() { "" } else { self.v.echo("group") }
+    }
+
+    fn of_group(&self, group: &str) -> String {
+        self.v.link("/computers", &["at"], ("group", group))
+    }
+
+    /// The heading and the content of each cell in the row of a group.
+    fn group_cells(&self, figures: &GroupFigures) -> [(Text, String); 4] {
+        let (v, missing) = (self.v, FindingKind::RecoveryKeyMissing);
+        let with = |status| (v.word("status", status), v.count(figures.machines.get(&status).unwrap_or(&0)));
+        [
+            (v.t("common.nav_computers"), v.count(figures.total)),
+            with(Status::Compliant),
+            with(Status::NonCompliant),
+            (v.word("finding", missing), v.count(figures.findings.get(&missing).unwrap_or(&0))),
+        ]
+    }
+
     /// The list with one filter alone.
     fn only(&self, name: &str, value: &str) -> String {
-        self.v.link("/computers", &["at"], (name, value)) + "#list"
+        self.v.link("/computers", &["at", "group"], (name, value)) + "#list"
     }
 
     fn page_after(&self, after: &str) -> String {
