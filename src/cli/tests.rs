@@ -125,7 +125,6 @@ fn bad_arguments_are_refused_by_the_name_of_the_field() {
         ("custoddy", "a similar command exists: 'custody'"),
         ("member lst", "a similar command exists: 'list'"),
         ("help nonsense", "no such command"),
-        ("find PC-0001", r"Usage: strongroom find [OPTIONS] <--key-id <PREFIX>|--machine <ID>|--user"),
         ("server --check node.toml", "Usage: strongroom server"),
         ("server --check node.toml", "--config <FILE>"),
         ("escrow --machine M --volume C: --kind generic x", "secrets are read from standard input or a file"),

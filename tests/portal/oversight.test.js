@@ -125,7 +125,7 @@ test("the computers that need attention come first, and the list is filtered, so
   );
   await page.getByLabel("Name").fill(" pc-005 ");
   await page.getByLabel("Status", { exact: true }).selectOption("Not compliant");
-  await page.getByLabel("Sort by").selectOption("Newest report first");
+  await page.getByLabel("Sort by").selectOption("Newest report");
   await press(page, "Filter");
   assert.deepEqual(await listed(page), ["PC-0059", "PC-0058"]);
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");

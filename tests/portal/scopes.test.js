@@ -25,7 +25,10 @@ before(async () => {
   await cluster.setPolicy({ groups: GROUPS, approval: { machines: [OTHER.machine] } });
   await cluster.escrow(OWN, OTHER, SHARED);
   const table = `${cluster.dir}/computers.csv`;
-  fs.writeFileSync(table, `Name,DistinguishedName\r\nPC-0001,"CN=PC-0001,OU=Sales,OU=Berlin,OU=Sites,DC=corp,DC=example"\r\n`);
+  fs.writeFileSync(
+    table,
+    `Name,DistinguishedName\r\nPC-0001,"CN=PC-0001,OU=Sales,OU=Berlin,OU=Sites,DC=corp,DC=example"\r\n`,
+  );
   await cluster.cli("importer", "import", "csv", table);
   for (const role of ["helpdesk", "helpdesk-advanced"]) {
     const invited = await cluster.cli("officer", "access", "invite", `b-${role}`, "--role", role, "--group", "Berlin");
@@ -122,7 +125,7 @@ test("a limited desk has its own computers, figures and keys", async () => {
   await officer.getByLabel("Account name").fill("pia");
   await officer.getByLabel("Help desk", { exact: true }).check();
   await officer.getByLabel("paris", { exact: true }).check();
-  await press(officer, "Make a token");
+  await press(officer, "Create invitation");
   await inspect(officer, "access-groups");
   assert.match(await cluster.cli("officer", "access", "list"), /pia as helpdesk for paris/);
 });
@@ -138,7 +141,14 @@ test("a claim limits a desk, also at a node without a quorum", async () => {
     "web.oidc.roles.helpdesk_advanced": "Leads.{group}",
   });
   const claims = { sub: "dana", preferred_username: "dana@corp.example", roles: ["Leads.berlin"] };
-  const headers = provider.signed({ ...claims, iss: provider.issuer, scope: "api", jti: "AT.1", cid: "tool", uid: "dana" });
+  const headers = provider.signed({
+    ...claims,
+    iss: provider.issuer,
+    scope: "api",
+    jti: "AT.1",
+    cid: "tool",
+    uid: "dana",
+  });
   const check = async () => {
     for (const profile of [null, "b-helpdesk-advanced"]) {
       const options = { body: { reason: "x" }, headers: profile ? {} : headers };

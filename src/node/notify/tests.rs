@@ -112,7 +112,7 @@ fn only_an_unknown_mailbox_is_given_up_at_once() {
         (550, "5.7.54 Unable to relay", Blame::Message),
         (553, "5.1.8 Sender address rejected", Blame::Message),
         (535, "5.7.8 Authentication failed", Blame::Receiver),
-        (452, "4.2.2 Mailbox full", Blame::Receiver),
+        (452, "4.2.2 Mailbox full", Blame::Busy),
     ] {
         assert_eq!(mail::blame(code, answer), blame, "{answer}");
     }
