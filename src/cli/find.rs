@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
-use strongroom_domain::ids::{KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use strongroom_domain::search::summary::NoKey;
+use strongroom_domain::search::term::Term;
 use strongroom_domain::secrets::SecretKind;
 use strongroom_protocol::proto;
 
 use super::args::ReadArgs;
-use super::output::{WIDTH, freshness, table};
+use super::output::{WIDTH, facts, freshness, table};
 use super::{Failure, Global, Printer};
 
 /// Most keys of one response.
@@ -23,7 +25,7 @@ pub(super) const INCOMPLETE: &str =
     "without a quorum this answer may be incomplete:\na node that is down or cut off may have more keys";
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["key_id", "machine", "user"]))]
+#[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["key_id", "machine", "user", "text"]))]
 pub(super) struct FindCommand {
     /// The first digits of a key id, at least 8.
     #[arg(long, value_name = "PREFIX")]
@@ -34,15 +36,29 @@ pub(super) struct FindCommand {
     /// A user of the machine. A local user, as on Linux or a Mac, is `'.\NAME'`.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
+    /// Whatever a caller says: a key id, or a part of a machine's name, its serial number or its user.
+    #[arg(value_name = "TEXT", value_parser = word, conflicts_with_all = ["key_id", "machine", "user"])]
+    text: Vec<String>,
     #[command(flatten)]
     read: ReadArgs,
-    /// Show at most this many keys.
+    /// Show at most this many keys; for a TEXT, this many machines.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
     limit: u32,
 }
 
 impl FindCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        if !self.text.is_empty() {
+            let request = proto::SearchRequest {
+                // Only together may the words be a recovery key.
+                text: word(&self.text.join(" "))?,
+                consistency: self.read.consistency(),
+                min_index: self.read.min_index,
+                limit: self.limit,
+            };
+            let found = global.client()?.search(&request).await?;
+            return printer.result(&found, || text_of_search(&found));
+        }
         let by_id = self.key_id.is_some();
         let found = global.client()?.find(&self.request()).await?;
         printer.result(&found, || {
@@ -65,6 +81,60 @@ impl FindCommand {
             limit: self.limit,
         }
     }
+}
+
+/// Refuses a recovery key before it is sent anywhere.
+fn word(text: &str) -> Result<String, Invalid> {
+    text.parse::<Term>().map(|_| text.to_owned())
+}
+
+fn text_of_search(found: &proto::SearchResponse) -> String {
+    let notes = [
+        (found.incomplete, INCOMPLETE),
+        (found.indexing, "this node is still building its index: only key ids and whole names are sure"),
+        (found.truncated, "there may be more: type more, or raise --limit"),
+    ];
+    let mut parts = Vec::new();
+    if !found.suggestions.is_empty() {
+        parts.push("no matches; did you mean one of these key ids?".to_owned());
+    } else if found.machines.is_empty() {
+        parts.push("no matches".to_owned());
+    }
+    for machine in found.machines.iter().chain(&found.suggestions) {
+        parts.push(machine_facts(machine));
+        if !machine.keys.is_empty() {
+            parts.push(key_table(machine.keys.iter().map(cells).collect()));
+        }
+    }
+    parts.extend(notes.into_iter().filter(|(holds, _)| *holds).map(|(_, note)| note.to_owned()));
+    parts.push(freshness(found.freshness.as_ref()));
+    parts.join("\n\n")
+}
+
+fn machine_facts(found: &proto::FoundMachine) -> String {
+    let states = [found.lost.then_some("lost or stolen"), found.retired.then_some("retired")];
+    let no_key = match NoKey::ALL.into_iter().find(|reason| reason.as_str() == found.no_key) {
+        Some(NoKey::NoReport) => "it has never reported",
+        Some(NoKey::NotEncrypted) => "it is not encrypted",
+        Some(NoKey::NotStored) => "it is encrypted, but no key is stored",
+        Some(NoKey::Unknown) => "its report does not say whether it is encrypted",
+        Some(NoKey::NotForUser) => "this user may have none of its keys",
+        None => found.no_key.as_str(),
+    };
+    let is_shown = [&found.machine, &found.name, &found.serial].contains(&&found.found_as);
+    let mut pairs = vec![
+        ("machine", found.machine.clone()),
+        ("name", found.name.clone()),
+        ("serial", found.serial.clone()),
+        ("model", format!("{} {}", found.make, found.model).trim().to_owned()),
+        ("system", found.os.clone()),
+        ("state", states.into_iter().flatten().collect::<Vec<_>>().join(", ")),
+        ("found as", if is_shown { String::new() } else { found.found_as.clone() }),
+        ("no key", no_key.to_owned()),
+        ("current key missing", found.volumes_without_key.join(", ")),
+    ];
+    pairs.retain(|(_, value)| !value.is_empty());
+    facts(&pairs)
 }
 
 /// The keys for people; never a secret.

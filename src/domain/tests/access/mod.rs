@@ -12,6 +12,7 @@ mod repeats;
 mod requirements;
 mod salvage;
 mod scopes;
+mod search;
 
 use uuid::Uuid;
 

@@ -1,13 +1,13 @@
-//! The search: one field that takes whatever the caller says.
-
-use std::collections::BTreeSet;
+//! The search: one field that takes whatever the caller says. [`strongroom_domain::search`] has the rules.
 
 use askama::Template;
-use strongroom_domain::ids::{Identity, MachineId, Timestamp, UserName};
-use strongroom_domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use strongroom_domain::secrets::check_is_none;
-use strongroom_protocol::proto::{FindRequest, FindResponse, Key};
-use unicode_normalization::UnicodeNormalization as _;
+use strongroom_domain::ids::{Identity, Timestamp};
+use strongroom_domain::policy::{Operation, must_name_user};
+use strongroom_domain::search::FoundBy;
+use strongroom_domain::search::summary::NoKey;
+use strongroom_domain::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
+use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::proto::{FindRequest, FindResponse, FoundMachine, Key, SearchRequest};
 
 use super::frame::render;
 use super::page_request::PageRequest;
@@ -18,26 +18,26 @@ use crate::service::ServiceError;
 use crate::service::desk::ListedRequest;
 use crate::web::form_encoded;
 
-/// Most domains in which a user name without a domain is tried.
-const DOMAINS_MAX: usize = 16;
-
 #[derive(Template)]
 #[template(path = "search.html", config = "web/askama.toml")]
 struct SearchPage<'a> {
     v: &'a PageRequest,
     search: &'a str,
     problem: Option<Text>,
+    /// The groups that the desk is limited to, if any.
+    groups: String,
+    /// Why the answer may lack something.
+    notes: Vec<Text>,
     computers: Vec<FoundComputer>,
-    /// How many keys are listed, if there are more.
-    cut_at: Option<usize>,
-    /// Whether a locked screen shows the id of any of them.
-    has_ids: bool,
+    suggestions: Vec<FoundComputer>,
+    /// What to try, if nothing matches.
+    advice: Vec<Text>,
     recent: Vec<ListedRequest>,
 }
 
 struct FoundComputer {
-    name: String,
-    last_report: Option<Timestamp>,
+    /// Without its keys.
+    about: FoundMachine,
     current: Vec<KeyCandidate>,
     older: Vec<KeyCandidate>,
 }
@@ -47,60 +47,55 @@ struct KeyCandidate {
     key: Key,
     /// The address of the next step.
     link: String,
-    /// The user by whom it was found, if any. A name without a domain may mean several people.
-    user: String,
+    /// It is the newest stored key of a disk, but the last report says that the disk has another.
+    is_outdated: bool,
 }
 
 pub(super) async fn page(v: &PageRequest) -> PageResult {
-    let (identity, search) = (v.identity(DESK)?, v.field("q"));
+    let (identity, search) = (v.identity(DESK)?, v.field("q").trim());
+    let caller = v.http.caller(identity);
+    let members = v.service().authorize_within(&caller, Operation::Find)?;
     let mut page = SearchPage {
         v,
-        search,
+        search: "",
         problem: None,
+        groups: members.scope().groups().collect::<Vec<_>>().join(", "),
+        notes: v.is_alone().then(|| v.t("recover.alone")).into_iter().collect(),
         computers: Vec::new(),
-        cut_at: None,
-        has_ids: false,
+        suggestions: Vec::new(),
+        advice: Vec::new(),
         recent: Vec::new(),
     };
-    if check_is_none("q", search).is_err() {
-        (page.search, page.problem) = ("", Some(v.t("recover.is_key")));
-    }
-    if page.search.is_empty() {
+    let Ok(term) = search.parse::<Term>() else {
+        if is_recovery_key(search) {
+            page.problem = Some(v.t("recover.is_key"));
+        } else if !search.is_empty() {
+            page.problem = Some(v.t("recover.too_long").with("count", TERM_MAX_CHARS));
+        }
         page.recent = approvals::recent(v, identity).await?;
         return render(&page);
+    };
+    page.search = search;
+    let request = SearchRequest { text: search.to_owned(), ..SearchRequest::default() };
+    let found = v.service().search(&caller, request).await?;
+    if let [machine] = &found.machines[..]
+        && let [key] = &machine.keys[..]
+        && machine.found_by == FoundBy::KeyId.as_str()
+    {
+        // The list is skipped, so the way back leads to the empty field.
+        return Ok(redirect(&next_step(key, "", "")));
     }
-    let (mut candidates, mut is_cut, mut is_by_id) = (Vec::<KeyCandidate>::new(), false, false);
-    let domains = domains(v).await?;
-    let readings: Vec<_> = spellings(search).iter().flat_map(|text| readings(text, &domains)).collect();
-    for reading in readings {
-        let found = find(v, identity, reading.clone()).await?;
-        is_cut |= found.truncated;
-        is_by_id |= !reading.key_id_prefix.is_empty() && !found.keys.is_empty();
-        // A search by id may have skipped the list, so the way back leads to the empty field.
-        let back = if reading.key_id_prefix.is_empty() { search } else { "" };
-        let query = form_encoded(&[("user", &reading.user), ("q", back)]);
-        for key in found.keys {
-            if candidates.iter().all(|known| known.key.key_id != key.key_id) {
-                candidates.push(KeyCandidate {
-                    link: format!("/keys/{}?{query}", key.key_id),
-                    key,
-                    user: reading.user.clone(),
-                });
-            }
-        }
+    if found.incomplete && page.notes.is_empty() {
+        page.notes.push(v.t("recover.alone"));
     }
-    match &candidates[..] {
-        [only] if is_by_id => return Ok(redirect(&only.link)),
-        [] if search.len() < KEY_ID_PREFIX_MIN_DIGITS
-            && search.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
-        {
-            page.problem = Some(v.t("recover.too_short"));
-        }
-        _ => {}
+    page.notes.extend(found.indexing.then(|| v.t("found.indexing")));
+    page.notes.extend(found.truncated.then(|| v.t("found.more")));
+    if found.machines.is_empty() {
+        page.advice = advice(v, identity, term.shape());
     }
-    page.has_ids = candidates.iter().any(|candidate| candidate.key.has_id_on_screen());
-    page.cut_at = is_cut.then_some(candidates.len());
-    page.computers = by_computer(v, candidates).await?;
+    let listed = |machine| FoundComputer::new(machine, search);
+    page.computers = found.machines.into_iter().map(listed).collect();
+    page.suggestions = found.suggestions.into_iter().map(listed).collect();
     render(&page)
 }
 
@@ -112,53 +107,99 @@ pub(super) async fn find(
     v.service().find(&v.http.caller(identity), query).await
 }
 
-/// Everything that `search` can mean: `DEADBEEF` is a key id and the name of a computer, and `CORP\ADA` is a user
-/// and a computer.
-fn readings(search: &str, domains: &[String]) -> Vec<FindRequest> {
-    let users: Vec<UserName> = match search.parse() {
-        Ok(user) => vec![user],
-        Err(_) => domains.iter().filter_map(|domain| UserName::typed(search, Some(domain)).ok()).collect(),
-    };
-    let none = FindRequest::default;
-    let by_id = search
-        .parse()
-        .map(|prefix: KeyIdPrefix| FindRequest { key_id_prefix: prefix.digits().into(), ..none() });
-    let by_machine =
-        MachineId::called(search).map(|machine| FindRequest { machine: machine.into(), ..none() });
-    let by_user = users.into_iter().map(|user| FindRequest { user: user.into(), ..none() });
-    by_id.into_iter().chain(by_user).chain(by_machine).collect()
+fn next_step(key: &Key, user: &str, back: &str) -> String {
+    format!("/keys/{}?{}", key.key_id, form_encoded(&[("user", user), ("q", back)]))
 }
 
-/// The domains in which a user name without one is tried: those of the policy, then those of recorded users.
-async fn domains(v: &PageRequest) -> Result<Vec<String>, ServiceError> {
-    let domains = v.service().read_state(|view| {
-        let policy = lookup::policy(view)?;
-        let named: BTreeSet<String> = policy.domains.iter().map(|(_, domain)| domain.clone()).collect();
-        Ok(named.into_iter().chain(lookup::user_domains(view, DOMAINS_MAX)?).take(DOMAINS_MAX).collect())
-    });
-    Ok(domains.await?)
+fn advice(v: &PageRequest, identity: &Identity, shape: Shape) -> Vec<Text> {
+    let whole_user = || v.t("none.try_user").code("user", r"CORP\user1");
+    let user = if must_name_user(identity.role) { whole_user() } else { v.t("none.try_part_of_user") };
+    match shape {
+        Shape::KeyId => vec![v.t("none.read_again"), v.t("none.try_computer"), user],
+        Shape::ShortKeyId => vec![v.t("none.short_id"), v.t("none.try_computer"), user],
+        Shape::ShortName => vec![v.t("none.short_name"), v.t("none.try_id")],
+        Shape::Name => vec![v.t("none.try_part"), user, v.t("none.try_id")],
+    }
 }
 
-/// `search` as it was typed, and without quotation marks and the wide letters of a Japanese keyboard.
-fn spellings(search: &str) -> BTreeSet<String> {
-    let narrow: String = search.trim_matches(['"', '\'', '“', '”', '„']).nfkc().collect();
-    BTreeSet::from([search.to_owned(), narrow.replace('¥', r"\")])
+impl SearchPage<'_> {
+    /// Whether a locked screen shows the id of any key that was found.
+    fn has_ids(&self) -> bool {
+        let mut keys = self.computers.iter().flat_map(|found| found.current.iter().chain(&found.older));
+        keys.any(|candidate| candidate.key.has_id_on_screen())
+    }
 }
 
-async fn by_computer(
-    v: &PageRequest,
-    mut candidates: Vec<KeyCandidate>,
-) -> Result<Vec<FoundComputer>, ServiceError> {
-    let computers = v.service().read_state(move |view| {
-        let mut computers = Vec::new();
-        while let Some(name) = candidates.first().map(|first| first.key.machine.clone()) {
-            let own = candidates.extract_if(.., |candidate| candidate.key.machine == name);
-            let (older, mut current): (_, Vec<_>) = own.partition(|candidate| candidate.key.is_older());
-            current.sort_by_key(|candidate| candidate.key.is_unconfirmed());
-            let last_report = lookup::last_report(view, &name.clone().try_into()?)?.map(|report| report.at);
-            computers.push(FoundComputer { name, last_report, current, older });
+impl FoundComputer {
+    fn new(mut about: FoundMachine, search: &str) -> Self {
+        let keys = std::mem::take(&mut about.keys);
+        let user = if about.found_by == FoundBy::User.as_str() { about.found_as.as_str() } else { "" };
+        let candidates = keys.into_iter().map(|key| KeyCandidate {
+            link: next_step(&key, user, search),
+            is_outdated: about.volumes_without_key.contains(&key.volume)
+                && !key.is_older()
+                && !key.is_unconfirmed()
+                && key.kind != SecretKind::TpmOwner.as_str(),
+            key,
+        });
+        let (older, mut current): (_, Vec<_>) = candidates.partition(|candidate| candidate.key.is_older());
+        current.sort_by_key(|candidate| candidate.key.is_unconfirmed());
+        Self { about, current, older }
+    }
+
+    /// The id of a Mac is its serial number, so the name comes first.
+    fn title(&self) -> String {
+        let FoundMachine { name, machine, .. } = &self.about;
+        if name.is_empty() { machine.clone() } else { format!("{name} ({machine})") }
+    }
+
+    fn link(&self) -> String {
+        format!("/computer?{}", form_encoded(&[("name", self.about.machine.as_str())]))
+    }
+
+    fn last_report(&self) -> Option<Timestamp> {
+        self.about.reported_at_ms.map(Timestamp)
+    }
+
+    /// What the caller can confirm, and what has matched unless the title says it.
+    fn facts(&self, v: &PageRequest) -> Vec<Text> {
+        let FoundMachine { machine, name, serial, make, model, os, found_by, found_as, .. } = &self.about;
+        let is_new = |text: &str, shown: &[&String]| {
+            !text.is_empty() && shown.iter().all(|shown| fold(shown) != fold(text))
+        };
+        // Some makers repeat their name in the model.
+        let model = if model.starts_with(make.as_str()) { model.clone() } else { format!("{make} {model}") };
+        let described = [model.trim(), os.as_str()].into_iter().filter(|text| !text.is_empty());
+        let mut facts: Vec<Text> = described.map(Text::quote).collect();
+        if is_new(serial, &[machine]) {
+            facts.push(v.t("found.serial").code("serial", serial));
         }
-        Ok(computers)
-    });
-    Ok(computers.await?)
+        if found_by == FoundBy::User.as_str() {
+            facts.push(v.t("found.user").with("user", found_as));
+        } else if is_new(found_as, &[machine, name, serial]) {
+            facts.push(v.t("found.other_name").with("name", found_as));
+        }
+        facts
+    }
+
+    /// Why it has no key, or which current keys are missing.
+    fn warnings(&self, v: &PageRequest) -> Vec<Text> {
+        let reason = match NoKey::ALL.into_iter().find(|reason| reason.as_str() == self.about.no_key) {
+            _ if self.about.no_key.is_empty() => {
+                let missing = |disk| v.t("found.current_missing").with("disk", disk);
+                return self.about.volumes_without_key.iter().map(missing).collect();
+            }
+            Some(NoKey::NotEncrypted) => "found.not_encrypted",
+            Some(NoKey::NotStored) => "found.not_stored",
+            Some(NoKey::NoReport) => "found.no_report",
+            Some(NoKey::NotForUser) => "found.not_for_user",
+            Some(NoKey::Unknown) | None => "found.no_key",
+        };
+        vec![v.t(reason)]
+    }
+
+    /// Whether the help desk can do no more for a locked disk.
+    fn lacks_key(&self) -> bool {
+        !self.about.no_key.is_empty() && self.about.no_key != NoKey::NotEncrypted.as_str()
+    }
 }
