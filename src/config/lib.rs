@@ -37,7 +37,9 @@ pub use self::load::{ConfigError, Loaded};
 pub use self::notify::{Channel, EVERY_EVENT, HostAndPort, ReceiverSettings, WebhookFormat};
 pub use self::proxies::TrustedProxies;
 use self::read::FieldReader;
-pub use self::web::{GROUP_PLACEHOLDER, LANGUAGES, OidcSettings, PortalTexts, WEB_PORT, WebSettings, provider_url};
+pub use self::web::{
+    GROUP_PLACEHOLDER, LANGUAGES, OidcSettings, PortalTexts, WEB_PORT, WebSettings, provider_url,
+};
 pub use tls::TlsFiles;
 
 /// Default port of the API (gRPC over mTLS).

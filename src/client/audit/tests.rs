@@ -7,7 +7,8 @@ use futures_util::{Stream, StreamExt as _};
 use strongroom_domain::ids::Role;
 use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
 use strongroom_protocol::proto::{
-    AuditLine, EvidenceResponse, ForgetReceiverRequest, ForgottenReceiver, ReceiverTests, TestReceiversRequest,
+    AuditLine, EvidenceResponse, ForgetReceiverRequest, ForgottenReceiver, ReceiverTests,
+    TestReceiversRequest,
 };
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
