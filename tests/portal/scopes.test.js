@@ -59,9 +59,9 @@ async function walk(profile, method, route, { machine, key_id, user }) {
   const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
   /** @type {Record<string, string[]>} */
   const queries = {
-    "/": [key_id, machine, user, "pc", "paris", "user1", `${key_id.slice(0, 7)}f`].map((text) => `?q=${text}`),
+    "/": [key_id, machine, user, "pc-p", "paris", "user1", `${key_id.slice(0, 7)}f`].map((text) => `?q=${text}`),
     "/api/v1/keys": [`?prefix=${key_id}`, `?machine=${machine}`, `?user=${user}`, `?user=${OWN.user}`],
-    "/api/v1/search": [key_id, machine, user, "pc", "paris", `${key_id.slice(0, 7)}f`].map((text) => `?text=${text}`),
+    "/api/v1/search": [key_id, machine, user, "pc-p", "paris", `${key_id.slice(0, 7)}f`].map((text) => `?text=${text}`),
     "/api/v1/fleet": ["", `?name=${machine}`, "?sort=name"],
     "/computer": [`?name=${name}`],
     "/person": [`?name=${name}`, `?name=${OWN.user}`],

@@ -124,7 +124,7 @@ impl FleetPage<'_> {
             (v.t("common.nav_computers"), v.count(figures.total)),
             with(Status::Compliant),
             with(Status::NonCompliant),
-            (v.word("finding", missing), v.count(figures.findings.get(&missing).unwrap_or(&0))),
+            (v.t("fleet.no_key"), v.count(figures.findings.get(&missing).unwrap_or(&0))),
         ]
     }
 
