@@ -104,7 +104,9 @@ impl Source {
         self.address[self.network_address().len()..].strip_prefix(SCOPE_MARK)?.split(' ').next()
     }
 
-    /// The form in a journal entry or the note of a sign-in: without a profile or a scope, which mean nothing to the readers of the audit trail.
+    /// The form in a journal entry or the note of a sign-in: without a profile or a scope, which mean nothing to the
+    /// readers of the audit trail.
+    #[must_use]
     pub fn without_rights(&self) -> Self {
         if self.profile().is_some() || self.scope().is_some() { self.for_audit() } else { self.clone() }
     }
