@@ -283,7 +283,7 @@ test("while the provider is gone, sessions, tokens and certificates work", async
   const holder = await holderOf("helpdesk");
   await press(holder, "Sign out");
   await press(holder, "Use a certificate");
-  await says(holder, "Key ID, computer or user");
+  await says(holder, "Key ID, computer, serial number or user");
   await provider.resume();
   await press(page, "Try single sign-on again");
   await says(page, "Sign out");
