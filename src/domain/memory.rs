@@ -41,6 +41,15 @@ impl Memory {
         self.rows(&[], None, usize::MAX)
     }
 
+    /// The table and the key of each row that is not the same in `other`. Some come twice.
+    #[cfg(test)]
+    pub(crate) fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (Table, Vec<u8>)> {
+        let only_in = |one: &'a Self, other: &'a Self| {
+            one.rows.iter().filter(|(key, row)| other.rows.get(key) != Some(row))
+        };
+        only_in(self, other).chain(only_in(other, self)).map(|(key, _)| key)
+    }
+
     /// Every row as a line of text, in the order of tables and keys. Equal states give the same text.
     pub fn dump(&self) -> String {
         let mut text = String::new();

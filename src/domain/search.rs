@@ -3,7 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | [`term`] | the typed text, and what it can mean |
-//! | [`index`] | the names of all machines in memory, which only proposes candidates |
+//! | `names` | the names by which a machine is found |
 //! | [`summary`] | what a result says about a machine, and why it has no key |
 //!
 //! Every candidate is checked against the rows, and every key comes from [`lookup::find_at`]. So a search shows no key
@@ -12,13 +12,13 @@
 //! The role `helpdesk` must learn a user's name from the caller. For that role only a whole account name matches, and
 //! parts of names change nothing in the answer.
 
-pub mod index;
+pub(crate) mod names;
 pub mod summary;
 pub mod term;
 
 use std::collections::BTreeSet;
 
-use self::index::{NameIndex, searched_names};
+use self::names::searched_names;
 use self::summary::{MachineSummary, NoKey};
 use self::term::{Field, Needle, Term};
 use crate::access::MachineAccess;
@@ -29,6 +29,7 @@ use crate::named::named;
 use crate::names::{find_by_name, is_same_domain};
 use crate::people::{Person, UserNames};
 use crate::records::MachineRecord;
+use crate::reports::kept::KeptCensus;
 use crate::rows::UserMachine;
 use crate::state::{Rows, StateError};
 
@@ -38,7 +39,7 @@ pub const MACHINES_DEFAULT: usize = 20;
 pub const CANDIDATES_MAX: usize = 2_000;
 /// Most machines that it passes over beside those, because the caller may not see them.
 const HIDDEN_MAX: usize = 20_000;
-/// Most domains in which a user name without a domain is looked up. The index finds it in the others.
+/// Most domains in which a user name without a domain is looked up. The census finds it in the others.
 const DOMAINS_MAX: usize = 16;
 
 /// The result of a search.
@@ -50,7 +51,7 @@ pub struct SearchResult {
     pub suggestions: Vec<FoundMachine>,
     /// There may be more machines or keys than these.
     pub truncated: bool,
-    /// The index is still being built, so only key ids and exact names are sure to be found.
+    /// The census lacks changes, so only key ids and exact names are sure to be found.
     pub indexing: bool,
 }
 
@@ -95,7 +96,7 @@ named!(FoundBy:
 /// [`LookupError::Invalid`] if the limit is above [`FIND_LIMIT_MAX`]; [`LookupError::State`] if the storage fails.
 pub fn search<S: Rows>(
     rows: &S,
-    index: &NameIndex,
+    census: &KeptCensus,
     term: &Term,
     query: &Query,
     at: Timestamp,
@@ -123,14 +124,14 @@ pub fn search<S: Rows>(
     let is_key_id = !search.found.machines.is_empty();
     search.by_exact_names()?;
     if let Some(own) = search.own.clone() {
-        // The number of other people's machines must not show in the answer, so the index is not asked.
+        // The number of other people's machines must not show in the answer, so the census is not asked.
         search.among_machines_of(&own)?;
     } else {
         search.by_exact_users()?;
         // The usual search, for the id on a locked screen, needs no scan.
         if !is_key_id {
-            search.by_index(index)?;
-            search.found.indexing = !index.is_complete();
+            search.by_parts(census)?;
+            search.found.indexing = !census.is_current;
         }
     }
     if search.found.machines.is_empty() {
@@ -219,9 +220,9 @@ impl<S: Rows> Search<'_, S> {
         Ok(())
     }
 
-    fn by_index(&mut self, index: &NameIndex) -> Result<(), LookupError> {
+    fn by_parts(&mut self, census: &KeptCensus) -> Result<(), LookupError> {
         for needle in self.needles() {
-            let mut candidates = index.candidates(&needle);
+            let mut candidates = census.candidates(&needle);
             while !self.found.truncated
                 && let Some(id) = candidates.next()
             {

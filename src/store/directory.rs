@@ -12,6 +12,7 @@
 //! <data>/cut-off/       keys of entries that Raft has removed from the log (see `cut_off`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
 //! <data>/reports/       temporary files of reports (see `spool`); emptied at every start
+//! <data>/census         the figures and the list of the fleet, for the time after a start (see `census`)
 //! <data>/backups/       backups, unless the configuration names another folder (see `backup`)
 //! <data>/drill/         the data directory of a drill, while it runs
 //! <data>/members.json   the members, for a node that lost its state
@@ -198,6 +199,11 @@ impl DataDir {
     /// The folder for temporary files of reports.
     pub fn reports(&self) -> PathBuf {
         self.path.join("reports")
+    }
+
+    /// The saved census.
+    pub fn census(&self) -> PathBuf {
+        self.path.join("census")
     }
 
     /// The file that lists the members.

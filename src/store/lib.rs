@@ -96,7 +96,7 @@
 
 pub mod applied;
 pub mod block;
-mod changed;
+pub mod census;
 pub mod compaction;
 pub mod cut_off;
 mod database;

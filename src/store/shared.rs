@@ -1,15 +1,15 @@
 //! The state that the users of the state store and the flusher share.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
+use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_util::mutex::lock;
 
 use super::StoreError;
 use super::applied::{Applied, Effect};
-use super::changed::ChangedMachines;
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
 use super::memtable::{Changes, Generation, Memtable};
@@ -55,7 +55,7 @@ struct CurrentState {
     /// `None` once closed.
     database: Option<Database>,
     memtable: Memtable,
-    changed: ChangedMachines,
+    changed: ChangedRows,
     /// The digests after the last entries, the newest last.
     recent: VecDeque<Digest>,
     /// The failure that ended applying, if there was one.
@@ -70,11 +70,17 @@ impl CurrentState {
             applied,
             database: Some(database),
             memtable: Memtable::new(only_rows),
-            changed: ChangedMachines::default(),
+            changed: ChangedRows::default(),
             recent: VecDeque::new(),
             failure: None,
             suspicion: None,
         }
+    }
+
+    fn view(&self) -> Result<View, StoreError> {
+        let database = self.database.clone().ok_or(StoreError::Closed)?;
+        let (rows, epoch) = self.memtable.share();
+        Ok(View { database, position: self.applied.position, rows, _epoch: epoch })
     }
 }
 
@@ -108,10 +114,7 @@ impl SharedState {
     /// The state as it is now. Works after a failure of the database too: rows that can still be read are
     /// right.
     pub fn view(&self) -> Result<View, StoreError> {
-        let state = self.lock();
-        let database = state.database.clone().ok_or(StoreError::Closed)?;
-        let (rows, epoch) = state.memtable.share();
-        Ok(View { database, position: state.applied.position, rows, _epoch: epoch })
+        self.lock().view()
     }
 
     /// Waits until the memtable has space, and returns the applied position.
@@ -132,7 +135,9 @@ impl SharedState {
     pub fn commit(&self, effect: Effect) -> bool {
         let mut state = self.lock();
         state.memtable.put(&effect.changes);
-        state.changed.note(&effect.changes);
+        for (table, key) in effect.changes.keys().filter_map(|key| key.split_first()) {
+            state.changed.note(*table, key);
+        }
         state.applied = effect.applied;
         if state.recent.len() == RECENT_MAX {
             state.recent.pop_front();
@@ -148,8 +153,10 @@ impl SharedState {
         true
     }
 
-    pub fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
-        self.lock().changed.take()
+    pub fn take_changes(&self) -> Result<(ChangedRows, View), StoreError> {
+        let mut state = self.lock();
+        let view = state.view()?;
+        Ok((state.changed.take(), view))
     }
 
     /// Notes the space on the disk, which bounds the next generations.

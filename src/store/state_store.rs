@@ -4,7 +4,7 @@
 //! the flusher moves the rows of whole entries to the database. So the database always stands at the end of
 //! an entry, and whatever a crash leaves of it, replaying the log from there restores the state.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use strongroom_domain::apply;
 use strongroom_domain::command::{Command, Reply};
 use strongroom_domain::records::LogPosition;
+use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::state::Table;
 use strongroom_util::mutex::lock;
 use tokio::sync::oneshot;
@@ -213,10 +214,10 @@ impl StateStore {
         self.0.shared.view()
     }
 
-    /// The row keys of the machines whose names may have changed since the last call; `None` stands for all. Only one
-    /// reader can follow the changes.
-    pub fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
-        self.0.shared.take_changed_machines()
+    /// The rows of machines that have changed since the last call, and the state right after those changes. Only one reader
+    /// can follow them.
+    pub fn take_changes(&self) -> Result<(ChangedRows, View), StoreError> {
+        self.0.shared.take_changes()
     }
 
     /// Whether a read waits for nothing but the disk: as far as is known, nothing is being written to the

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Stdout, Write};
 use serde_json::{Map, Value, json};
 use strongroom_domain::ids::Timestamp;
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::csv::{LIST_JOIN, csv_cell, csv_writer};
+use strongroom_protocol::proto::csv::{LIST_JOIN, csv_bytes, csv_writer};
 use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportTotals};
 
 use super::ReportFormat;
@@ -77,7 +77,7 @@ impl Render {
             let written = match &mut self.out {
                 ReportOutput::Csv(csv) => {
                     let cells =
-                        self.columns.iter().zip(&row.cells).map(|(column, cell)| csv_cell(column, cell));
+                        self.columns.iter().zip(&row.cells).map(|(column, cell)| csv_bytes(column, cell));
                     csv.write_record(cells).map_err(io_error)
                 }
                 ReportOutput::Json(out) => {

@@ -12,6 +12,11 @@ const CLONE_DAYS: u64 = 30;
 /// Most replaced keys that are remembered as in use; the oldest is forgotten first.
 const USED_AGAIN_MAX: usize = 64;
 
+/// The end of the finding about a replaced key that a device was `heard` to use.
+pub(crate) fn counts_as_clone_until(heard: Timestamp) -> Timestamp {
+    Timestamp(heard.0.saturating_add(CLONE_DAYS * DAY_MS))
+}
+
 impl MachineAccess {
     /// Whether an importer stored `key`, and no device that is believed has sent its secret since.
     pub fn is_only_imported(&self, key: &KeyRecord) -> bool {
@@ -45,7 +50,7 @@ impl MachineAccess {
 
     /// The keys that a device was lately heard to use after another key had replaced them.
     pub fn used_again(&self, at: Timestamp) -> impl Iterator<Item = KeyId> {
-        let is_recent = move |heard: Timestamp| at.0 < heard.0.saturating_add(CLONE_DAYS * DAY_MS);
+        let is_recent = move |heard: Timestamp| at < counts_as_clone_until(heard);
         self.used_again.iter().filter(move |(_, heard)| is_recent(*heard)).map(|(key, _)| *key)
     }
 

@@ -32,6 +32,7 @@ use self::devices::KnownDevice;
 use self::disks::{ClosedKey, SystemVolume};
 use self::imports::ImportStatement;
 use self::life::MachineLife;
+pub(crate) use self::marks::counts_as_clone_until;
 use super::compliance::words::TpmState;
 use super::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use super::lookup;

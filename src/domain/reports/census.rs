@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::judged::JudgedMachine;
+use super::kept::mark::Mark;
 use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
 use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, ReasonKind, Status, Verdict};
 use crate::ids::{MachineId, Timestamp, UserName};
@@ -15,7 +16,7 @@ use crate::tally::DAY_MS;
 
 /// Weeks that the course of the fleet goes back.
 pub const COURSE_WEEKS: u64 = 12;
-/// The findings, the most urgent first.
+/// The findings, the most urgent first. Silence is the last.
 pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
     FindingKind::RecoveryKeyMissing,
     FindingKind::RecoveryKeyDoesNotOpen,
@@ -33,7 +34,8 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
 /// The reasons that leave data open to a thief. A machine that does not comply for one of them needs attention.
 pub const UNPROTECTED: [ReasonKind; 2] = [ReasonKind::NotEncrypted, ReasonKind::ProtectionOff];
 
-/// Counts machines at one time, and at the same time of each week before.
+/// Counts machines at one time, and at the end of the same day of each week before. A node does not count like this: it
+/// [keeps](super::kept) the same figures.
 #[derive(Clone)]
 pub struct Census {
     /// The policy that judges them.
@@ -111,9 +113,9 @@ impl MachineQuery {
         }
     }
 
-    /// The same time of an earlier week.
+    /// The end of the same day of an earlier week.
     pub fn weeks_before(&self, weeks: u64) -> Timestamp {
-        Timestamp(self.at.0.saturating_sub(weeks * 7 * DAY_MS))
+        Timestamp((self.at.0 / DAY_MS).saturating_sub(weeks * 7) * DAY_MS + (DAY_MS - 1))
     }
 }
 
@@ -147,17 +149,6 @@ impl Census {
             *self.unprotected.entry(kind).or_default() += 1;
         }
         Some(line)
-    }
-
-    /// Adds the figures of other machines, counted at the same times.
-    pub(super) fn absorb(&mut self, other: &Self) {
-        fn add<K: Ord + Copy>(sum: &mut BTreeMap<K, u64>, part: &BTreeMap<K, u64>) {
-            part.iter().for_each(|(key, count)| *sum.entry(*key).or_default() += count);
-        }
-        let Self { policy: _, course, findings, unprotected } = other;
-        self.course.iter_mut().zip(course).for_each(|((_, sum), (_, part))| add(sum, part));
-        add(&mut self.findings, findings);
-        add(&mut self.unprotected, unprotected);
     }
 }
 
@@ -219,26 +210,24 @@ impl MachineLine {
 
     /// Bytes that sort in `order`. No two machines have the same.
     pub fn sort_key(&self, order: LineOrder) -> Vec<u8> {
-        let reported = self.reported_at.unwrap_or_default().0;
-        let first = match order {
-            LineOrder::Urgency => self.urgency().to_vec(),
-            LineOrder::Name => Vec::new(),
-            LineOrder::OldestReport => reported.to_be_bytes().to_vec(),
-            LineOrder::NewestReport => (!reported).to_be_bytes().to_vec(),
-        };
-        [first, format!("{}\0{}", self.machine.as_str().to_lowercase(), self.machine).into_bytes()].concat()
+        let rank = order.rank(Mark::of(&self.verdict, &self.findings), self.reported_at.unwrap_or_default());
+        [rank.to_be_bytes().to_vec(), name_key(self.machine.as_str())].concat()
     }
+}
 
-    /// Silence does not count: a machine in a drawer is less urgent than one that is not encrypted.
-    fn urgency(&self) -> [u8; 2] {
-        let finding =
-            BY_URGENCY.into_iter().take_while(|kind| *kind != FindingKind::MachineSilent && !self.has(*kind));
-        let status = match self.verdict.status {
-            Status::NonCompliant => 0,
-            Status::Unknown => 1,
-            Status::Exempt | Status::NotEnforced | Status::TemporarilyExempt => 2,
-            Status::Compliant => 3,
-        };
-        [finding.count() as u8, status]
+impl LineOrder {
+    /// Machines of one rank are in the order of their [`name_key`]s.
+    pub(super) fn rank(self, mark: Mark, reported_at: Timestamp) -> u64 {
+        match self {
+            Self::Urgency => mark.urgency(),
+            Self::Name => 0,
+            Self::OldestReport => reported_at.0,
+            Self::NewestReport => !reported_at.0,
+        }
     }
+}
+
+/// Bytes that sort ids without regard to case.
+pub(super) fn name_key(id: &str) -> Vec<u8> {
+    [id.to_lowercase().as_bytes(), b"\0", id.as_bytes()].concat()
 }

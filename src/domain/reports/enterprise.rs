@@ -1,6 +1,8 @@
 //! The enterprise report: how many machines have each status, and the details of each machine. It has the
 //! columns of MBAM's report of that name, and those that need the keys.
 
+use std::collections::BTreeMap;
+
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
 use crate::compliance::Status;
@@ -59,6 +61,10 @@ pub(super) struct Overview {
 }
 
 impl Overview {
+    pub fn of(counts: &BTreeMap<Status, u64>) -> Self {
+        Self { counts: Status::ALL.map(|status| counts.get(&status).copied().unwrap_or(0)) }
+    }
+
     pub fn count(&mut self, judged: &JudgedMachine<'_>) {
         let place = Status::ALL.iter().position(|status| *status == judged.verdict.status);
         if let Some(place) = place {

@@ -11,7 +11,6 @@ use crate::compliance::{
 };
 use crate::ids::{Timestamp, UserName, VolumeId};
 use crate::inventory::Description;
-use crate::names::is_same_domain;
 use crate::records::KeyState;
 use crate::rotation::MachineKeyState;
 
@@ -79,18 +78,11 @@ impl<'a> JudgedMachine<'a> {
 
     /// Whether the machine passes the filter.
     pub fn matches(&self, filter: &MachineFilter) -> bool {
-        let MachineFilter { statuses: _, findings, reasons: _, machine, domain, domains, user: _, after } =
-            filter;
-        let id = &self.bundle.machine.id;
-        let described = self.description.as_ref();
-        let name = described.map_or("", |known| &known.name);
-        let in_domain =
-            |wanted: &String| described.is_some_and(|known| is_same_domain(domains, &known.domain, wanted));
-        after.as_ref().is_none_or(|after| id > after)
-            && filter.admits_verdict(&self.verdict)
+        let (name, domain) = self.description.as_ref().map_or(("", ""), |known| (&known.name, &known.domain));
+        let findings = &filter.findings;
+        filter.admits_verdict(&self.verdict)
             && (findings.is_empty() || self.findings.iter().any(|finding| findings.contains(&finding.kind)))
-            && machine.as_ref().is_none_or(|pattern| pattern.matches(id.as_str()) || pattern.matches(name))
-            && domain.as_ref().is_none_or(in_domain)
+            && filter.admits_names(self.bundle.machine.id.as_str(), name, domain)
             && filter.admits_users(&self.bundle.machine.users)
     }
 
@@ -134,12 +126,7 @@ impl<'a> JudgedMachine<'a> {
     }
 
     pub fn users_cell(&self) -> Cell {
-        let MachineFilter { user: wanted, domains, .. } = &self.query.filter;
-        let is_wanted = |user: &UserName| {
-            wanted.as_ref().is_some_and(|wanted| domains.have(std::slice::from_ref(user), wanted))
-        };
-        let may_be_named = |user: &&UserName| self.query.names_users || is_wanted(user);
-        Cell::list(self.bundle.machine.users.iter().filter(may_be_named))
+        self.query.users_cell(&self.bundle.machine.users)
     }
 
     pub fn reasons_cell(&self) -> Cell {
@@ -238,6 +225,15 @@ impl<'a> JudgedMachine<'a> {
 }
 
 impl MachineQuery {
+    /// Those of `users` that the report may name.
+    pub(super) fn users_cell(&self, users: &[UserName]) -> Cell {
+        let MachineFilter { user: wanted, domains, .. } = &self.filter;
+        let is_wanted = |user: &UserName| {
+            wanted.as_ref().is_some_and(|wanted| domains.have(std::slice::from_ref(user), wanted))
+        };
+        Cell::list(users.iter().filter(|user| self.names_users || is_wanted(user)))
+    }
+
     /// The state of a key. `None` if the report asks about a time before its escrow.
     pub(super) fn key_state(&self, known: &MachineKeyState) -> Option<KeyState> {
         match self.as_of {
@@ -263,7 +259,7 @@ impl ExemptionSummary {
 }
 
 /// The description of a machine. Its own report takes precedence over imports.
-fn description(bundle: &Bundle) -> Option<Description> {
+pub(super) fn description(bundle: &Bundle) -> Option<Description> {
     let imported = bundle.inventory.as_ref().map(|record| &record.description);
     match bundle.compliance.as_ref().map(|record| Description::of(&record.report)) {
         Some(reported) => Some(reported.or(imported.unwrap_or(&Description::default()))),

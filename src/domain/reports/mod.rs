@@ -19,7 +19,8 @@
 //! | [`row`] | columns and cells |
 //! | `judged` | one machine at the time in question |
 //! | `computer`, `enterprise`, `findings`, `migration` | the reports on machines |
-//! | [`census`] | the figures and the list of the portal |
+//! | [`census`] | a fresh count of the fleet, and the lines of its list |
+//! | [`kept`] | the same, kept up to date |
 //! | [`recovery`] | the report on the audit trail |
 
 pub mod bundle;
@@ -27,8 +28,8 @@ pub mod census;
 mod computer;
 mod enterprise;
 mod findings;
-pub mod groups;
 pub(super) mod judged;
+pub mod kept;
 mod migration;
 pub mod query;
 pub mod recovery;

@@ -1,5 +1,6 @@
 //! Queries for reports: the report, the time, and filters.
 
+use std::fmt;
 use std::str::FromStr;
 
 use wildmatch::WildMatchPattern;
@@ -10,6 +11,7 @@ use crate::compliance::policy::DAYS_MAX;
 use crate::compliance::{FindingKind, ReasonKind, Status, Verdict};
 use crate::ids::{Invalid, MachineId, Timestamp, UserName};
 use crate::named::named;
+use crate::names::is_same_domain;
 use crate::policy::Domains;
 
 /// Longest pattern of machines and longest domain in a filter, in bytes.
@@ -121,6 +123,23 @@ impl MachineFilter {
             && (self.reasons.is_empty() || verdict.reasons.iter().any(|own| self.reasons.contains(&own.kind)))
     }
 
+    /// Whether it has a condition on more than the verdict and the findings.
+    pub(super) fn is_on_names(&self) -> bool {
+        let Self { statuses: _, findings: _, reasons: _, domains: _, machine, domain, user, after } = self;
+        machine.is_some() || domain.is_some() || user.is_some() || after.is_some()
+    }
+
+    /// Whether a machine passes the conditions on its id, its name and its domain. The last two may be empty.
+    pub(super) fn admits_names(&self, id: &str, name: &str, domain: &str) -> bool {
+        let is_in = |wanted: &String| !domain.is_empty() && is_same_domain(&self.domains, domain, wanted);
+        self.after.as_ref().is_none_or(|after| id > after.as_str())
+            && self
+                .machine
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(id) || (name != id && pattern.matches(name)))
+            && self.domain.as_ref().is_none_or(is_in)
+    }
+
     /// Whether a machine with these users passes the condition on the user.
     pub(super) fn admits_users(&self, users: &[UserName]) -> bool {
         self.user.as_ref().is_none_or(|user| match user.domain() {
@@ -139,6 +158,13 @@ impl MachinePattern {
     /// Whether `text` matches.
     pub fn matches(&self, text: &str) -> bool {
         self.0.matches(&text.to_lowercase())
+    }
+}
+
+impl fmt::Display for MachinePattern {
+    /// In lower case.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
     }
 }
 

@@ -102,6 +102,23 @@ impl Cell {
         Self::List(items.into_iter().map(|item| item.to_string()).collect())
     }
 
+    /// Reads the text of a cell, as far as its sort key needs it.
+    pub fn of_text(kind: ColumnKind, text: &str) -> Self {
+        match kind {
+            ColumnKind::Text | ColumnKind::List => Self::Text(text.to_owned()),
+            ColumnKind::Number => Self::number(text.parse::<u64>().ok()),
+            ColumnKind::Time => Self::time(text.parse().ok()),
+        }
+    }
+
+    /// The text of the cell.
+    pub fn into_text(self) -> String {
+        match self {
+            Self::Text(text) => text,
+            other => other.to_string(),
+        }
+    }
+
     /// The sort key: bytes in the order of the cells, ending in a zero byte that the rest does not contain.
     /// Absent cells come first. Text sorts without regard to case.
     pub fn sort_key(&self) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! Tests of the whole domain: scripts with their expected output, and properties of random commands.
 
 mod access;
+mod census;
 mod golden;
 mod invitations;
 mod levels;

@@ -2,8 +2,8 @@
 
 mod alone;
 mod bulk;
-mod commands;
-mod compliance;
+pub(super) mod commands;
+pub(super) mod compliance;
 mod names;
 mod rotation;
 

@@ -302,7 +302,6 @@ impl Server {
             backups: BackupKeeper::new(&node, &tls, config),
             notifier: Notifier::new(config),
             censuses: Censuses::default(),
-            search_index: Default::default(),
             followed_chain: Arc::default(),
             waiting_exemptions: Arc::default(),
             node,
@@ -360,7 +359,7 @@ impl Server {
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
-        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_search_index()));
+        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_census()));
         spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
         service.notifier.start(&service.node, &service.draining);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
@@ -408,7 +407,7 @@ fn serve_web(listener: TcpListener, setup: WebSetup, service: &Service, limits: 
     }
     spawn(service.draining.clone().run_until_cancelled_owned(service.clone().retry_sign_outs()));
     spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.clone().audit_sign_ins())));
-    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_figures()));
+    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_checking_chain()));
     let metrics = &service.node.options().metrics.connections;
     Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(service.clone(), setup))
 }

@@ -3,7 +3,6 @@
 //! Like every reading of the trail it is not audited, and works without a quorum. The report says whether it had one.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,8 @@ use strongroom_domain::compliance::{Exemption, FindingKind, Status};
 use strongroom_domain::ids::Timestamp;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::MachineFilter;
+use strongroom_domain::scope::Scope;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceResponse};
 use strongroom_protocol::signed::evidence::EvidenceFile;
@@ -23,11 +24,10 @@ use strongroom_store::view::View;
 use super::audit::overtaken;
 use super::authz::{Caller, stopping};
 use super::chain::ChainState;
+use super::report::upkeep::Effort;
 use super::{ResponseStream, Service, ServiceError, now};
-use crate::raft::NodeError;
+use crate::raft::{NodeError, on_own_thread};
 
-/// Longest wait for the figures of the fleet.
-const COUNT_PATIENCE: Duration = Duration::from_secs(600);
 /// Exemptions that are read at a time.
 const PAGE_ROWS: usize = 1_000;
 
@@ -75,20 +75,26 @@ impl Service {
         request: EvidenceRequest,
     ) -> Result<ResponseStream<EvidenceResponse>, ServiceError> {
         self.authorize(caller, Operation::ReadAudit)?;
-        let period = Period::new(request.since_ms.map(Timestamp), request.until_ms.map(Timestamp), now())?;
+        let asked_at = now();
+        let period = Period::new(request.since_ms.map(Timestamp), request.until_ms.map(Timestamp), asked_at)?;
         let (service, caller, slot) = (self.clone(), caller.clone(), self.streams.audit_readers.take()?);
         let (since, until) = (period.since.0, period.until.0);
         tracing::info!(by = %caller.identity, %since, %until, "evidence is made");
         Ok(Box::pin(stream::once(async move {
             let _slot = slot;
-            let work = Box::pin(service.sign_evidence(&caller, period));
+            let work = Box::pin(service.sign_evidence(&caller, period, asked_at));
             service.draining.run_until_cancelled(work).await.unwrap_or_else(|| Err(stopping()))
         })))
     }
 
-    async fn sign_evidence(&self, caller: &Caller, period: Period) -> Result<EvidenceResponse, ServiceError> {
+    async fn sign_evidence(
+        &self,
+        caller: &Caller,
+        period: Period,
+        asked_at: Timestamp,
+    ) -> Result<EvidenceResponse, ServiceError> {
         let quorum = self.catch_up().await;
-        let fleet = self.figures_at(period.end()).await?;
+        let fleet = self.figures_at((period.until.0 < asked_at).then(|| period.end())).await?;
         let exempt = self.exempt_at(period.end()).await?;
         let (records, expired_until) = self.records_of(period).await?;
         // After the records were read, so that the check covers all of them.
@@ -115,19 +121,21 @@ impl Service {
             .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
     }
 
-    async fn figures_at(&self, at: Timestamp) -> Result<FleetFigures, ServiceError> {
-        let census = self.census(Some(at), COUNT_PATIENCE).await?;
-        // A slow count is not waited for, and may be by an older policy.
-        let policy = lookup::compliance_policy(&self.node.view()?)?;
-        let census = census.filter(|census| census.figures.policy == policy);
-        let census = census.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))?;
-        let statuses = census.figures.course.last().map(|(_, counts)| counts.clone()).unwrap_or_default();
-        Ok(FleetFigures {
-            total: statuses.values().sum(),
-            statuses,
-            findings: census.figures.findings.clone(),
-            policy: serde_json::from_str(&census.figures.policy.to_json()).unwrap_or_default(),
-        })
+    /// The figures at the time `past`, or else now.
+    async fn figures_at(&self, past: Option<Timestamp>) -> Result<FleetFigures, ServiceError> {
+        let kept = self.census(Effort::Report).await?;
+        let is_kept = kept.is_current && past.is_none_or(|past| kept.has_past(past));
+        let (census, day) = if is_kept { (kept, past) } else { (self.count(past).await?, None) };
+        let sum_up = move || {
+            let figures = census.select(day, &Scope::ALL, &MachineFilter::default()).figures();
+            Ok(FleetFigures {
+                total: figures.total(),
+                statuses: figures.statuses,
+                findings: figures.findings,
+                policy: serde_json::from_str(&census.policy().to_json()).unwrap_or_default(),
+            })
+        };
+        Ok(on_own_thread(sum_up).await?)
     }
 
     async fn exempt_at(&self, at: Timestamp) -> Result<BoundedList<HeldExemption>, ServiceError> {

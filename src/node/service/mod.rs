@@ -74,9 +74,9 @@ use crate::notify::Notifier;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
 
-/// The figures of the portal are first made this long after a start, when the node has caught up, and then hourly.
-const FIGURES_AFTER: Duration = Duration::from_secs(120);
-const FIGURES_EVERY: Duration = Duration::from_secs(3_600);
+/// The audit chain is first checked this long after a start, when the node has caught up, and then hourly.
+const CHAIN_CHECK_AFTER: Duration = Duration::from_secs(120);
+const CHAIN_CHECK_EVERY: Duration = Duration::from_secs(3_600);
 
 /// The operations of a node, and all that they need. Cheap to clone.
 #[derive(Clone)]
@@ -111,10 +111,8 @@ pub struct Service {
     pub backups: Arc<BackupKeeper>,
     /// The receivers of notifications.
     pub notifier: Notifier,
-    /// The figures of the fleet.
+    /// The figures, the list and the names of the fleet.
     pub censuses: report::census::Censuses,
-    /// The names of all machines, for the search.
-    pub search_index: search::SearchIndex,
     /// How far the audit chain is known to hold.
     pub followed_chain: chain::FollowedChain,
     /// The requests for exemptions that wait.
@@ -147,14 +145,14 @@ impl Service {
         on_own_thread(move || read(&node.view()?)).await
     }
 
-    /// Counts the fleet and follows the audit chain now and then, so that no visitor waits for that.
-    pub async fn keep_figures(self) {
-        tokio::time::sleep(FIGURES_AFTER).await;
+    /// Follows the audit chain now and then, so that no visitor waits for that.
+    pub async fn keep_checking_chain(self) {
+        tokio::time::sleep(CHAIN_CHECK_AFTER).await;
         loop {
-            if let Err(why) = self.census(None, FIGURES_EVERY).await.and(self.follow_whole_chain().await) {
-                tracing::warn!(why = why.message(), "the figures of the portal are not up to date");
+            if let Err(why) = self.follow_whole_chain().await {
+                tracing::warn!(why = why.message(), "the audit chain was not checked");
             }
-            tokio::time::sleep(FIGURES_EVERY).await;
+            tokio::time::sleep(CHAIN_CHECK_EVERY).await;
         }
     }
 

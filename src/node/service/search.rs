@@ -1,42 +1,16 @@
-//! The forgiving search, and the upkeep of this node's index of names. [`strongroom_domain::search`] has the rules.
-
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+//! The forgiving search. [`strongroom_domain::search`] has the rules.
 
 use strongroom_domain::lookup::{self, Query};
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::scope::Members;
-use strongroom_domain::search::index::NameIndex;
 use strongroom_domain::search::term::Term;
 use strongroom_domain::search::{FoundMachine, search};
 use strongroom_protocol::proto::{self, SearchRequest, SearchResponse};
-use strongroom_util::mutex::lock;
-use tokio::time::{Instant, sleep};
 
 use super::authz::Caller;
+use super::report::upkeep::Effort;
 use super::{Service, ServiceError, now, wire};
-use crate::raft::{Consensus, NodeError, on_own_thread};
-
-/// How often the index follows the changes. A search does that too, and should find little left to do.
-const FOLLOW_EVERY: Duration = Duration::from_millis(250);
-/// The wait after the state could not be read.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
-
-/// The index of names of a node. Clones share it.
-#[derive(Clone, Default)]
-pub struct SearchIndex(Arc<Mutex<NameIndex>>);
-
-impl SearchIndex {
-    /// Adds all changes that are applied by now, takes a step of the build, and reads the index. Blocks.
-    fn follow<T>(&self, node: &Consensus, read: impl FnOnce(&NameIndex) -> T) -> Result<T, NodeError> {
-        // Held from the changes to the view, so that older rows never replace newer ones.
-        let mut index = lock(&self.0);
-        let changed = node.take_changed_machines();
-        // This fails only if the store is closed, and then the changes no longer matter.
-        index.follow(&node.view()?, changed)?;
-        Ok(read(&index))
-    }
-}
+use crate::raft::on_own_thread;
 
 impl Service {
     /// Finds machines and their keys by whatever a caller says. The answer has no secrets.
@@ -73,14 +47,14 @@ impl Service {
             ..Query::default()
         };
         self.node.wait_applied(request.min_index).await?;
-        // Before the index and the rows are read, so that they are at least as fresh.
+        // Before the census and the rows are read, so that they are at least as fresh.
         let freshness = self.fresh(request.consistency).await?;
-        let (node, index, source) = (self.node.clone(), self.search_index.clone(), caller.source.clone());
+        let (node, censuses, source) = (self.node.clone(), self.censuses.clone(), caller.source.clone());
         let found = on_own_thread(move || {
-            let index = index.follow(&node, NameIndex::clone)?;
+            let census = censuses.caught_up(&node, Effort::Visit)?;
             let view = node.view()?;
             query.domains = lookup::policy(&view)?.domains;
-            Ok(search(&Members::of(&view, &source)?.over(&view), &index, &term, &query, now())?)
+            Ok(search(&Members::of(&view, &source)?.over(&view), &census, &term, &query, now())?)
         })
         .await?;
         Ok(SearchResponse {
@@ -91,23 +65,6 @@ impl Service {
             incomplete: !freshness.leader_known && !wire::wants_quorum(request.consistency)?,
             freshness: Some(freshness),
         })
-    }
-
-    /// Builds the index of names, and keeps it up to date.
-    pub async fn keep_search_index(self) {
-        loop {
-            let (began, node, index) = (Instant::now(), self.node.clone(), self.search_index.clone());
-            let pause = match on_own_thread(move || index.follow(&node, NameIndex::is_complete)).await {
-                Ok(true) => FOLLOW_EVERY,
-                // The build takes at most half of one core.
-                Ok(false) => began.elapsed().min(FOLLOW_EVERY),
-                Err(error) => {
-                    tracing::warn!(%error, "the index of the search cannot be built");
-                    RETRY_AFTER
-                }
-            };
-            sleep(pause).await;
-        }
     }
 }
 

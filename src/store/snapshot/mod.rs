@@ -20,7 +20,7 @@ mod file;
 mod receive;
 mod replace;
 mod rows;
-mod write;
+pub(crate) mod write;
 
 use std::fs;
 use std::io;

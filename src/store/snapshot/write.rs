@@ -61,7 +61,8 @@ fn write_file(
     file.finish()
 }
 
-struct HashedFile {
+/// A file that ends in the SHA-256 of its content.
+pub(crate) struct HashedFile {
     context: Context,
     file: BufWriter<std::fs::File>,
     path: PathBuf,
@@ -69,13 +70,13 @@ struct HashedFile {
 }
 
 impl HashedFile {
-    fn create(path: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn create(path: &Path) -> Result<Self, StoreError> {
         let file = create_file(path).map_err(StoreError::io("creating", path))?;
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
         Ok(Self { context: Context::new(&SHA256), file, path: path.to_owned(), unsynced: 0 })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.context.update(bytes);
         self.try_write(bytes).map_err(StoreError::io("writing", &self.path))
     }
@@ -91,13 +92,13 @@ impl HashedFile {
         self.file.get_ref().sync_data()
     }
 
-    fn write_length(&mut self, length: usize) -> Result<(), StoreError> {
+    pub(crate) fn write_length(&mut self, length: usize) -> Result<(), StoreError> {
         let length = u32::try_from(length)
             .map_err(|_| StoreError::Damaged(format!("a row has a part of {length} bytes")))?;
         self.write(&length.to_le_bytes())
     }
 
-    fn finish(self) -> Result<(), StoreError> {
+    pub(crate) fn finish(self) -> Result<(), StoreError> {
         let Self { context, mut file, path, .. } = self;
         let finish = move || -> io::Result<()> {
             file.write_all(context.finish().as_ref())?;

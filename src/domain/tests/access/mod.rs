@@ -14,8 +14,11 @@ mod salvage;
 mod scopes;
 mod search;
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 
+use super::census::Follower;
 use crate::access::MachineAccess;
 use crate::access::changes::{AccessAction, MachineChange};
 use crate::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
@@ -31,6 +34,7 @@ use crate::inventory::{Description, ImportedMachine};
 use crate::lookup::{self, Query};
 use crate::names::{domain_by, sealed_for};
 use crate::records::{KeyState, RevealTally, Source};
+use crate::reports::kept::KeptCensus;
 use crate::rotation::keys_of;
 use crate::tally::DAY_MS;
 use crate::testing::{TestReplica, command, escrow, identity};
@@ -90,6 +94,10 @@ impl Fleet {
 
     fn at_level(level: FeatureLevel) -> Self {
         Self { replica: TestReplica::new(level), now: Timestamp(2_000 * DAY_MS) }
+    }
+
+    fn census(&self) -> Arc<KeptCensus> {
+        Follower::default().follow(&self.replica.state, self.now)
     }
 
     fn wait(&mut self, days: u64) {

@@ -302,9 +302,12 @@ proptest! {
     #[test]
     fn a_key_goes_to_its_owner_and_to_nobody_else(self_named in any::<[bool; 2]>(), steps in steps()) {
         let mut company = Company::new(self_named);
+        let mut census = Follower::default();
         for (place, step) in steps {
             company.take(place, step);
             company.check();
+            // Devices, thieves and weeks of waiting are a good test of the kept figures too.
+            census.check(&company.fleet.replica.state, company.fleet.now, &[]);
         }
     }
 }

@@ -3,14 +3,11 @@
 use super::*;
 use crate::access::labels::MachineLabel;
 use crate::command::{DecideApproval, RequestExemption};
-use crate::compliance::CompliancePolicy;
 use crate::invitations::{InvitationAction, Invitee};
 use crate::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::journal::{JournalEntry, JournalEvent, JournalPlace};
 use crate::records::{LogPosition, MachineRecord};
-use crate::reports::census::Census;
-use crate::reports::groups::GroupCensus;
-use crate::reports::{Bundle, MachineQuery};
+use crate::reports::MachineFilter;
 use crate::scope::{Members, Scope};
 use crate::state::Rows as _;
 
@@ -181,22 +178,21 @@ fn a_profile_has_the_groups_of_its_invitation() {
 #[test]
 fn lists_and_figures_have_each_machine_of_the_scope_once() {
     let fleet = sites("");
-    let (state, query) = (&fleet.replica.state, MachineQuery::of_all(None, fleet.now));
+    let (state, census, any) = (&fleet.replica.state, fleet.census(), MachineFilter::default());
     let policy = lookup::policy(state).unwrap();
-    let mut census = GroupCensus::new(Census::new(&query, CompliancePolicy::default()), &policy);
-    for machine in state.rows(&[], None, 9).unwrap() {
-        census.add(&Bundle::read(state, machine).unwrap());
-    }
-    let total = |figures: &Census| figures.course.last().unwrap().1.values().sum::<u64>();
     for (groups, count) in [(&[][..], 4), (&["berlin", "all"], 3), (&["paris"], 1), (&["gone"], 0)] {
         let members = scope(groups).members(&policy);
         let listed =
             |limit| members.over(state).rows::<MachineRecord>(&[], None, limit).unwrap().len() as u64;
-        assert_eq!([total(&census.figures(&scope(groups))), listed(9)], [count; 2], "{groups:?}");
+        assert_eq!(
+            [census.select(None, &scope(groups), &any).figures().total(), listed(9)],
+            [count; 2],
+            "{groups:?}"
+        );
         assert_eq!(listed(1), count.min(1));
     }
-    let groups = census.by_group(&scope(&["berlin", "all"]));
-    let totals: Vec<_> = groups.iter().map(|(name, figures)| (name.as_str(), total(figures))).collect();
+    let groups = census.select(None, &Scope::ALL, &any).by_group(&scope(&["berlin", "all"]));
+    let totals: Vec<_> = groups.iter().map(|(name, figures)| (name.as_str(), figures.total())).collect();
     assert_eq!(totals, [("all", 2), ("berlin", 2)]);
     let [foreign, unknown] =
         ["paris", "rome"].map(|group| scope(&["berlin"]).narrowed(group, &policy).unwrap_err());

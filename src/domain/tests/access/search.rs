@@ -3,7 +3,6 @@
 use super::*;
 use crate::policy::must_name_user;
 use crate::scope::{Members, Scope};
-use crate::search::index::NameIndex;
 use crate::search::summary::NoKey;
 use crate::search::{FoundBy, FoundMachine, SearchResult, search};
 
@@ -40,10 +39,9 @@ impl Fleet {
         self.run(&named(machine), Action::Escrow(escrow));
     }
 
-    /// Searches as a node does: its index has the machines of all groups.
+    /// Searches as a node does: its census has the machines of all groups.
     fn search_in(&self, groups: &[&str], by: &Identity, text: &str) -> SearchResult {
-        let (state, mut index) = (&self.replica.state, NameIndex::default());
-        index.follow(state, None).unwrap();
+        let (state, census) = (&self.replica.state, self.census());
         let policy = lookup::policy(state).unwrap();
         let members: Members = Scope::new(groups).unwrap().members(&policy);
         let query = Query {
@@ -52,7 +50,7 @@ impl Fleet {
             domains: policy.domains,
             ..Query::default()
         };
-        search(&members.over(state), &index, &text.parse().unwrap(), &query, self.now).unwrap()
+        search(&members.over(state), &census, &text.parse().unwrap(), &query, self.now).unwrap()
     }
 
     fn search_as(&self, by: &Identity, text: &str) -> SearchResult {

@@ -481,7 +481,7 @@ fn entitled_role(action: &Action, drawn: Role) -> Role {
 }
 
 /// Random commands, after one that initialises the cluster. Most of those that depend on the state fit it.
-pub(super) fn commands() -> impl Strategy<Value = Vec<Command>> {
+pub(in crate::tests) fn commands() -> impl Strategy<Value = Vec<Command>> {
     vec((command(), proptest::bool::weighted(0.9)), 0..60).prop_map(|drawn| {
         let first = Command { at: Timestamp(5), ..testing::command(u128::MAX, Role::Node, initialize(1)) };
         let (mut state, mut commands) = (Memory::new(), Vec::new());

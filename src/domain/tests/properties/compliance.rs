@@ -36,7 +36,7 @@ struct ReportUpload {
 
 /// A report of one of a few machines, with one of a few states. `beside` varies what is not part of the
 /// state.
-pub(super) fn report(machine: u8, at: u64, state: u8, beside: u8) -> MachineReport {
+pub(in crate::tests) fn report(machine: u8, at: u64, state: u8, beside: u8) -> MachineReport {
     let conversion = [Conversion::Decrypted, Conversion::Encrypting, Conversion::Encrypted];
     let volume = VolumeReport {
         volume: "C:".parse().unwrap(),

@@ -1,6 +1,5 @@
 //! Reads this node's replica without blocking other tasks.
 
-use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterId, NodeId};
 use strongroom_domain::lookup;
 use strongroom_domain::records::{ClusterRecord, LogPosition};
+use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_store::view::View;
 
 use super::{Consensus, NodeOptions};
@@ -26,9 +26,9 @@ impl Consensus {
         Ok(self.core.storage.state_store.view()?)
     }
 
-    /// See [`StateStore::take_changed_machines`](strongroom_store::state_store::StateStore::take_changed_machines).
-    pub(crate) fn take_changed_machines(&self) -> Option<BTreeSet<Vec<u8>>> {
-        self.core.storage.state_store.take_changed_machines()
+    /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
+    pub(crate) fn take_changes(&self) -> Result<(ChangedRows, View), NodeError> {
+        Ok(self.core.storage.state_store.take_changes()?)
     }
 
     /// Runs a short read of this replica, such as a few rows or the keyring: on the current thread while the

@@ -33,6 +33,7 @@ pub mod reports;
 pub(super) mod rescue;
 pub mod reseal;
 
+use strongroom_store::census::CensusFile;
 use strongroom_store::directory::DataDir;
 use strongroom_store::journal::Journal;
 use strongroom_store::spool::{SpoolLimits, Spools};
@@ -76,12 +77,14 @@ pub struct Maintenance {
 pub(super) struct MaintenanceFiles {
     journal: Journal,
     spools: Spools,
+    census: CensusFile,
 }
 
 impl MaintenanceFiles {
     pub(super) fn open(directory: &DataDir) -> Result<Self, NodeError> {
         let journal = Journal::open(&directory.journal())?;
-        Ok(Self { journal, spools: Spools::open(&directory.reports(), SpoolLimits::default())? })
+        let spools = Spools::open(&directory.reports(), SpoolLimits::default())?;
+        Ok(Self { journal, spools, census: CensusFile(directory.census()) })
     }
 }
 
@@ -100,7 +103,7 @@ impl Maintenance {
         Self {
             degraded_reveals: DegradedReveals::start(consensus, files.journal),
             key_check: KeyCheck::start(consensus),
-            reports: Reports::new(consensus, files.spools),
+            reports: Reports::new(consensus, files.spools, files.census),
             resealing: Resealing::start(consensus),
             salvage: Salvager::start(consensus),
             snapshots: SnapshotOffers::new(consensus, &divergence),

@@ -3,6 +3,7 @@
 use strongroom_domain::ids::Timestamp;
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::state::Table;
+use strongroom_store::census::CensusFile;
 use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};
 use strongroom_store::spool::{Spool, Spools};
 
@@ -14,12 +15,14 @@ use crate::raft::on_own_thread;
 pub struct Reports {
     consensus: Consensus,
     spools: Spools,
+    /// Where the census is saved.
+    pub(crate) census: CensusFile,
 }
 
 impl Reports {
     /// Reads the replica of `consensus` into `spools`.
-    pub(super) fn new(consensus: &Consensus, spools: Spools) -> Self {
-        Self { consensus: consensus.clone(), spools }
+    pub(super) fn new(consensus: &Consensus, spools: Spools, census: CensusFile) -> Self {
+        Self { consensus: consensus.clone(), spools, census }
     }
 
     /// Space on the disk for the temporary files of one report.

@@ -1,6 +1,8 @@
 //! Reports from this node's replica.
 //!
-//! One pass over the database copies all that a report needs, as of one index
+//! The enterprise report of the present comes from the node's census, if that has every change.
+//!
+//! For other reports, one pass over the database copies all that is needed, as of one index
 //! ([`Node::take_machines`](crate::raft::Node)). After that only temporary files are read, as fast as the
 //! client reads the report. One machine is in memory at a time. Rows that are sorted by another column are
 //! sorted on disk.
@@ -12,6 +14,9 @@ pub mod census;
 pub mod preview;
 mod query;
 mod send;
+pub(super) mod upkeep;
+
+use std::sync::Arc;
 
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
@@ -30,9 +35,11 @@ use strongroom_store::spool::Spool;
 use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
 
+use self::census::KeptCensus;
 use self::query::ReportQuery;
 pub use self::query::machine_filter;
 use self::send::ReportSender;
+use self::upkeep::Effort;
 use super::authz::Caller;
 use super::serving::spawn;
 use super::serving::{ResponseStream, Serving};
@@ -56,6 +63,7 @@ struct ReportSource {
 enum SourceData {
     Machine(Box<Bundle>),
     Machines(Box<MachineSink>),
+    Census(Arc<KeptCensus>),
     /// With the time of the last expired record, if the period of the report begins before it.
     AuditTrail(Window, Option<Timestamp>),
 }
@@ -120,7 +128,20 @@ impl Service {
                 Ok(self.read_state(read).await?)
             }
             (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
-            (_, None) => {
+            (kind, None) => {
+                if query.is_of_now && matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails) {
+                    let census = self.census(Effort::Report).await?;
+                    if census.is_current && !(census.is_cut() && query.members.is_limited()) {
+                        let (policy, policy_version, position) =
+                            (census.policy().clone(), census.policy_version(), census.position);
+                        return Ok(ReportSource {
+                            data: SourceData::Census(census),
+                            policy,
+                            policy_version,
+                            position,
+                        });
+                    }
+                }
                 let as_of = query.machines.as_of.then_some(query.machines.at);
                 let (sink, position) =
                     self.node.maintenance.reports.take_machines(spool.clone(), as_of).await?;
@@ -175,7 +196,7 @@ impl Service {
             record.report.users.clear();
         }
         let rows = ReportBuilder::new(query, policy).add(&bundle);
-        let rows = rows.iter().map(|row| ReportRow { cells: cells(row) }).collect();
+        let rows = rows.into_iter().map(|row| ReportRow { cells: cells(row) }).collect();
         Ok(Computer { bundle, rows })
     }
 }
@@ -189,7 +210,10 @@ fn header(query: &MachineQuery, source: &ReportSource, freshness: Freshness) -> 
             term: source.position.term,
             ..freshness
         }),
-        at_ms: query.at.0,
+        at_ms: match &source.data {
+            SourceData::Census(census) => census.at.0,
+            _ => query.at.0,
+        },
         as_of: query.as_of,
         policy_version: source.policy_version,
         columns: columns(query.kind),
@@ -225,6 +249,6 @@ pub(super) fn without_repeats(mut rows: Vec<ReportRow>) -> Vec<ReportRow> {
     rows
 }
 
-fn cells(row: &[Cell]) -> Vec<String> {
-    row.iter().map(ToString::to_string).collect()
+fn cells(row: Vec<Cell>) -> Vec<String> {
+    row.into_iter().map(Cell::into_text).collect()
 }

@@ -20,6 +20,8 @@ pub(super) struct ReportQuery {
     /// The filter of the recovery audit.
     pub recovery: RecoveryFilter,
     pub order: SortOrder,
+    /// The caller has named no time.
+    pub is_of_now: bool,
     /// The machines that the caller reaches, or those of the group in the filter.
     pub members: Members,
 }
@@ -87,6 +89,7 @@ impl ReportQuery {
             machines,
             recovery,
             members,
+            is_of_now: as_of_ms.or(*at_ms).is_none(),
             order: SortOrder { column, descending: *descending, limit: *limit },
         })
     }

@@ -1,11 +1,12 @@
 //! Makes the rows of a report and sends them, on a thread of its own because it reads from disk.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup;
-use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder};
+use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind};
 use strongroom_domain::scope::Members;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
@@ -16,6 +17,7 @@ use strongroom_store::spool::sort::Sorter;
 use strongroom_util::task::spawn_blocking;
 use tokio::runtime::Handle;
 
+use super::census::KeptCensus;
 use super::query::{ReportQuery, SortOrder};
 use super::{ReportSource, Service, SourceData, cells};
 use crate::raft::NodeError;
@@ -107,6 +109,7 @@ impl ReportSender {
             SourceData::AuditTrail(window, _) => {
                 self.report_on_trail(window, source.position.index, &query.recovery, &mut sorter)?;
             }
+            SourceData::Census(census) => self.report_on_census(census, query, &mut sorter)?,
             machines => {
                 let mut report = ReportBuilder::new(query.machines.clone(), source.policy);
                 self.report_on_machines(machines, &query.members, &mut report, &mut sorter)?;
@@ -134,7 +137,7 @@ impl ReportSender {
         let bundles: Box<dyn Iterator<Item = Result<_, StoreError>>> = match data {
             SourceData::Machine(bundle) => Box::new(std::iter::once(Ok(*bundle))),
             SourceData::Machines(sink) => Box::new(sink.bundles()?),
-            SourceData::AuditTrail(..) => return Ok(()),
+            SourceData::AuditTrail(..) | SourceData::Census(_) => return Ok(()),
         };
         let mut last = None;
         for (number, bundle) in bundles.enumerate() {
@@ -155,8 +158,8 @@ impl ReportSender {
             }
             for row in rows {
                 match sorter {
-                    Some(sorter) => sorter.push(&row, self.order.descending)?,
-                    None => self.send_row(cells(&row))?,
+                    Some(sorter) => sorter.push(row, self.order.descending)?,
+                    None => self.send_row(cells(row))?,
                 }
             }
             self.totals.machines = report.machines();
@@ -166,6 +169,39 @@ impl ReportSender {
             if self.take(row, sorter)?.is_break() {
                 return Ok(());
             }
+        }
+        Ok(())
+    }
+
+    fn report_on_census(
+        &mut self,
+        census: Arc<KeptCensus>,
+        ReportQuery { machines: query, members, .. }: &ReportQuery,
+        sorter: &mut Option<RowSorter>,
+    ) -> Result<(), ReportError> {
+        if query.kind == ReportKind::Enterprise {
+            let rows;
+            (rows, self.totals.machines) = census.select(None, members.scope(), &query.filter).overview();
+            // Past the limit, each row only says again that there are more.
+            return rows.into_iter().try_for_each(|row| self.take(row, sorter).map(drop));
+        }
+        let (rows, mut last) = (census.details(members.scope(), query), String::new());
+        drop(census);
+        for row in rows {
+            if let Some(sorter) = sorter {
+                let cell = Cell::of_text(query.kind.columns()[sorter.column].kind, &row[sorter.column]);
+                sorter.push_texts(&cell, &row, self.order.descending)?;
+                if self.totals.machines.is_multiple_of(BATCH_ROWS as u64) {
+                    self.check()?;
+                }
+            } else if self.is_full() {
+                (self.totals.truncated, self.totals.next) = (true, last);
+                break;
+            } else {
+                last.clone_from(&row[0]);
+                self.send_row(row)?;
+            }
+            self.totals.machines += 1;
         }
         Ok(())
     }
@@ -206,8 +242,8 @@ impl ReportSender {
 
     /// Adds a row to `sorter` if there is one, otherwise sends it.
     fn take(&mut self, row: Vec<Cell>, sorter: &mut Option<RowSorter>) -> RowResult {
-        let Some(sorter) = sorter else { return self.send_within_limit(cells(&row)) };
-        sorter.push(&row, self.order.descending)?;
+        let Some(sorter) = sorter else { return self.send_within_limit(cells(row)) };
+        sorter.push(row, self.order.descending)?;
         Ok(ControlFlow::Continue(()))
     }
 
@@ -265,14 +301,19 @@ struct RowSorter {
 }
 
 impl RowSorter {
-    fn push(&mut self, row: &[Cell], descending: bool) -> Result<(), StoreError> {
-        let mut key = row[self.column].sort_key();
+    fn push(&mut self, row: Vec<Cell>, descending: bool) -> Result<(), StoreError> {
+        self.push_texts(&row[self.column].clone(), &cells(row), descending)
+    }
+
+    /// Adds a row that has `cell` in the column.
+    fn push_texts(&mut self, cell: &Cell, row: &[String], descending: bool) -> Result<(), StoreError> {
+        let mut key = cell.sort_key();
         if descending {
             key.iter_mut().for_each(|byte| *byte = !*byte);
         }
         // Rows with the same value keep their order.
         key.extend_from_slice(&self.count.to_be_bytes());
         self.count += 1;
-        self.sorter.push(&key, &format::encode(&cells(row)))
+        self.sorter.push(&key, &format::encode(row))
     }
 }

@@ -23,7 +23,7 @@ use crate::web::oversight::words::Reader;
 use crate::web::oversight::{Overseer, audit, cluster, evidence, fleet, machine, rules};
 use crate::web::with_header;
 
-/// Longest wait for the first census of a day.
+/// Longest wait for the first count of the fleet.
 const COUNT_PATIENCE: Duration = Duration::from_secs(120);
 
 impl ApiCall {

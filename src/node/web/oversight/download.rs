@@ -5,7 +5,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, iter, try_unfold};
 use strongroom_protocol::proto::ReportColumn;
-use strongroom_protocol::proto::csv::{csv_cell, csv_writer};
+use strongroom_protocol::proto::csv::{csv_bytes, csv_writer};
 
 use super::Overseer;
 use crate::service::ServiceError;
@@ -42,7 +42,7 @@ pub(super) fn csv_rows(rows: impl IntoIterator<Item = Vec<String>>) -> Vec<u8> {
     let (mut csv, text) =
         (csv_writer(Vec::new()), ReportColumn { kind: "text".to_owned(), ..ReportColumn::default() });
     for row in rows {
-        csv.write_record(row.iter().map(|cell| csv_cell(&text, cell)))
+        csv.write_record(row.iter().map(|cell| csv_bytes(&text, cell)))
             .expect("rows of one length, and no I/O");
     }
     csv.into_inner().expect("no I/O")

@@ -11,7 +11,8 @@ use strongroom_domain::compliance::{self, FindingKind, ReasonKind};
 use strongroom_domain::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
-use strongroom_domain::reports::census::{BY_URGENCY, Census, LineOrder, MachineLine, UNPROTECTED};
+use strongroom_domain::reports::census::{BY_URGENCY, LineOrder, MachineLine, UNPROTECTED};
+use strongroom_domain::reports::kept::Figures;
 use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::report_chunk::Part;
@@ -21,7 +22,7 @@ use utoipa::ToSchema;
 use super::download::{csv_heading, csv_rows, download};
 use super::words::Reader;
 use super::{Overseer, UtcTime, given, past};
-use crate::service::report::census::{FleetLines, FleetPart, FleetQuery};
+use crate::service::report::census::{FleetPart, FleetQuery};
 use crate::service::report::machine_filter;
 use crate::service::{ServiceError, now};
 
@@ -32,7 +33,7 @@ const PAGE_LINES: usize = 50;
 
 #[derive(Serialize, ToSchema)]
 pub struct FleetAnswer {
-    /// The time that the answer describes. A large fleet is not counted for each request.
+    /// The time that the answer describes.
     pub at: UtcTime,
     /// The last entry of the log that was counted.
     pub index: u64,
@@ -45,7 +46,7 @@ pub struct FleetAnswer {
     /// The machines that do not comply because a volume is not encrypted, or its protection is off.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub unprotected: BTreeMap<ReasonKind, u64>,
-    /// One for each of the twelve weeks before, and then one for this time.
+    /// One for the end of the same day in each of the twelve weeks before, and then one for this time.
     pub course: Vec<StatusCounts>,
     /// The groups of the policy that have machines and that the caller reaches.
     pub groups: Vec<GroupFigures>,
@@ -55,7 +56,7 @@ pub struct FleetAnswer {
     pub next: Option<String>,
     /// The parameter `after` of the page before, which is empty for the first page.
     pub previous: Option<String>,
-    /// The number of machines that pass the filters. It may be null in a fleet of more than 50,000.
+    /// The number of machines that pass the filters. With a name or a user, it may be null in a fleet of more than 50,000.
     pub matches: Option<u64>,
 }
 
@@ -81,9 +82,8 @@ pub struct GroupFigures {
 }
 
 impl GroupFigures {
-    fn of((group, mut figures): (String, Census)) -> Self {
-        let machines = figures.course.pop().map(|(_, counts)| counts).unwrap_or_default();
-        Self { group, total: machines.values().sum(), machines, findings: figures.findings }
+    fn of((group, figures): (String, Figures)) -> Self {
+        Self { group, total: figures.total(), machines: figures.statuses, findings: figures.findings }
     }
 }
 
@@ -153,45 +153,39 @@ pub async fn list(
         after: BASE64URL_NOPAD
             .decode(after.as_bytes())
             .map_err(|_| Invalid::new("after", "`next` of the page before"))?,
-        limit: PAGE_LINES + 1,
+        limit: PAGE_LINES,
         patience,
     };
-    let Some(FleetPart { census, figures, groups, list: FleetLines { lines, before, matches } }) =
-        by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?
-    else {
+    let Some(part) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await? else {
         return Ok(None);
     };
+    let outdated = part.why_outdated().map(str::to_owned);
+    let FleetPart { census, at, figures, course, groups, page, lines } = part;
     let count = |finding| FindingCount {
         finding,
         machines: figures.findings.get(&finding).copied().unwrap_or(0),
         after_days: match finding {
-            FindingKind::RotationOverdue => Some(figures.policy.rotation_days),
-            FindingKind::MachineSilent => Some(figures.policy.stale_days),
+            FindingKind::RotationOverdue => Some(census.policy().rotation_days),
+            FindingKind::MachineSilent => Some(census.policy().stale_days),
             _ => None,
         },
     };
-    let course = figures
-        .course
-        .iter()
-        .map(|(week, counts)| StatusCounts { at: UtcTime(week.at), machines: counts.clone() });
+    let course = course.into_iter().chain([(at, figures.statuses.clone())]);
     Ok(Some(FleetAnswer {
-        at: UtcTime(census.at),
-        index: census.index,
-        outdated: by.service().why_outdated(&census)?,
-        total: figures.course.last().map_or(0, |(_, counts)| counts.values().sum()),
+        at: UtcTime(at),
+        index: census.position.index,
+        outdated,
+        total: figures.total(),
         findings: BY_URGENCY.map(count).into(),
         unprotected: UNPROTECTED
             .map(|kind| (kind, figures.unprotected.get(&kind).copied().unwrap_or(0)))
             .into(),
-        course: course.collect(),
+        course: course.map(|(at, machines)| StatusCounts { at: UtcTime(at), machines }).collect(),
         groups: groups.into_iter().map(GroupFigures::of).collect(),
-        machines: lines.iter().take(PAGE_LINES).map(|line| MachineSummary::of(line, by.reader)).collect(),
-        next: (lines.len() > PAGE_LINES)
-            .then(|| BASE64URL_NOPAD.encode(&lines[PAGE_LINES - 1].sort_key(order))),
-        previous: before
-            .first()
-            .map(|key| BASE64URL_NOPAD.encode(if before.len() > PAGE_LINES { key } else { &[] })),
-        matches,
+        machines: lines.iter().map(|line| MachineSummary::of(line, by.reader)).collect(),
+        next: page.next.map(|key| BASE64URL_NOPAD.encode(&key)),
+        previous: page.previous.map(|key| BASE64URL_NOPAD.encode(&key)),
+        matches: page.matches,
     }))
 }
 

@@ -85,9 +85,12 @@ proptest! {
         let mut imports = fleet.files(before, &mut old_disks);
         let was_taken = fleet.file(&right).1.iter().all(|answer| matches!(answer, EscrowAnswer::Escrowed(_)));
         imports.extend(fleet.files(after, &mut old_disks));
-        let secrets = fleet.secrets();
+        // Keys that move, and machines that go, are a good test of the kept figures too.
+        let (secrets, mut census) = (fleet.secrets(), Follower::default());
+        census.check(&fleet.replica.state, fleet.now, &[]);
         for next in order.iter().take(imports.len()) {
             fleet.undo(imports.remove(next.index(imports.len())));
+            census.check(&fleet.replica.state, fleet.now, &[]);
         }
         // A row that was refused has assigned nobody.
         if !was_taken {
@@ -101,6 +104,7 @@ proptest! {
             .collect::<Vec<_>>()
             .into_iter()
             .for_each(|machine| fleet.retire_and_purge(machine));
+        census.check(&fleet.replica.state, fleet.now, &[1, 60]);
         fleet.salvage_all(&old_disks);
         prop_assert_eq!(fleet.keys(), NONE);
     }

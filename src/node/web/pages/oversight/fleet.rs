@@ -16,7 +16,7 @@ use crate::web::pages::texts::Text;
 use crate::web::pages::{PageResult, SEE_USERS};
 use crate::web::with_header;
 
-/// Longest wait for the first census of a day. After that the page says so, and reloads.
+/// Longest wait for the first count of the fleet. After that the page says so, and reloads.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Template)]

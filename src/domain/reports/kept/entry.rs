@@ -1,0 +1,219 @@
+//! What a census keeps of one machine.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+
+use super::mark::Mark;
+use super::turns::turning_points;
+use crate::compliance::CompliancePolicy;
+use crate::compliance::history::HISTORY_MAX_DAYS;
+use crate::ids::Timestamp;
+use crate::policy::document::Policy;
+use crate::policy::patterns::MachinePatterns;
+use crate::reports::census::COURSE_WEEKS;
+use crate::reports::enterprise::{DETAILS, details_row};
+use crate::reports::judged::{JudgedMachine, description};
+use crate::reports::{Bundle, Cell, MachineQuery};
+use crate::search::names::search_lines;
+use crate::tally::DAY_MS;
+
+/// A day in UTC, counted from 1970.
+pub(super) type Day = u32;
+
+/// Days for which the marks of a machine are kept: as long as its history, and the weeks before the first day of that.
+pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + COURSE_WEEKS * 7) as Day;
+/// The columns of the details that filters read, in their order there.
+const WHO: [&str; 4] = ["machine", "computer_name", "domain", "users"];
+/// Ends a cell. UTF-8 never has this byte.
+const CELL_END: u8 = 0xff;
+
+/// The texts of a machine. Each kind is packed apart, so that a reader unpacks only what it needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum TextKind {
+    /// The cells of [`WHO`].
+    Who,
+    /// The other cells of its row in the details.
+    Details,
+    /// When it must be judged again; then each day on which its mark changed, with that mark.
+    Times,
+    /// Its folded names, for the search.
+    Names,
+    /// Its folded users, for the search.
+    Users,
+}
+
+/// The number of [`TextKind`]s.
+pub(super) const TEXT_KINDS: usize = 5;
+
+/// All that a census depends on, beside the machines and the time.
+#[derive(Debug, Default)]
+pub(super) struct Rules {
+    pub policy: CompliancePolicy,
+    pub groups: Vec<(String, MachinePatterns)>,
+    /// Those of the compliance policy and of the policy of reveals.
+    pub versions: (u64, u64),
+}
+
+impl Rules {
+    pub fn new(policy: CompliancePolicy, reveals: &Policy) -> Self {
+        let group =
+            |(name, patterns): (&String, &Vec<String>)| (name.clone(), MachinePatterns::new(patterns.iter()));
+        Self { policy, groups: reveals.machine_groups().map(group).collect(), versions: (0, 0) }
+    }
+}
+
+/// A machine in a segment.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Entry<'a> {
+    pub mark: Mark,
+    /// Its groups, by their number in the totals.
+    pub combination: u16,
+    /// Its last report; 0 if there is none.
+    pub reported_at: Timestamp,
+    pub texts: [&'a [u8]; TEXT_KINDS],
+}
+
+impl<'a> Entry<'a> {
+    pub fn id(&self) -> &'a [u8] {
+        id_in(self.texts[TextKind::Who as usize])
+    }
+}
+
+/// A machine that was just judged.
+pub(super) struct NewEntry {
+    mark: Mark,
+    pub groups: Vec<String>,
+    reported_at: Timestamp,
+    texts: [Vec<u8>; TEXT_KINDS],
+}
+
+impl NewEntry {
+    /// `None` for a machine that only stands in for an unknown one.
+    pub fn of(bundle: &Bundle, query: &MachineQuery, rules: &Rules) -> Option<Self> {
+        let (mut entry, judged) = Self::judged(bundle, query, rules)?;
+        if let Some(judged) = judged {
+            let cells =
+                DETAILS.iter().zip(details_row(&judged)).filter(|(column, _)| !WHO.contains(&column.name));
+            entry.texts[TextKind::Details as usize] = joined(cells.map(|(_, cell)| cell));
+        }
+        [entry.texts[TextKind::Names as usize], entry.texts[TextKind::Users as usize]] = search_lines(bundle);
+        Some(entry)
+    }
+
+    /// As [`NewEntry::of`], with only what figures and lists need.
+    pub fn listed(bundle: &Bundle, query: &MachineQuery, rules: &Rules) -> Option<Self> {
+        Self::judged(bundle, query, rules).map(|(entry, _)| entry)
+    }
+
+    fn judged<'a>(
+        bundle: &'a Bundle,
+        query: &'a MachineQuery,
+        rules: &Rules,
+    ) -> Option<(Self, Option<JudgedMachine<'a>>)> {
+        if bundle.machine.id.is_stand_in() {
+            return None;
+        }
+        let targets = if rules.groups.is_empty() { Default::default() } else { bundle.targets() };
+        let groups = rules.groups.iter().filter(|(_, patterns)| patterns.matches(&targets));
+        let policy = rules.policy.for_machine(|| targets.clone());
+        let judged = JudgedMachine::new(bundle, query, &policy).filter(JudgedMachine::is_counted);
+        let known = description(bundle).unwrap_or_default();
+        let [id, name, domain] = [bundle.machine.id.to_string(), known.name, known.domain].map(Cell::Text);
+        let mut texts = <[Vec<u8>; TEXT_KINDS]>::default();
+        texts[TextKind::Who as usize] = joined([id, name, domain, Cell::list(&bundle.machine.users)]);
+        texts[TextKind::Times as usize] = times(bundle, query.at, &policy);
+        let entry = Self {
+            mark: mark_of(judged.as_ref()),
+            groups: groups.map(|(name, _)| name.clone()).collect(),
+            reported_at: judged.as_ref().and_then(|judged| judged.state_at.reported_at).unwrap_or_default(),
+            texts,
+        };
+        Some((entry, judged))
+    }
+
+    pub fn in_combination(&self, combination: u16) -> Entry<'_> {
+        let Self { mark, reported_at, .. } = *self;
+        Entry { mark, combination, reported_at, texts: self.texts.each_ref().map(Vec::as_slice) }
+    }
+}
+
+fn mark_of(judged: Option<&JudgedMachine<'_>>) -> Mark {
+    judged.map(|judged| Mark::of(&judged.verdict, &judged.findings)).unwrap_or_default()
+}
+
+/// The text [`TextKind::Times`]. The machine is judged once for each day with a turning point.
+fn times(bundle: &Bundle, now: Timestamp, policy: &CompliancePolicy) -> Vec<u8> {
+    let (passed, coming): (Vec<_>, _) = turning_points(bundle, policy).into_iter().partition(|at| *at <= now);
+    let mut text = coming.iter().min().map_or(u64::MAX, |at| at.0).to_be_bytes().to_vec();
+    let first = day_of(now).saturating_sub(KEPT_DAYS);
+    let mut last = Mark::default();
+    for day in passed.into_iter().map(|at| day_of(at).max(first)).collect::<BTreeSet<_>>() {
+        let query = MachineQuery::of_all(Some(end_of(day).min(now)), now);
+        let mark =
+            mark_of(JudgedMachine::new(bundle, &query, policy).filter(JudgedMachine::is_counted).as_ref());
+        if std::mem::replace(&mut last, mark) != mark {
+            text.extend([day, mark.0].map(u32::to_be_bytes).as_flattened());
+        }
+    }
+    text
+}
+
+/// When the machine with these times must be judged again.
+pub(super) fn due_at(times: &[u8]) -> Timestamp {
+    Timestamp(times.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)))
+}
+
+/// Each day at whose end the machine with these times had another mark than the day before, and that mark.
+pub(super) fn past_marks(times: &[u8]) -> impl Iterator<Item = (Day, Mark)> {
+    let changes = times.as_chunks().0.iter().skip(1).map(|bytes| u64::from_be_bytes(*bytes));
+    changes.map(|change| ((change >> u32::BITS) as Day, Mark(change as u32)))
+}
+
+pub(super) fn day_of(at: Timestamp) -> Day {
+    Day::try_from(at.0 / DAY_MS).unwrap_or(Day::MAX - KEPT_DAYS)
+}
+
+/// The last moment of a day.
+pub(super) fn end_of(day: Day) -> Timestamp {
+    Timestamp((u64::from(day) + 1) * DAY_MS - 1)
+}
+
+fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
+    let mut text = Vec::new();
+    for cell in cells {
+        write!(text, "{cell}").expect("a vector takes every write");
+        text.push(CELL_END);
+    }
+    text
+}
+
+fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
+    text.split(|byte| *byte == CELL_END).map(|cell| std::str::from_utf8(cell).unwrap_or_default())
+}
+
+/// The row key of the machine with this text [`TextKind::Who`].
+pub(super) fn id_in(who: &[u8]) -> &[u8] {
+    who.split(|byte| *byte == CELL_END).next().unwrap_or_default()
+}
+
+/// The id, the name, the domain and the list of users.
+pub(super) fn who_cells(who: &[u8]) -> [&str; WHO.len()] {
+    let mut cells = cells(who);
+    WHO.map(|_| cells.next().unwrap_or_default())
+}
+
+/// Joins the two parts of rows of the details.
+pub(super) struct RowJoiner(Vec<bool>);
+
+impl RowJoiner {
+    pub fn new() -> Self {
+        Self(DETAILS.iter().map(|column| WHO.contains(&column.name)).collect())
+    }
+
+    pub fn row(&self, who: [&str; WHO.len()], details: &[u8]) -> Vec<String> {
+        let (mut who, mut details) = (who.into_iter(), cells(details));
+        let cell =
+            |is_who: &bool| if *is_who { who.next() } else { details.next() }.unwrap_or_default().to_owned();
+        self.0.iter().map(cell).collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Pages of the list of machines, in any order.
+//!
+//! The place of a machine is a rank, which lies open in its segment, and then its name. One scan of the ranks gives each
+//! segment a bound. Segments are unpacked in the order of their bounds, until no other can have a machine of the page.
+
+use std::cmp::Ordering;
+
+use super::entry::{TextKind, who_cells};
+use super::select::{Selection, admits};
+use crate::ids::MachineId;
+use crate::reports::census::{LineOrder, name_key};
+
+/// Most segments that are unpacked only to count the machines that pass a filter on names: some 50,000 machines.
+const COUNTED_SEGMENTS_MAX: usize = 800;
+
+/// A page of the list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListPage {
+    /// Its machines.
+    pub machines: Vec<MachineId>,
+    /// The sort key after which the next page begins, if there is one.
+    pub next: Option<Vec<u8>>,
+    /// The same for the page before; empty if that is the first.
+    pub previous: Option<Vec<u8>>,
+    /// The number of machines that pass the filter, unless counting them would delay the answer.
+    pub matches: Option<u64>,
+}
+
+/// A rank and a [`name_key`]. A sort key has the same, with the rank in eight bytes.
+type Place = (u64, Vec<u8>);
+
+impl Selection<'_> {
+    /// The first `limit` machines behind the sort key `after`, which is empty for the first page.
+    pub fn page(&self, order: LineOrder, after: &[u8], limit: usize) -> ListPage {
+        let from = after.split_first_chunk().map(|(rank, name)| (u64::from_be_bytes(*rank), name.to_vec()));
+        let sort_key = |((rank, name), _): &(Place, String)| [&rank.to_be_bytes(), &name[..]].concat();
+        let before =
+            from.as_ref().map(|from| self.nearest::<false>(order, from, limit + 1)).unwrap_or_default();
+        let mut behind = self.nearest::<true>(order, &from.unwrap_or_default(), limit + 1);
+        let has_more = behind.len() > limit;
+        behind.truncate(limit);
+        let matches = if before.is_empty() && !has_more {
+            Some(behind.len() as u64)
+        } else {
+            let is_quick = !self.filter.is_on_names() || self.segments().count() <= COUNTED_SEGMENTS_MAX;
+            is_quick.then(|| self.passing().total())
+        };
+        ListPage {
+            next: behind.last().filter(|_| has_more).map(sort_key),
+            previous: before
+                .last()
+                .map(|first| if before.len() > limit { sort_key(first) } else { Vec::new() }),
+            machines: behind.into_iter().filter_map(|(_, id)| id.parse().ok()).collect(),
+            matches,
+        }
+    }
+
+    /// The places and ids of the `count` machines that are nearest to `from`, the nearest first. They are behind it if
+    /// `FORWARD`, and else up to it.
+    fn nearest<const FORWARD: bool>(
+        &self,
+        order: LineOrder,
+        from: &Place,
+        count: usize,
+    ) -> Vec<(Place, String)> {
+        let nearer =
+            |one: (u64, &[u8]), other: (u64, &[u8])| if FORWARD { one.cmp(&other) } else { other.cmp(&one) };
+        let is_on_side = |place: (u64, &[u8])| (place > (from.0, &from.1[..])) == FORWARD;
+        let ranks = |place: usize| {
+            let machines = self
+                .marks(place)
+                .iter()
+                .zip(&self.census.segments[place].reported_at)
+                .zip(self.admitted(place));
+            machines.map(move |((mark, reported_at), is_admitted)| {
+                is_admitted.then(|| order.rank(*mark, *reported_at))
+            })
+        };
+        let mut bounds = Vec::new();
+        for (place, segment) in self.segments() {
+            let [near, far] =
+                [!FORWARD, FORWARD].map(|greatest| &segment.name_keys[usize::from(greatest)][..]);
+            let has_same_rank = is_on_side((from.0, far));
+            let ranks = ranks(place).flatten();
+            let ranks = ranks
+                .filter(|rank| if *rank == from.0 { has_same_rank } else { (*rank > from.0) == FORWARD });
+            bounds.extend(if FORWARD { ranks.min() } else { ranks.max() }.map(|rank| ((rank, near), place)));
+        }
+        bounds.sort_by(|(one, _), (other, _)| nearer(*one, *other));
+
+        let mut found: Vec<(Place, String)> = Vec::new();
+        for (bound, place) in bounds {
+            let last = found.get(count - 1).map(|((rank, name), _)| (*rank, &name[..]));
+            if last.is_some_and(|last| nearer(last, bound) == Ordering::Less) {
+                break;
+            }
+            let last_rank = last.map(|(rank, _)| rank);
+            let is_too_far =
+                |rank| last_rank.is_some_and(|last| nearer((last, &[]), (rank, &[])) == Ordering::Less);
+            for (rank, who) in
+                ranks(place).zip(self.census.segments[place].packed(TextKind::Who).unpack().iter())
+            {
+                let Some(rank) = rank.filter(|rank| !is_too_far(*rank)) else { continue };
+                let cells @ [id, ..] = who_cells(who);
+                let name =
+                    admits(self.filter, cells).then(|| name_key(id)).filter(|name| is_on_side((rank, name)));
+                found.extend(name.map(|name| ((rank, name), id.to_owned())));
+            }
+            found.sort_by(|(one, _), (other, _)| nearer((one.0, &one.1), (other.0, &other.1)));
+            found.truncate(count);
+        }
+        found
+    }
+}

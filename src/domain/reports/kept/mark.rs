@@ -1,0 +1,96 @@
+//! The status of a machine, the kinds of its findings and those of its reasons, as the bits of one number.
+
+use serde::{Deserialize, Serialize};
+
+use crate::compliance::{Finding, FindingKind, ReasonKind, Status, Verdict};
+use crate::reports::MachineFilter;
+use crate::reports::census::BY_URGENCY;
+
+const FIRST_STATUS: usize = BY_URGENCY.len();
+const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
+const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() <= u32::BITS as usize);
+
+/// The lowest bits are the findings, the most urgent first. The default is the mark of a machine that does not count.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::reports) struct Mark(pub u32);
+
+impl Mark {
+    pub fn of(verdict: &Verdict, findings: &[Finding]) -> Self {
+        let reasons = verdict.reasons.iter().map(|reason| reason_bit(reason.kind));
+        Self(
+            any(findings.iter().map(|finding| finding_bit(finding.kind)).chain(reasons))
+                | status_bit(verdict.status),
+        )
+    }
+
+    /// A mark with the bits of all these.
+    pub fn union(marks: &[Self]) -> Self {
+        Self(any(marks.iter().map(|mark| mark.0)))
+    }
+
+    pub fn status(self) -> Option<Status> {
+        Status::ALL.into_iter().find(|status| self.is(*status))
+    }
+
+    pub fn has(self, kind: FindingKind) -> bool {
+        self.0 & finding_bit(kind) != 0
+    }
+
+    /// Whether the machine does not comply, and has a reason of this kind.
+    pub fn fails_for(self, kind: ReasonKind) -> bool {
+        self.is(Status::NonCompliant) && self.0 & reason_bit(kind) != 0
+    }
+
+    /// The smaller, the more urgent: by the worst finding, and then by status. Silence, the last finding, does not count: a
+    /// machine in a drawer is less urgent than one that is not encrypted.
+    pub fn urgency(self) -> u64 {
+        let finding = self.0.trailing_zeros().min(FIRST_STATUS as u32 - 1);
+        let status = match () {
+            () if self.is(Status::Compliant) => 3,
+            () if self.is(Status::NonCompliant) => 0,
+            () if self.is(Status::Unknown) => 1,
+            () => 2,
+        };
+        u64::from(finding << 2 | status)
+    }
+
+    fn is(self, status: Status) -> bool {
+        self.0 & status_bit(status) != 0
+    }
+}
+
+/// The conditions of a filter on the status, the findings and the reasons. Of each, a mark must have one bit.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct MarkFilter([u32; 3]);
+
+impl MarkFilter {
+    pub fn of(filter: &MachineFilter) -> Self {
+        let conditions = [
+            any(filter.statuses.iter().copied().map(status_bit)),
+            any(filter.findings.iter().copied().map(finding_bit)),
+            any(filter.reasons.iter().copied().map(reason_bit)),
+        ];
+        // Every machine that counts has a status.
+        Self(conditions.map(|bits| if bits == 0 { u32::MAX } else { bits }))
+    }
+
+    pub fn admits(self, mark: Mark) -> bool {
+        self.0.iter().all(|bits| mark.0 & bits != 0)
+    }
+}
+
+fn any(bits: impl Iterator<Item = u32>) -> u32 {
+    bits.fold(0, |all, bit| all | bit)
+}
+
+fn finding_bit(kind: FindingKind) -> u32 {
+    1 << BY_URGENCY.iter().take_while(|other| **other != kind).count()
+}
+
+fn status_bit(status: Status) -> u32 {
+    1 << (FIRST_STATUS + status as usize)
+}
+
+fn reason_bit(kind: ReasonKind) -> u32 {
+    1 << (FIRST_REASON + kind as usize)
+}

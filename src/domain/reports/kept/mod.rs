@@ -1,0 +1,176 @@
+//! The census that a node keeps up to date in memory, so that figures, lists, the search and the export need no pass over
+//! the state.
+//!
+//! It is not replicated, and follows from the rows alone. Of each machine it has a mark for the present and for each
+//! past day, the time of its last report, its groups, and some texts. A million machines take about 100 MiB.
+//!
+//! | file | what it holds |
+//! |---|---|
+//! | `mark` | a status, findings and reasons in one number |
+//! | `entry` | what is kept of one machine |
+//! | `turns` | the times at which that changes by itself |
+//! | `segment` | neighbouring machines, column by column |
+//! | `totals` | the figures |
+//! | `select`, `list` | filters and the export; pages in any order |
+//! | `keeper` | follows the changes of the state |
+
+mod entry;
+mod keeper;
+mod list;
+pub(super) mod mark;
+mod segment;
+mod select;
+mod totals;
+mod turns;
+
+use std::collections::BTreeMap;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+
+use memchr::memmem::Finder;
+use serde::{Deserialize, Serialize};
+
+use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
+pub use self::keeper::{CensusKeeper, ChangedRows, STEP_MACHINES};
+pub use self::list::ListPage;
+pub use self::segment::Segment;
+use self::segment::Trigrams;
+pub use self::select::Selection;
+use self::totals::Totals;
+pub use self::totals::{COMBINATIONS_MAX, Figures};
+use super::census::COURSE_WEEKS;
+use super::{Bundle, MachineQuery};
+use crate::compliance::CompliancePolicy;
+use crate::ids::Timestamp;
+use crate::policy::document::Policy;
+use crate::records::LogPosition;
+use crate::search::term::{Field, Needle};
+
+/// Most machines in a segment. A change packs the changed columns of its segment again.
+const SEGMENT_MACHINES_MAX: usize = 128;
+
+/// A census. A clone shares its segments, and is not affected by later changes. The segments are saved one by one, and not
+/// with the rest.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct KeptCensus {
+    /// The last time at which it had every change.
+    pub at: Timestamp,
+    /// The last entry of the log then.
+    pub position: LogPosition,
+    /// It still has every change, and so equals a fresh count at that time and entry.
+    #[serde(skip)]
+    pub is_current: bool,
+    /// It has had every change at some time. Until then it lacks machines.
+    pub is_whole: bool,
+    #[serde(skip)]
+    rules: Arc<Rules>,
+    totals: Totals,
+    /// In the order of machine ids. None is empty.
+    #[serde(skip)]
+    pub segments: Vec<Arc<Segment>>,
+}
+
+impl KeptCensus {
+    /// Counts `bundles` once, at the time of `query`. They come in the order of their ids, and have the changes of the
+    /// weeks before. The result has figures and lists, but cannot be searched or exported.
+    ///
+    /// # Errors
+    /// The first error of `bundles`.
+    pub fn count<E>(
+        mut bundles: impl Iterator<Item = Result<Bundle, E>>,
+        query: &MachineQuery,
+        policy: CompliancePolicy,
+        reveals: &Policy,
+    ) -> Result<Self, E> {
+        let rules = Arc::new(Rules::new(policy, reveals));
+        let mut census = Self { at: query.at, is_current: true, is_whole: true, rules, ..Self::default() };
+        loop {
+            let entry = |bundle: Bundle| {
+                (bundle.machine.id.row_key(), NewEntry::listed(&bundle, query, &census.rules))
+            };
+            let step: BTreeMap<_, _> = bundles
+                .by_ref()
+                .take(STEP_MACHINES)
+                .map(|bundle| bundle.map(entry))
+                .collect::<Result<_, _>>()?;
+            if step.is_empty() {
+                return Ok(census);
+            }
+            census.replace(step);
+        }
+    }
+
+    /// The policy that judges the machines.
+    pub fn policy(&self) -> &CompliancePolicy {
+        &self.rules.policy
+    }
+
+    /// The version of that policy; 0 if none was ever set.
+    pub fn policy_version(&self) -> u64 {
+        self.rules.versions.0
+    }
+
+    /// How many machines it has, with the retired ones.
+    pub fn machines(&self) -> usize {
+        self.totals.machines()
+    }
+
+    /// Whether it has the time `past`, and the weeks before: it has the ends of days, for more than a year.
+    pub fn has_past(&self, past: Timestamp) -> bool {
+        let day = day_of(past);
+        past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + COURSE_WEEKS as Day * 7
+    }
+
+    /// The row keys of the machines that match `needle`, in their order. The scan goes only as far as it is asked to.
+    pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
+        let text = if needle.is_whole { format!(" {} ", needle.text) } else { needle.text.clone() };
+        let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
+        let (wanted, finder) =
+            (Trigrams::places(text.as_bytes()).collect::<Vec<_>>(), Finder::new(&text).into_owned());
+        let segments = self.segments.iter().filter(move |segment| segment.trigrams.has_all(&wanted));
+        segments.flat_map(move |segment| segment.matching(kind, &finder))
+    }
+
+    /// The row keys of the machines in a range.
+    fn ids(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> Vec<Vec<u8>> {
+        let place = |bound, open| match bound {
+            Bound::Included(id) | Bound::Excluded(id) => self.place_of(id),
+            Bound::Unbounded => open,
+        };
+        let (first, last) = (place(range.0, 0), place(range.1, self.segments.len()));
+        let ids = self.segments.iter().take(last + 1).skip(first).flat_map(|segment| segment.ids());
+        ids.filter(|id| RangeBounds::<[u8]>::contains(&range, &id[..])).collect()
+    }
+
+    /// The segment for a machine. The first one also takes the ids before it.
+    fn place_of(&self, id: &[u8]) -> usize {
+        self.segments.partition_point(|segment| segment.first() <= id).saturating_sub(1)
+    }
+
+    /// Replaces the entries of machines, and removes the machines that have none.
+    fn replace(&mut self, mut changes: BTreeMap<Vec<u8>, Option<NewEntry>>) {
+        while let Some((last, _)) = changes.last_key_value() {
+            let place = self.place_of(last);
+            let old = self.segments.get(place).cloned();
+            let own =
+                changes.split_off(old.as_ref().filter(|_| place > 0).map_or(&[][..], |old| old.first()));
+            let opened = old.as_deref().map(Segment::open);
+            let mut entries: Vec<Entry<'_>> = opened.iter().flat_map(|opened| opened.entries()).collect();
+            for (id, new) in &own {
+                let found = entries.binary_search_by_key(&&id[..], Entry::id);
+                if let Ok(at) = found {
+                    self.totals.count(&entries.remove(at), -1);
+                }
+                if let Some(new) = new {
+                    let entry = new.in_combination(self.totals.combination(&new.groups));
+                    self.totals.count(&entry, 1);
+                    entries.insert(found.unwrap_or_else(|at| at), entry);
+                }
+            }
+            // Equal parts, so that a split leaves no segment nearly empty.
+            let size = entries.len().div_ceil(entries.len().div_ceil(SEGMENT_MACHINES_MAX).max(1)).max(1);
+            let new = entries.chunks(size).map(|entries| Arc::new(Segment::of(entries, opened.as_ref())));
+            self.segments.splice(place..place + usize::from(old.is_some()), new);
+        }
+    }
+}

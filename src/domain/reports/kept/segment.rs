@@ -1,0 +1,204 @@
+//! Machines that follow each other in the order of ids. What every list reads lies open; the texts are compressed.
+
+use bytes::Bytes;
+use lz4_flex::block;
+use memchr::memmem::Finder;
+use serde::{Deserialize, Serialize};
+
+use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, past_marks, who_cells};
+use super::mark::Mark;
+use crate::ids::Timestamp;
+use crate::reports::census::name_key;
+
+/// Bits of the [`Trigrams`] of a segment. Names, serial numbers and users set about a third of them.
+const TRIGRAM_BITS: usize = 8_192;
+
+/// A part of a census.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Segment {
+    /// The row key of the first machine.
+    first: Vec<u8>,
+    /// The least and the greatest [`name_key`].
+    pub(super) name_keys: [Vec<u8>; 2],
+    pub(super) marks: Vec<Mark>,
+    /// The bits of all its marks.
+    pub(super) any_mark: Mark,
+    pub(super) combinations: Vec<u16>,
+    pub(super) reported_at: Vec<Timestamp>,
+    /// When the first of its machines must be judged again.
+    due_at: Timestamp,
+    pub(super) trigrams: Trigrams,
+    packed: [Packed; TEXT_KINDS],
+}
+
+/// A segment with all its texts unpacked.
+pub(super) struct OpenSegment<'a> {
+    segment: &'a Segment,
+    texts: [Texts; TEXT_KINDS],
+}
+
+impl Segment {
+    /// A segment of at least one entry. It shares the columns that are the same in `old`.
+    pub(super) fn of(entries: &[Entry<'_>], old: Option<&OpenSegment<'_>>) -> Self {
+        let texts: [Texts; TEXT_KINDS] =
+            std::array::from_fn(|kind| Texts::of(entries.iter().map(|entry| entry.texts[kind])));
+        let same_in =
+            |kind: usize| old.filter(|old| old.texts[kind].0 == texts[kind].0).map(|old| old.segment);
+        let [who, names, users] = [TextKind::Who, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
+        let (name_keys, trigrams) = match same_in(who).and(same_in(names)).and(same_in(users)) {
+            Some(old) => (old.name_keys.clone(), old.trigrams.clone()),
+            None => {
+                let cells: Vec<_> = texts[who].iter().map(who_cells).collect();
+                let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
+                let lower: String = cells.iter().flatten().map(|cell| cell.to_lowercase()).collect();
+                (
+                    [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
+                    Trigrams::of([lower.as_bytes(), texts[names].all(), texts[users].all()]),
+                )
+            }
+        };
+        let marks: Vec<_> = entries.iter().map(|entry| entry.mark).collect();
+        Self {
+            first: entries[0].id().to_vec(),
+            name_keys,
+            any_mark: Mark::union(&marks),
+            marks,
+            combinations: entries.iter().map(|entry| entry.combination).collect(),
+            reported_at: entries.iter().map(|entry| entry.reported_at).collect(),
+            due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
+            trigrams,
+            packed: std::array::from_fn(|kind| {
+                same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
+            }),
+        }
+    }
+
+    pub(super) fn first(&self) -> &[u8] {
+        &self.first
+    }
+
+    pub(super) fn open(&self) -> OpenSegment<'_> {
+        OpenSegment { segment: self, texts: self.packed.each_ref().map(Packed::unpack) }
+    }
+
+    pub(super) fn packed(&self, kind: TextKind) -> &Packed {
+        &self.packed[kind as usize]
+    }
+
+    /// The marks at the end of a past day.
+    pub(super) fn marks_on(&self, day: Day) -> Vec<Mark> {
+        let mark =
+            |times| past_marks(times).take_while(|(since, _)| *since <= day).last().unwrap_or_default().1;
+        self.packed(TextKind::Times).unpack().iter().map(mark).collect()
+    }
+
+    pub(super) fn ids(&self) -> Vec<Vec<u8>> {
+        self.ids_where(&self.packed(TextKind::Times).unpack(), |_| true)
+    }
+
+    /// The machines that must be judged again by `now`.
+    pub(super) fn due(&self, now: Timestamp) -> Vec<Vec<u8>> {
+        if now < self.due_at {
+            return Vec::new();
+        }
+        self.ids_where(&self.packed(TextKind::Times).unpack(), |times| due_at(times) <= now)
+    }
+
+    /// The machines whose text of one kind has what `finder` looks for.
+    pub(super) fn matching(&self, kind: TextKind, finder: &Finder<'_>) -> Vec<Vec<u8>> {
+        let texts = self.packed(kind).unpack();
+        if finder.find(texts.all()).is_none() {
+            return Vec::new();
+        }
+        self.ids_where(&texts, |text| finder.find(text).is_some())
+    }
+
+    fn ids_where(&self, texts: &Texts, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+        let who = self.packed(TextKind::Who).unpack();
+        who.iter()
+            .zip(texts.iter())
+            .filter(|(_, text)| is_wanted(text))
+            .map(|(who, _)| id_in(who).to_vec())
+            .collect()
+    }
+}
+
+impl OpenSegment<'_> {
+    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        let (segment, mut texts) = (self.segment, self.texts.each_ref().map(Texts::iter));
+        (0..segment.marks.len()).map(move |place| Entry {
+            mark: segment.marks[place],
+            combination: segment.combinations[place],
+            reported_at: segment.reported_at[place],
+            texts: texts.each_mut().map(|texts| texts.next().unwrap_or_default()),
+        })
+    }
+}
+
+/// One text for each machine: their number and their lengths, in four bytes each, and then the texts.
+pub(super) struct Texts(Vec<u8>);
+
+/// Compressed [`Texts`]. Cheap to clone.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Packed(Bytes);
+
+impl Texts {
+    fn of<'a>(texts: impl ExactSizeIterator<Item = &'a [u8]> + Clone) -> Self {
+        let lengths = [texts.len()].into_iter().chain(texts.clone().map(<[u8]>::len));
+        let mut bytes: Vec<u8> = lengths.flat_map(|length| (length as u32).to_le_bytes()).collect();
+        bytes.reserve(texts.clone().map(<[u8]>::len).sum());
+        texts.for_each(|text| bytes.extend_from_slice(text));
+        Self(bytes)
+    }
+
+    fn lengths(&self) -> &[[u8; 4]] {
+        let numbers = self.0.as_chunks().0;
+        &numbers[1..=u32::from_le_bytes(numbers[0]) as usize]
+    }
+
+    /// All texts, with nothing between them.
+    fn all(&self) -> &[u8] {
+        &self.0[4 * (1 + self.lengths().len())..]
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = self.all();
+        self.lengths().iter().map_while(move |length| rest.split_off(..u32::from_le_bytes(*length) as usize))
+    }
+
+    fn pack(&self) -> Packed {
+        // A copy, because the compressor's buffer is as large as the texts.
+        Packed(Bytes::copy_from_slice(&block::compress_prepend_size(&self.0)))
+    }
+}
+
+impl Packed {
+    pub fn unpack(&self) -> Texts {
+        Texts(
+            block::decompress_size_prepended(&self.0)
+                .expect("this program packed it, and a saved census has a checksum"),
+        )
+    }
+}
+
+/// A bit for each run of three bytes in the texts of a segment. A search passes over a segment that lacks one of its own.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Trigrams(Bytes);
+
+impl Trigrams {
+    fn of(texts: [&[u8]; 3]) -> Self {
+        let mut bits = vec![0; TRIGRAM_BITS / 8];
+        texts.into_iter().flat_map(Self::places).for_each(|place| bits[place / 8] |= 1 << (place % 8));
+        Self(bits.into())
+    }
+
+    /// The bits of a text.
+    pub fn places(text: &[u8]) -> impl Iterator<Item = usize> {
+        let hash = |run: &[u8]| u32::from_le_bytes([run[0], run[1], run[2], 0]).wrapping_mul(0x9e37_79b1);
+        text.windows(3).map(move |run| (hash(run) >> (u32::BITS - TRIGRAM_BITS.ilog2())) as usize)
+    }
+
+    pub fn has_all(&self, places: &[usize]) -> bool {
+        places.iter().all(|place| self.0[place / 8] & (1 << (place % 8)) != 0)
+    }
+}

@@ -1,0 +1,154 @@
+//! The machines of a census that are in a scope and pass a filter.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
+use super::KeptCensus;
+use super::entry::{RowJoiner, TextKind, day_of, who_cells};
+use super::mark::{Mark, MarkFilter};
+use super::segment::{Segment, Trigrams};
+use super::totals::{Counts, Figures};
+use crate::ids::{Timestamp, UserName};
+use crate::reports::enterprise::Overview;
+use crate::reports::{Cell, LIST_SEPARATOR, MachineFilter, MachineQuery};
+use crate::scope::Scope;
+
+/// The machines of a scope at one time, and a filter on them.
+pub struct Selection<'a> {
+    pub(super) census: &'a KeptCensus,
+    pub(super) past: Option<Timestamp>,
+    /// The marks of each segment at that time, if it is in the past.
+    past_marks: Vec<Vec<Mark>>,
+    pub(super) counts: OnceCell<Cow<'a, Counts>>,
+    /// Whether each combination of groups is in the scope; `None` for all machines.
+    within: Option<Vec<bool>>,
+    pub(super) filter: &'a MachineFilter,
+    mark_filter: MarkFilter,
+    /// What the names of a segment must have for one of its machines to pass.
+    trigrams: Vec<usize>,
+}
+
+impl KeptCensus {
+    /// Selects machines as they are now, or at a time that the census [has](Self::has_past). The times of reports are always
+    /// those of the census.
+    pub fn select<'a>(
+        &'a self,
+        past: Option<Timestamp>,
+        scope: &Scope,
+        filter: &'a MachineFilter,
+    ) -> Selection<'a> {
+        let pattern = filter.machine.as_ref().map(ToString::to_string).unwrap_or_default();
+        // Other letters have several spellings.
+        let user = filter.user.as_ref().map(|user| user.name().to_lowercase()).filter(|name| name.is_ascii());
+        let parts = pattern.split(['*', '?']).chain(user.as_deref());
+        let past_marks = |at| self.segments.iter().map(|segment| segment.marks_on(day_of(at))).collect();
+        Selection {
+            census: self,
+            past,
+            past_marks: past.map(past_marks).unwrap_or_default(),
+            counts: OnceCell::new(),
+            within: self.totals.within(scope),
+            filter,
+            mark_filter: MarkFilter::of(filter),
+            trigrams: parts.flat_map(|part| Trigrams::places(part.as_bytes())).collect(),
+        }
+    }
+
+    /// The rows of the details for `query`, which is of the present. They keep only what is still to be read, and not the
+    /// census: a slow reader would soon be the only one who needs it.
+    pub fn details(
+        &self,
+        scope: &Scope,
+        query: &MachineQuery,
+    ) -> impl Iterator<Item = Vec<String>> + Send + use<> {
+        let selection = self.select(None, scope, &query.filter);
+        let part = |(place, segment): (usize, &Segment)| {
+            let admitted: Vec<bool> = selection.admitted(place).collect();
+            (admitted, [TextKind::Who, TextKind::Details].map(|kind| segment.packed(kind).clone()))
+        };
+        let parts: Vec<_> = selection.segments().map(part).collect();
+        let (query, joiner) = (query.clone(), RowJoiner::new());
+        parts.into_iter().filter(|(admitted, _)| admitted.contains(&true)).flat_map(
+            move |(admitted, packed)| {
+                let [who, details] = packed.map(|packed| packed.unpack());
+                let machines =
+                    who.iter().zip(details.iter()).zip(admitted).filter(|(_, is_admitted)| *is_admitted);
+                let row = |((who, details), _)| {
+                    let who @ [id, name, domain, users] = who_cells(who);
+                    let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).to_string());
+                    admits(&query.filter, who)
+                        .then(|| joiner.row([id, name, domain, named.as_deref().unwrap_or(users)], details))
+                };
+                machines.filter_map(row).collect::<Vec<_>>()
+            },
+        )
+    }
+}
+
+impl Selection<'_> {
+    /// The time that it describes.
+    pub fn at(&self) -> Timestamp {
+        self.past.unwrap_or(self.census.at)
+    }
+
+    /// The rows of the enterprise report, and the number of machines that it covers.
+    pub fn overview(&self) -> (Vec<Vec<Cell>>, u64) {
+        let passing = self.passing();
+        (Overview::of(&passing.statuses).rows(), passing.total())
+    }
+
+    /// The figures of the machines that pass the filter. Only a filter on names reads single machines.
+    pub(super) fn passing(&self) -> Figures {
+        let mut figures = Figures::default();
+        if !self.filter.is_on_names() {
+            let counts =
+                self.counts().iter().filter(|((combination, mark), _)| self.admits(*combination, *mark));
+            counts.for_each(|((_, mark), machines)| figures.add(*mark, machines.unsigned_abs()));
+            return figures;
+        }
+        for (place, segment) in self.segments() {
+            let (who, marks) = (segment.packed(TextKind::Who).unpack(), self.marks(place));
+            let machines = who.iter().zip(self.admitted(place)).zip(marks.iter());
+            let passing = machines
+                .filter(|((who, is_admitted), _)| *is_admitted && admits(self.filter, who_cells(who)));
+            passing.for_each(|(_, mark)| figures.add(*mark, 1));
+        }
+        figures
+    }
+
+    /// The segments in which a machine may pass, with their places.
+    pub(super) fn segments(&self) -> impl Iterator<Item = (usize, &Segment)> {
+        let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
+        segments.filter(|(_, segment)| {
+            (self.past.is_some() || self.mark_filter.admits(segment.any_mark))
+                && segment.trigrams.has_all(&self.trigrams)
+        })
+    }
+
+    /// Whether each machine of a segment is in the scope, and has a mark that passes.
+    pub(super) fn admitted(&self, place: usize) -> impl Iterator<Item = bool> {
+        let machines = self.census.segments[place].combinations.iter().zip(self.marks(place));
+        machines.map(|(combination, mark)| self.admits(*combination, *mark))
+    }
+
+    pub(super) fn marks(&self, place: usize) -> &[Mark] {
+        self.past_marks.get(place).map_or(&self.census.segments[place].marks, Vec::as_slice)
+    }
+
+    pub(super) fn is_in_scope(&self, combination: u16) -> bool {
+        self.within.as_ref().is_none_or(|within| within.get(usize::from(combination)) == Some(&true))
+    }
+
+    fn admits(&self, combination: u16, mark: Mark) -> bool {
+        self.mark_filter.admits(mark) && self.is_in_scope(combination)
+    }
+}
+
+/// Whether the machine with these cells passes the conditions on names.
+pub(super) fn admits(filter: &MachineFilter, [id, name, domain, users]: [&str; 4]) -> bool {
+    filter.admits_names(id, name, domain) && (filter.user.is_none() || filter.admits_users(&parsed(users)))
+}
+
+fn parsed(users: &str) -> Vec<UserName> {
+    users.split(LIST_SEPARATOR).filter_map(|user| UserName::try_from(user.to_owned()).ok()).collect()
+}

@@ -1,0 +1,126 @@
+//! The census that is kept equals a fresh count, whatever happens to the machines and however time passes.
+
+mod lists;
+
+use std::sync::Arc;
+
+use proptest::prelude::*;
+
+use super::properties::commands::commands;
+use crate::apply::apply;
+use crate::command::Action;
+use crate::compliance::ExemptionRuling;
+use crate::ids::Timestamp;
+use crate::lookup;
+use crate::memory::Memory;
+use crate::records::{LogPosition, MachineRecord};
+use crate::reports::census::Census;
+use crate::reports::kept::{CensusKeeper, ChangedRows, Figures, KeptCensus};
+use crate::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
+use crate::scope::Scope;
+use crate::tally::{DAY_MS, HOUR_MS};
+
+/// A keeper that learns of the changes as from a store.
+#[derive(Default)]
+pub(super) struct Follower {
+    keeper: CensusKeeper,
+    changed: ChangedRows,
+    seen: Memory,
+}
+
+impl Follower {
+    fn note(&mut self, state: &Memory) {
+        state.differences(&self.seen).for_each(|(table, key)| self.changed.note(*table as u8, key));
+        self.seen.clone_from(state);
+        self.keeper.note(self.changed.take());
+    }
+
+    /// Returns whether the census is current.
+    fn step(&mut self, now: Timestamp) -> bool {
+        self.keeper.step(&self.seen, LogPosition::default(), now).unwrap();
+        self.keeper.census().is_current
+    }
+
+    pub fn follow(&mut self, state: &Memory, now: Timestamp) -> Arc<KeptCensus> {
+        self.note(state);
+        assert!((0..100).any(|_| self.step(now)), "it never catches up");
+        self.keeper.census().clone()
+    }
+
+    /// Follows the changes, and compares with a fresh count and a fresh report: of now, and of the end of earlier days.
+    #[track_caller]
+    pub fn check(&mut self, state: &Memory, now: Timestamp, days_ago: &[u64]) {
+        let census = self.follow(state, now);
+        let (bundles, policy) = (bundles(state), lookup::compliance_policy(state).unwrap());
+        let query = MachineQuery::of_all(None, census.at);
+        let mut report = ReportBuilder::new(query.clone(), policy.clone());
+        let rows = bundles.iter().flat_map(|bundle| report.add(bundle));
+        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
+        assert_eq!(census.details(&Scope::ALL, &query).collect::<Vec<_>>(), rows);
+
+        let day_ends = days_ago.iter().map(|days| Some(Timestamp((now.0 / DAY_MS + 1 - days) * DAY_MS - 1)));
+        for past in day_ends.chain([None]) {
+            assert!(past.is_none_or(|past| census.has_past(past)));
+            let mut fresh = Census::new(&MachineQuery::of_all(past, census.at), policy.clone());
+            bundles.iter().for_each(|bundle| drop(fresh.add(bundle)));
+            let Census { mut course, findings, unprotected, .. } = fresh;
+            let figures = Figures { statuses: course.pop().unwrap().1, findings, unprotected };
+            let course: Vec<_> = course.into_iter().map(|(week, counts)| (week.at, counts)).collect();
+            let any = MachineFilter::default();
+            let kept = census.select(past, &Scope::ALL, &any);
+            assert_eq!((kept.figures(), kept.course()), (figures, course), "{past:?} at {now}");
+        }
+    }
+}
+
+fn bundles(state: &Memory) -> Vec<Bundle> {
+    state
+        .all::<MachineRecord>()
+        .unwrap()
+        .into_iter()
+        .map(|machine| Bundle::read(state, machine).unwrap())
+        .collect()
+}
+
+/// The random commands have times of up to two seconds. This spreads them over 80 days, on whole hours, so that some fall on
+/// the end of a day or of a period.
+fn spread(at: &mut Timestamp) {
+    at.0 = 2_000 * DAY_MS + at.0 * HOUR_MS;
+}
+
+proptest! {
+    #[test]
+    fn kept_figures_and_rows_equal_a_fresh_count(
+        mut commands in commands(),
+        (grace_days, stale_days) in (0..9_u32, 1..9_u32),
+        waits in prop::collection::vec((0..150_u64, 0..2_u64, 1..30_u64), 12),
+    ) {
+        let (mut state, mut follower, mut now) = (Memory::new(), Follower::default(), Timestamp(0));
+        let mut times: Vec<_> = commands.iter().map(|command| command.at).collect();
+        times.sort();
+        for (index, (command, at)) in (1..).zip(commands.iter_mut().zip(times)) {
+            command.at = at;
+            spread(&mut command.at);
+            match &mut command.action {
+                Action::ReportCompliance(reports) => reports.iter_mut().for_each(|report| spread(&mut report.at)),
+                Action::NoteContact(contacts) => contacts.iter_mut().for_each(|contact| spread(&mut contact.at)),
+                Action::DecideExemption(decided) => {
+                    if let ExemptionRuling::Grant { until: Some(until) } = &mut decided.decision {
+                        spread(until);
+                    }
+                }
+                Action::SetCompliancePolicy(set) => {
+                    set.policy = format!(r#"{{"stale_days": {stale_days}, "grace_days": {grace_days}, "rotation_days": 2}}"#);
+                }
+                _ => {}
+            }
+            apply(&mut state, LogPosition { term: 1, index }, command).unwrap();
+            now = command.at;
+            follower.check(&state, now, &[]);
+        }
+        for (hours, millisecond, days_ago) in waits {
+            now = Timestamp((now.0 / HOUR_MS + hours) * HOUR_MS + millisecond);
+            follower.check(&state, now, &[days_ago]);
+        }
+    }
+}

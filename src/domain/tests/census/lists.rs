@@ -1,0 +1,180 @@
+//! A census of several segments: its pages, its search, and what it does when it loses track.
+
+use std::sync::LazyLock;
+
+use proptest::sample::{select, subsequence};
+
+use super::*;
+use crate::command::SetPolicy;
+use crate::compliance::{FindingKind, ReasonKind, Status};
+use crate::features::FeatureLevel;
+use crate::ids::Role;
+use crate::reports::ReportKind;
+use crate::reports::census::{LineOrder, MachineLine};
+use crate::reports::kept::STEP_MACHINES;
+use crate::search::term::{Field, Needle};
+use crate::state::{State as _, Table};
+use crate::testing::{TestReplica, day};
+use crate::tests::properties::compliance::report;
+
+const MACHINES: u64 = 300;
+const TODAY: u64 = 2_000;
+
+/// Names in both cases, so that their order is not that of the ids. Many have reported at the same time.
+static FLEET: LazyLock<(Memory, Vec<Bundle>, Arc<KeptCensus>)> = LazyLock::new(|| {
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    replica.set_policy_on(1, r#"{"groups": {"berlin": ["BER-*"], "sevens": ["*7"]}}"#.to_owned());
+    for number in 0..MACHINES {
+        let mut report = report(0, day(TODAY - number * 7 % 45).0, (number % 31) as u8, (number % 11) as u8);
+        report.machine =
+            format!("{}-{number}", ["BER", "ber", "Lon", "zrh"][number as usize % 4]).parse().unwrap();
+        report.name = if number % 5 == 0 { format!("Jörgs Mac {number}") } else { String::new() };
+        replica.apply_at(Role::Importer, day(TODAY - 1), Action::ReportCompliance(vec![report]));
+    }
+    let census = Follower::default().follow(&replica.state, day(TODAY));
+    assert!(census.segments.len() > 2 && census.machines() == MACHINES as usize);
+    (replica.state.clone(), bundles(&replica.state), census)
+});
+
+fn filter() -> impl Strategy<Value = MachineFilter> {
+    let verdict = (
+        subsequence(vec![Status::NonCompliant, Status::Unknown, Status::Compliant], 0..3),
+        subsequence(vec![FindingKind::MachineSilent, FindingKind::RecoveryKeyMissing], 0..2),
+        subsequence(vec![ReasonKind::NotEncrypted, ReasonKind::Stale], 0..2),
+    );
+    let pattern = prop::option::of(select(vec!["ber-*", "*-1?", "*JÖRG*", "*none*", "*"]));
+    let user = prop::option::weighted(0.3, select(vec![r"corp\USER1", r"CORP\nobody"]));
+    (verdict, pattern, user).prop_map(|((statuses, findings, reasons), pattern, user)| MachineFilter {
+        statuses,
+        findings,
+        reasons,
+        machine: pattern.map(|text| text.parse().unwrap()),
+        user: user.map(|text| text.parse().unwrap()),
+        ..MachineFilter::default()
+    })
+}
+
+proptest! {
+    #[test]
+    fn pages_and_exports_have_what_a_pass_over_all_machines_finds(
+        filter in filter(),
+        order in select(&LineOrder::ALL[..]),
+        groups in subsequence(vec!["berlin", "sevens"], 0..3),
+        past in prop::option::weighted(0.3, (1..40_u64).prop_map(|days| Timestamp((TODAY - days) * DAY_MS - 1))),
+        (limit, names_users) in (20..70_usize, any::<bool>()),
+    ) {
+        let (state, bundles, kept) = &*FLEET;
+        let (scope, reveals) = (Scope::new(groups).unwrap(), lookup::policy(state).unwrap());
+        let (members, policy) = (scope.clone().members(&reveals), kept.policy().clone());
+        let own = || bundles.iter().filter(|bundle| members.has_bundle(bundle));
+        let query = MachineQuery { filter: filter.clone(), names_users, ..MachineQuery::of_all(past, kept.at) };
+        let mut lines: Vec<_> = own().filter_map(|bundle| MachineLine::judge(bundle, &query, &policy)).collect();
+        lines.retain(|line| line.matches(&filter));
+        lines.sort_by_cached_key(|line| line.sort_key(order));
+
+        let counted;
+        let selection = if past.is_some() && matches!(order, LineOrder::OldestReport | LineOrder::NewestReport) {
+            counted = KeptCensus::count(bundles.iter().cloned().map(Ok::<_, ()>), &query, policy.clone(), &reveals).unwrap();
+            counted.select(None, &scope, &filter)
+        } else {
+            kept.select(past, &scope, &filter)
+        };
+        let (mut listed, mut previous, mut next) = (Vec::new(), None, Some(Vec::new()));
+        while let Some(after) = next {
+            let page = selection.page(order, &after, limit);
+            prop_assert_eq!((&page.previous, page.matches), (&previous, Some(lines.len() as u64)));
+            listed.extend(page.machines);
+            (previous, next) = (Some(after), page.next);
+        }
+        prop_assert_eq!(listed, lines.into_iter().map(|line| line.machine).collect::<Vec<_>>());
+
+        let query = MachineQuery { as_of: false, at: kept.at, ..query };
+        let [mut details, mut overview] = [ReportKind::EnterpriseDetails, ReportKind::Enterprise]
+            .map(|kind| ReportBuilder::new(MachineQuery { kind, ..query.clone() }, policy.clone()));
+        let rows = own().flat_map(|bundle| [overview.add(bundle), details.add(bundle)].concat());
+        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
+        prop_assert_eq!(kept.details(&scope, &query).collect::<Vec<_>>(), rows);
+        prop_assert_eq!(kept.select(None, &scope, &filter).overview(), (overview.finish(), overview.machines()));
+    }
+}
+
+fn machine(name: &str) -> MachineRecord {
+    MachineRecord::first_heard_of(name.parse().unwrap(), day(TODAY))
+}
+
+fn found(census: &KeptCensus, part: &str) -> Vec<String> {
+    let needle = Needle { field: Field::Names, text: part.to_owned(), is_whole: false };
+    census.candidates(&needle).map(|id| String::from_utf8(id).unwrap()).collect()
+}
+
+/// Machines for more than two steps.
+fn bare_fleet() -> Memory {
+    let mut state = Memory::new();
+    (0..STEP_MACHINES * 2 + 1).for_each(|number| state.put(&machine(&format!("PC-{number:04}"))));
+    state
+}
+
+#[test]
+fn changes_behind_and_ahead_of_a_count_are_not_lost() {
+    let (mut state, mut follower) = (bare_fleet(), Follower::default());
+    follower.note(&state);
+    assert!(!follower.step(day(TODAY)) && !follower.keeper.census().is_whole);
+    ["A-NEW", "Z-NEW"].iter().for_each(|name| state.put(&machine(name)));
+    state.delete::<MachineRecord>(b"PC-0000");
+    follower.check(&state, day(TODAY), &[]);
+    assert_eq!(found(follower.keeper.census(), "new"), ["A-NEW", "Z-NEW"]);
+    assert_eq!(found(follower.keeper.census(), "pc0").len(), STEP_MACHINES * 2);
+}
+
+#[test]
+fn one_change_costs_one_machine_and_a_policy_costs_all_only_if_it_judges_otherwise() {
+    let (mut replica, mut follower) = (TestReplica::new(FeatureLevel::VERSION_0_2), Follower::default());
+    bare_fleet().all::<MachineRecord>().unwrap().iter().for_each(|machine| replica.state.put(machine));
+    let mut cost = |replica: &TestReplica| {
+        let before = follower.keeper.changes();
+        follower.follow(&replica.state, day(TODAY));
+        (follower.keeper.changes() - before) as usize
+    };
+    let all = cost(&replica);
+    replica.apply_at(
+        Role::Importer,
+        day(TODAY),
+        Action::ReportCompliance(vec![report(1, day(TODAY).0, 2, 0)]),
+    );
+    assert_eq!([cost(&replica), cost(&replica)], [1, 0]);
+    replica.keep_audit_for(400, TODAY);
+    assert_eq!(cost(&replica), 0);
+    let policy = SetPolicy { policy: r#"{"stale_days": 3}"#.to_owned(), replaces: 0 };
+    replica.apply_at(Role::Officer, day(TODAY), Action::SetCompliancePolicy(policy));
+    assert_eq!(cost(&replica), all + 1);
+}
+
+#[test]
+fn a_census_that_loses_track_is_still_shown_and_counts_again() {
+    let (state, mut follower) = (bare_fleet(), Follower::default());
+    follower.follow(&state, day(TODAY));
+    // As after an import that nobody could list, or the installation of a snapshot.
+    let mut other = state.clone();
+    [&b"PC-0000"[..], b"PC-0200", b"PC-0256"].iter().for_each(|id| other.delete::<MachineRecord>(id));
+    other.put(&machine("NEW"));
+    (0..100_000).for_each(|_| follower.changed.note(Table::Machine as u8, &[b'x'; 63]));
+    follower.seen.clone_from(&other);
+    follower.note(&other);
+    let shown = follower.keeper.census();
+    assert!(shown.is_whole && !shown.is_current && follower.keeper.backlog() == shown.machines());
+    follower.check(&other, day(TODAY), &[]);
+
+    let saved = KeptCensus::clone(follower.keeper.census());
+    let mut follower = Follower { keeper: CensusKeeper::resume(saved), ..Follower::default() };
+    assert_eq!(follower.follow(&Memory::new(), day(TODAY)).segments.len(), 0);
+}
+
+#[test]
+fn a_clock_that_was_a_year_ahead_leaves_nothing_behind() {
+    let (mut state, mut follower) = (Memory::new(), Follower::default());
+    state.put(&machine("PC-1"));
+    for today in [TODAY, TODAY + 365, TODAY + 1, TODAY + 40] {
+        follower.check(&state, day(today), &[1]);
+        assert_eq!(follower.keeper.census().at, day(today));
+    }
+}

@@ -1,0 +1,137 @@
+//! The saved [census](strongroom_domain::reports::kept). A node shows it after a start, until it has counted again. Nothing
+//! depends on it: a file of another release or cluster, or a damaged one, is not read.
+//!
+//! It has records by [`format`](mod@format), each behind its length: what wrote it, the census, its segments. Then comes a
+//! length of 0, and the SHA-256 of all that.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{Context, SHA256};
+use serde::de::DeserializeOwned;
+use strongroom_domain::ids::ClusterId;
+use strongroom_domain::reports::kept::KeptCensus;
+
+use super::directory::free_bytes;
+use super::snapshot::write::HashedFile;
+use super::spool::SpoolLimits;
+use super::{StoreError, format};
+
+/// The file of a data directory.
+#[derive(Debug, Clone)]
+pub struct CensusFile(pub PathBuf);
+
+impl CensusFile {
+    /// Replaces the file. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::SpoolFull`] if the log needs the disk more; [`StoreError::Io`].
+    pub fn save(&self, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
+        let (path, unfinished) = (&self.0, self.0.with_extension("tmp"));
+        if free_bytes(path.parent().unwrap_or(path))? < SpoolLimits::default().free_min_bytes {
+            return Err(StoreError::SpoolFull("the disk is nearly full".to_owned()));
+        }
+        write(&unfinished, cluster, census)
+            .and_then(|()| fs::rename(&unfinished, path).map_err(StoreError::io("replacing", path)))
+            .inspect_err(|_| drop(fs::remove_file(&unfinished)))
+    }
+
+    /// The saved census of `cluster`. Blocks.
+    ///
+    /// # Errors
+    /// If there is none that this release can read.
+    pub fn load(&self, cluster: ClusterId) -> io::Result<KeptCensus> {
+        let mut records = Records { file: BufReader::new(File::open(&self.0)?), hash: Context::new(&SHA256) };
+        if records.next()? != Some(writer(cluster)) {
+            return Err(io::Error::other("another release or cluster wrote it"));
+        }
+        let mut census: KeptCensus = records.next()?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        while let Some(segment) = records.next()? {
+            census.segments.push(Arc::new(segment));
+        }
+        let mut hash = [0; 32];
+        records.file.read_exact(&mut hash)?;
+        if records.hash.finish().as_ref() != hash {
+            return Err(io::Error::other("its checksum is wrong"));
+        }
+        Ok(census)
+    }
+}
+
+fn writer(cluster: ClusterId) -> (String, ClusterId) {
+    (env!("CARGO_PKG_VERSION").to_owned(), cluster)
+}
+
+fn write(path: &Path, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
+    let mut file = HashedFile::create(path)?;
+    let segments = census.segments.iter().map(|segment| format::encode(&**segment));
+    for record in [format::encode(&writer(cluster)), format::encode(census)].into_iter().chain(segments) {
+        file.write_length(record.len())?;
+        file.write(&record)?;
+    }
+    file.write_length(0)?;
+    file.finish()
+}
+
+struct Records {
+    file: BufReader<File>,
+    hash: Context,
+}
+
+impl Records {
+    fn next<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
+        let length = format::read_length(&mut self.file, format::VALUE_MAX_BYTES)?;
+        let record = format::read_bytes(&mut self.file, length)?;
+        self.hash.update(&(length as u32).to_le_bytes());
+        self.hash.update(&record);
+        (length > 0).then(|| format::decode(&record).map_err(io::Error::other)).transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::ids::Timestamp;
+    use strongroom_domain::memory::Memory;
+    use strongroom_domain::records::{LogPosition, MachineRecord};
+    use strongroom_domain::reports::MachineQuery;
+    use strongroom_domain::reports::kept::CensusKeeper;
+    use strongroom_domain::scope::Scope;
+    use strongroom_domain::state::State as _;
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn a_census_comes_back_only_whole_and_for_its_cluster() {
+        let (mut state, mut keeper, now) = (Memory::new(), CensusKeeper::default(), Timestamp(9));
+        state.put(&MachineRecord::first_heard_of("PC-1".parse().unwrap(), now));
+        keeper.step(&state, LogPosition { term: 1, index: 7 }, now).unwrap();
+        let (dir, [own, other]) =
+            (tempfile::tempdir().unwrap(), [1, 2].map(|n| ClusterId(Uuid::from_u128(n))));
+        let file = CensusFile(dir.path().join("census"));
+        file.save(own, keeper.census()).unwrap();
+
+        let loaded = file.load(own).unwrap();
+        let rows = |census: &KeptCensus| {
+            census.details(&Scope::ALL, &MachineQuery::of_all(None, now)).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            (loaded.machines(), loaded.position.index, loaded.is_whole, loaded.is_current),
+            (1, 7, true, false)
+        );
+        assert_eq!(rows(&loaded), rows(keeper.census()));
+        assert!(file.load(other).is_err());
+
+        let whole = fs::read(&file.0).unwrap();
+        for place in (0..whole.len()).step_by(7) {
+            let mut changed = whole.clone();
+            changed[place] ^= 1;
+            for damaged in [&changed[..], &whole[..place]] {
+                fs::write(&file.0, damaged).unwrap();
+                assert!(file.load(own).is_err(), "{place}");
+            }
+        }
+    }
+}
