@@ -115,7 +115,7 @@ mod tests {
 
         let loaded = file.load(own).unwrap();
         let rows = |census: &KeptCensus| {
-            census.details(&Scope::ALL, &MachineQuery::of_all(None, now)).collect::<Vec<_>>()
+            census.rows(&Scope::ALL, &MachineQuery::of_all(None, now)).collect::<Vec<_>>()
         };
         assert_eq!(
             (loaded.machines(), loaded.position.index, loaded.is_whole, loaded.is_current),

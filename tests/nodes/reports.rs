@@ -7,13 +7,13 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::client::{Client, ClientError, Report};
+use strongroom::client::{Client, ClientError, Deposit, Report};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Timestamp};
 use strongroom::proto::compliance_service_client::ComplianceServiceClient;
 use strongroom::proto::{
-    Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportRequest, StatusResponse,
-    UploadOutcome,
+    Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportHeader, ReportRequest,
+    ReportRow, StatusResponse, UploadOutcome,
 };
 use strongroom::service::compliance::UPLOADERS_MAX;
 use strongroom::service::report::REPORTS_MAX;
@@ -207,11 +207,14 @@ async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     let folder = |node| test.cluster.layout().node(node).expect("a node").data_path().join("reports");
     std::fs::remove_dir(folder(1)).expect("empty");
-    let mut report = test.client("officer", &ALL).report(&details()).await.expect("at another");
+    // A report with a time takes a pass, which needs files.
+    let now = strongroom::raft::now();
+    let at_a_time = ReportRequest { at_ms: Some(now.0), ..details() };
+    let mut report = test.client("officer", &ALL).report(&at_a_time).await.expect("at another");
     assert_eq!(report.header().freshness.as_ref().expect("said").node, 2);
     assert_eq!(rest(&mut report).await.expect("whole"), 3);
     // The command prefers it by its zone.
-    let command = ["report", "findings", "--format", "csv", "--zone", "zone-1"];
+    let command = ["report", "stale", "--format", "csv", "--zone", "zone-1"];
     let printed = test.strongroom("officer", &ALL, &command);
     assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
     let said = String::from_utf8_lossy(&printed.stderr);
@@ -228,9 +231,49 @@ async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
         assert!(error["message"].as_str().expect("words").contains(&address), "{error}");
     }
     // What fits in memory needs no file.
-    for report in [&["computer", "PC-00001"][..], &["recovery-audit"]] {
+    for report in [&["computer", "PC-00001"][..], &["recovery-audit"], &["enterprise"], &["findings"]] {
         let printed = test.strongroom("auditor", &ALL, &[&["report"], report].concat());
         assert!(printed.status.success(), "{}", String::from_utf8_lossy(&printed.stderr));
+    }
+}
+
+/// The header and the rows of a report.
+async fn whole(client: &Client, request: &ReportRequest) -> (ReportHeader, Vec<ReportRow>) {
+    let (mut report, mut rows) = (client.report(request).await.expect("begun"), Vec::new());
+    while let Some(more) = report.next().await.expect("whole") {
+        rows.extend(more);
+    }
+    (report.header().clone(), rows)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_from_the_kept_census_equal_those_of_a_pass_also_after_a_restart() {
+    let mut test = cluster().await;
+    let importer = test.client("importer", &ALL);
+    assert_all_taken(&importer.put_compliance_many(&documents(150)).await.expect("taken"), 150);
+    for round in 1..=2 {
+        let deposit = Deposit { machine: format!("PC-{round:05}").parse().expect("an id"), ..deposit(round) };
+        importer.escrow(&deposit).await.expect("kept");
+        test.cluster.wait_settled(&ALL).await.expect("all have it");
+        let client = test.client("officer", &[1]);
+        for (report, sort, limit) in [
+            ("enterprise", "", 0),
+            ("enterprise-details", "", 0),
+            ("enterprise-details", "keys_in_escrow", 9),
+            ("findings", "", 140),
+        ] {
+            let (report, sort) = (report.to_owned(), sort.to_owned());
+            let request = ReportRequest { descending: !sort.is_empty(), report, sort, limit, ..details() };
+            let (header, kept) = whole(&client, &request).await;
+            let (_, fresh) = whole(&client, &ReportRequest { at_ms: Some(header.at_ms), ..request }).await;
+            assert!(!kept.is_empty() && kept == fresh, "{} in round {round}", header.report);
+        }
+        if round == 1 {
+            test.cluster.kill(1).await.expect("killed");
+            let saved = test.cluster.layout().node(1).expect("a node").data_path().join("census");
+            std::fs::write(saved, "damaged").expect("written");
+            test.cluster.start(1).await.expect("comes back");
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //! machines.
 
 use crate::access::MachineAccess;
+use crate::compliance::history::CHANGES_MAX;
 use crate::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
 use crate::inventory::InventoryRecord;
 use crate::lookup;
@@ -40,16 +41,27 @@ impl Bundle {
     pub fn read<S: Rows>(rows: &S, machine: MachineRecord) -> Result<Self, StateError> {
         let keys = all_keys_of(rows, &machine)?.into_iter();
         let keys = keys.map(|known| MachineKeyState { key: without_secrets(known.key), ..known });
-        Ok(Self {
-            access: lookup::access(rows, &machine.id)?,
-            contact: lookup::last_contact(rows, &machine.id)?,
-            inventory: lookup::inventory(rows, &machine.id)?,
-            compliance: lookup::compliance(rows, &machine.id)?,
-            exemption: lookup::exemption(rows, &machine.id)?,
+        let id = &machine.id;
+        let bundle = Self {
+            access: lookup::access(rows, id)?,
+            contact: lookup::last_contact(rows, id)?,
+            inventory: lookup::inventory(rows, id)?,
+            compliance: rows.row(&id.row_key())?,
+            exemption: lookup::exemption(rows, id)?,
             keys: keys.collect(),
-            changes: lookup::compliance_changes(rows, &machine.id)?,
+            changes: rows.rows(&ComplianceChange::prefix(id), None, CHANGES_MAX)?,
             machine,
-        })
+        };
+        Ok(bundle.with_last_times())
+    }
+
+    /// Completes rows as they are stored: later contacts outdate the times in the report and in the newest change.
+    #[must_use]
+    pub fn with_last_times(mut self) -> Self {
+        let said = self.contact.as_ref().and_then(|contact| contact.said.as_ref());
+        said.iter().for_each(|said| said.add_repeats_to(&mut self.changes));
+        self.compliance = self.compliance.map(|record| record.with_times_of(said));
+        self
     }
 
     /// What decides about the groups of the machine.

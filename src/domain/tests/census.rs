@@ -16,7 +16,7 @@ use crate::memory::Memory;
 use crate::records::{LogPosition, MachineRecord};
 use crate::reports::census::Census;
 use crate::reports::kept::{CensusKeeper, ChangedRows, Figures, KeptCensus};
-use crate::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
+use crate::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder, ReportKind};
 use crate::scope::Scope;
 use crate::tally::{DAY_MS, HOUR_MS};
 
@@ -32,7 +32,7 @@ impl Follower {
     fn note(&mut self, state: &Memory) {
         state.differences(&self.seen).for_each(|(table, key)| self.changed.note(*table as u8, key));
         self.seen.clone_from(state);
-        self.keeper.note(self.changed.take());
+        self.keeper.note(&self.changed.take());
     }
 
     /// Returns whether the census is current.
@@ -52,11 +52,8 @@ impl Follower {
     pub fn check(&mut self, state: &Memory, now: Timestamp, days_ago: &[u64]) {
         let census = self.follow(state, now);
         let (bundles, policy) = (bundles(state), lookup::compliance_policy(state).unwrap());
-        let query = MachineQuery::of_all(None, census.at);
-        let mut report = ReportBuilder::new(query.clone(), policy.clone());
-        let rows = bundles.iter().flat_map(|bundle| report.add(bundle));
-        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
-        assert_eq!(census.details(&Scope::ALL, &query).collect::<Vec<_>>(), rows);
+        assert_eq!(census.policy(), &policy);
+        check_rows(&census, &Scope::ALL, &MachineQuery::of_all(None, census.at), bundles.iter());
 
         let day_ends = days_ago.iter().map(|days| Some(Timestamp((now.0 / DAY_MS + 1 - days) * DAY_MS - 1)));
         for past in day_ends.chain([None]) {
@@ -69,6 +66,31 @@ impl Follower {
             let any = MachineFilter::default();
             let kept = census.select(past, &Scope::ALL, &any);
             assert_eq!((kept.figures(), kept.course()), (figures, course), "{past:?} at {now}");
+        }
+    }
+}
+
+/// Compares the reports that a census has with fresh ones of the same `bundles`.
+#[track_caller]
+fn check_rows<'a>(
+    census: &KeptCensus,
+    scope: &Scope,
+    query: &MachineQuery,
+    bundles: impl Iterator<Item = &'a Bundle> + Clone,
+) {
+    for kind in ReportKind::ALL.into_iter().filter(|kind| KeptCensus::has_report(*kind)) {
+        let query = MachineQuery { kind, ..query.clone() };
+        let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
+        let rows = bundles.clone().flat_map(|bundle| fresh.add(bundle));
+        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
+        if kind == ReportKind::Enterprise {
+            assert_eq!(
+                census.select(None, scope, &query.filter).overview(),
+                (fresh.finish(), fresh.machines())
+            );
+        } else {
+            let kept: Vec<_> = census.rows(scope, &query).collect();
+            assert_eq!((kept.concat(), kept.len() as u64), (rows, fresh.machines()));
         }
     }
 }

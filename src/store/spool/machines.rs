@@ -11,9 +11,7 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use strongroom_domain::compliance::history::AROUND_MAX;
-use strongroom_domain::compliance::{
-    ComplianceChange, CompliancePolicyRecord, ComplianceRecord, LastContact,
-};
+use strongroom_domain::compliance::{ComplianceChange, CompliancePolicyRecord};
 use strongroom_domain::ids::Timestamp;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::records::{KeyHistory, KeyRecord, PolicyRecord};
@@ -233,10 +231,10 @@ impl Bundles {
         // In other tables, the keys of a machine's rows begin with this.
         let prefix = [id, &[0]].concat();
         let is_of_machine = |key: &[u8]| key.starts_with(&prefix);
-        let contact: Option<LastContact> = one(&mut self.contacts, Table::LastContact, id)?;
+        let contact = one(&mut self.contacts, Table::LastContact, id)?;
         let inventory = one(&mut self.inventory, Table::Inventory, id)?;
         let access = one(&mut self.access, Table::Access, id)?;
-        let record: Option<ComplianceRecord> = one(&mut self.compliance, Table::Compliance, id)?;
+        let compliance = one(&mut self.compliance, Table::Compliance, id)?;
         let exemption = one(&mut self.exemptions, Table::Exemption, id)?;
         let mut keys = Vec::new();
         while let Some(value) = taken(&mut self.keys, &prefix, is_of_machine)? {
@@ -247,14 +245,9 @@ impl Bundles {
         while let Some(value) = taken(&mut self.changes, &prefix, is_of_machine)? {
             changes.push(decoded(Table::ComplianceChange, &value)?);
         }
-        // The times in the record and in the newest change are outdated by later contacts.
-        let said = contact.as_ref().and_then(|contact| contact.said.as_ref());
-        if let Some(said) = said {
-            said.add_repeats_to(&mut changes);
-        }
-        let compliance = record.map(|record| record.with_times_of(said));
         let machine = decoded(Table::Machine, machine)?;
-        Ok(Bundle { machine, access, inventory, contact, compliance, exemption, keys, changes })
+        Ok(Bundle { machine, access, inventory, contact, compliance, exemption, keys, changes }
+            .with_last_times())
     }
 }
 

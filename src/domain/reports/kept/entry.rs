@@ -12,8 +12,9 @@ use crate::policy::document::Policy;
 use crate::policy::patterns::MachinePatterns;
 use crate::reports::census::COURSE_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
+use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
-use crate::reports::{Bundle, Cell, MachineQuery};
+use crate::reports::{Bundle, Cell, Column, MachineFilter, MachineQuery};
 use crate::search::names::search_lines;
 use crate::tally::DAY_MS;
 
@@ -22,7 +23,7 @@ pub(super) type Day = u32;
 
 /// Days for which the marks of a machine are kept: as long as its history, and the weeks before the first day of that.
 pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + COURSE_WEEKS * 7) as Day;
-/// The columns of the details that filters read, in their order there.
+/// The columns that filters read, in the order that they have in reports.
 const WHO: [&str; 4] = ["machine", "computer_name", "domain", "users"];
 /// Ends a cell. UTF-8 never has this byte.
 const CELL_END: u8 = 0xff;
@@ -34,6 +35,8 @@ pub(super) enum TextKind {
     Who,
     /// The other cells of its row in the details.
     Details,
+    /// Those of its rows in the report of findings.
+    Findings,
     /// When it must be judged again; then each day on which its mark changed, with that mark.
     Times,
     /// Its folded names, for the search.
@@ -43,7 +46,7 @@ pub(super) enum TextKind {
 }
 
 /// The number of [`TextKind`]s.
-pub(super) const TEXT_KINDS: usize = 5;
+pub(super) const TEXT_KINDS: usize = 6;
 
 /// All that a census depends on, beside the machines and the time.
 #[derive(Debug, Default)]
@@ -92,9 +95,9 @@ impl NewEntry {
     pub fn of(bundle: &Bundle, query: &MachineQuery, rules: &Rules) -> Option<Self> {
         let (mut entry, judged) = Self::judged(bundle, query, rules)?;
         if let Some(judged) = judged {
-            let cells =
-                DETAILS.iter().zip(details_row(&judged)).filter(|(column, _)| !WHO.contains(&column.name));
-            entry.texts[TextKind::Details as usize] = joined(cells.map(|(_, cell)| cell));
+            let findings = findings(&judged, &MachineFilter::default());
+            entry.texts[TextKind::Details as usize] = without_who(DETAILS, vec![details_row(&judged)]);
+            entry.texts[TextKind::Findings as usize] = without_who(FINDINGS, findings);
         }
         [entry.texts[TextKind::Names as usize], entry.texts[TextKind::Users as usize]] = search_lines(bundle);
         Some(entry)
@@ -178,6 +181,11 @@ pub(super) fn end_of(day: Day) -> Timestamp {
     Timestamp((u64::from(day) + 1) * DAY_MS - 1)
 }
 
+fn without_who(columns: &[Column], rows: Vec<Vec<Cell>>) -> Vec<u8> {
+    let cells = rows.into_iter().flat_map(|row| columns.iter().zip(row));
+    joined(cells.filter(|(column, _)| !WHO.contains(&column.name)).map(|(_, cell)| cell))
+}
+
 fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
     let mut text = Vec::new();
     for cell in cells {
@@ -188,7 +196,8 @@ fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
 }
 
 fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
-    text.split(|byte| *byte == CELL_END).map(|cell| std::str::from_utf8(cell).unwrap_or_default())
+    let cells = text.split_inclusive(|byte| *byte == CELL_END);
+    cells.map(|cell| std::str::from_utf8(&cell[..cell.len() - 1]).unwrap_or_default())
 }
 
 /// The row key of the machine with this text [`TextKind::Who`].
@@ -202,18 +211,24 @@ pub(super) fn who_cells(who: &[u8]) -> [&str; WHO.len()] {
     WHO.map(|_| cells.next().unwrap_or_default())
 }
 
-/// Joins the two parts of rows of the details.
+/// Joins the two parts of the rows of a report.
 pub(super) struct RowJoiner(Vec<bool>);
 
 impl RowJoiner {
-    pub fn new() -> Self {
-        Self(DETAILS.iter().map(|column| WHO.contains(&column.name)).collect())
+    pub fn new(columns: &[Column]) -> Self {
+        Self(columns.iter().map(|column| WHO.contains(&column.name)).collect())
     }
 
-    pub fn row(&self, who: [&str; WHO.len()], details: &[u8]) -> Vec<String> {
-        let (mut who, mut details) = (who.into_iter(), cells(details));
-        let cell =
-            |is_who: &bool| if *is_who { who.next() } else { details.next() }.unwrap_or_default().to_owned();
-        self.0.iter().map(cell).collect()
+    /// The rows of a machine, from a text with their other cells.
+    pub fn rows(&self, who: [&str; WHO.len()], others: &[u8]) -> Vec<Vec<String>> {
+        let (mut rows, mut others) = (Vec::new(), cells(others).peekable());
+        while others.peek().is_some() {
+            let mut who = who.into_iter();
+            let cell = |is_who: &bool| {
+                if *is_who { who.next() } else { others.next() }.unwrap_or_default().to_owned()
+            };
+            rows.push(self.0.iter().map(cell).collect());
+        }
+        rows
     }
 }

@@ -1,72 +1,27 @@
 //! Keeps a census up to date, in small steps. A machine is judged again when one of its rows changes, or when its time
 //! has come. All are counted again after a start, with other rules, and if too many changes have piled up.
+//!
+//! The steps can do that count themselves, but they look up each key by its id. For a large fleet a pass over the tables is
+//! several times as fast, so the caller may [feed](CensusKeeper::begin_pass) one in.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::KeptCensus;
 use super::entry::{NewEntry, Rules};
+use super::{ChangedRows, KeptCensus};
 use crate::ids::Timestamp;
 use crate::lookup;
 use crate::records::{KeyRecord, LogPosition, MachineRecord};
 use crate::reports::{Bundle, MachineQuery};
-use crate::state::{Rows, StateError, Table};
+use crate::state::{Rows, StateError};
 
 /// Most machines that one step reads for each purpose: some milliseconds.
 pub const STEP_MACHINES: usize = 128;
 /// Most machines and keys that wait. Beyond that, all machines are counted again.
 const WAITING_MAX: usize = 131_072;
-/// The same in bytes, for the rows that the store notes between two steps.
-const NOTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// If the clock goes back by more than this, all machines are counted again. A smaller step is waited out.
 const CLOCK_BACK_MAX_MS: u64 = 60_000;
-
-/// The tables whose row keys are a machine's id, or begin with it and a zero byte.
-const BY_MACHINE: [Table; 9] = [
-    Table::Machine,
-    Table::Access,
-    Table::Inventory,
-    Table::Compliance,
-    Table::ComplianceChange,
-    Table::LastContact,
-    Table::Exemption,
-    Table::MachineKey,
-    Table::OlderKey,
-];
-/// Those whose row keys are a key's id. A key that leaves its machine also changes one of the others.
-const BY_KEY: [Table; 2] = [Table::Key, Table::KeyHistory];
-
-/// The changed rows that a census depends on. Every write passes here, so it only copies bytes. The default stands for all
-/// rows, as in a state that was just opened or replaced.
-#[derive(Debug, Default)]
-pub struct ChangedRows {
-    is_listed: bool,
-    /// Each id ends in a zero byte.
-    machines: Vec<u8>,
-    keys: Vec<u8>,
-}
-
-impl ChangedRows {
-    /// Returns the changes, and begins again without any.
-    pub fn take(&mut self) -> Self {
-        std::mem::replace(self, Self { is_listed: true, ..Self::default() })
-    }
-
-    /// Notes a row of the table with this number.
-    pub fn note(&mut self, table: u8, key: &[u8]) {
-        let is_in = |tables: &[Table]| self.is_listed && tables.iter().any(|known| *known as u8 == table);
-        if is_in(&BY_MACHINE) {
-            self.machines.extend_from_slice(&key[..memchr::memchr(0, key).unwrap_or(key.len())]);
-            self.machines.push(0);
-        } else if is_in(&BY_KEY) {
-            self.keys.extend_from_slice(key);
-        }
-        if self.machines.len() + self.keys.len() > NOTED_BYTES_MAX {
-            *self = Self::default();
-        }
-    }
-}
 
 /// A census, and the work that it lacks.
 #[derive(Debug, Default)]
@@ -77,17 +32,24 @@ pub struct CensusKeeper {
     /// The ids of changed keys, whose machines are not known yet.
     keys: BTreeSet<[u8; 16]>,
     recount: Recount,
+    /// The row key of the last machine of the count; empty before the first.
+    counted_to: Vec<u8>,
     /// The latest time at which a machine was judged.
     now: Timestamp,
     changes: u64,
 }
 
-#[derive(Debug, Default, PartialEq)]
+/// How far the count of all machines is.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 enum Recount {
+    /// It begins with reading the rules.
     #[default]
     Due,
-    /// With the row key of the last machine that was read.
-    Running(Vec<u8>),
+    BySteps,
+    /// Changed machines wait, because the pass may be older than their changes.
+    ByPass,
+    /// A pass has failed, and the steps go on from there.
+    AfterPass,
     Done,
 }
 
@@ -114,18 +76,19 @@ impl CensusKeeper {
     }
 
     /// Takes the changes since the last call. Returns how many more machines wait.
-    pub fn note(&mut self, changed: ChangedRows) -> usize {
+    pub fn note(&mut self, changed: &ChangedRows) -> usize {
         let before = self.machines.len();
-        self.machines.extend(
-            changed.machines.split(|byte| *byte == 0).filter(|id| !id.is_empty()).map(<[u8]>::to_vec),
-        );
-        self.keys.extend(changed.keys.as_chunks().0);
+        for id in changed.machines() {
+            if !self.machines.contains(id) {
+                self.machines.insert(id.to_vec());
+            }
+        }
+        self.keys.extend(changed.keys());
         let more = self.machines.len() - before;
-        let is_all = !changed.is_listed || self.machines.len() + self.keys.len() > WAITING_MAX;
-        if is_all {
+        if !changed.is_listed || self.machines.len() + self.keys.len() > WAITING_MAX {
             self.count_again();
         }
-        if is_all || !self.machines.is_empty() || !self.keys.is_empty() {
+        if self.census.is_current && !self.is_done() {
             Arc::make_mut(&mut self.census).is_current = false;
         }
         more
@@ -142,16 +105,45 @@ impl CensusKeeper {
         now: Timestamp,
     ) -> Result<(), StateError> {
         let result = self.read(rows, now).inspect_err(|_| self.count_again());
-        let census = Arc::make_mut(&mut self.census);
-        census.is_current = self.recount == Recount::Done && self.machines.is_empty() && self.keys.is_empty();
-        if census.is_current {
+        let (is_done, census) = (self.is_done(), Arc::make_mut(&mut self.census));
+        census.is_current = is_done;
+        if is_done {
             (census.at, census.position, census.is_whole) = (self.now, position, true);
         }
         result
     }
 
+    /// Lets a pass take over the count of all machines, and returns whether it may. It must read a state that has all noted
+    /// changes, with the whole history of each machine.
+    pub fn begin_pass(&mut self) -> bool {
+        let may = self.recount == Recount::BySteps;
+        if may {
+            (self.recount, self.counted_to) = (Recount::ByPass, Vec::new());
+        }
+        may
+    }
+
+    /// Takes the next [`STEP_MACHINES`] machines of the pass, or fewer at its end. Returns whether it should go on.
+    pub fn take_from_pass(&mut self, bundles: &[Bundle]) -> bool {
+        if self.recount == Recount::ByPass {
+            self.count_next(bundles);
+        }
+        self.recount == Recount::ByPass
+    }
+
+    /// Leaves what the pass has not counted to the steps.
+    pub fn end_pass(&mut self) {
+        if self.recount == Recount::ByPass {
+            self.recount = Recount::AfterPass;
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.recount == Recount::Done && self.machines.is_empty() && self.keys.is_empty()
+    }
+
     fn count_again(&mut self) {
-        (self.recount, self.machines, self.keys) = Default::default();
+        (self.recount, self.counted_to, self.machines, self.keys) = Default::default();
     }
 
     fn read<S: Rows>(&mut self, rows: &S, now: Timestamp) -> Result<(), StateError> {
@@ -161,28 +153,21 @@ impl CensusKeeper {
         }
         self.now = self.now.max(now);
         self.read_rules(rows)?;
-        for id in std::iter::from_fn(|| self.keys.pop_first()).take(STEP_MACHINES) {
-            self.machines.extend(rows.row::<KeyRecord>(&id)?.map(|key| key.machine.row_key()));
+        if self.recount == Recount::ByPass {
+            return Ok(());
         }
-        let mut machines = BTreeMap::new();
-        // With all keys known first, a machine is read only once.
-        let count = if self.keys.is_empty() { STEP_MACHINES } else { 0 };
-        for id in std::iter::from_fn(|| self.machines.pop_first()).take(count) {
-            let machine = rows.row(&id)?;
-            machines.insert(id, machine);
-        }
+        self.read_changed(rows)?;
         if self.recount != Recount::Done {
-            self.recount_next(rows, &mut machines)?;
+            let next: Vec<MachineRecord> = rows.rows(&[], Some(&self.counted_to), STEP_MACHINES)?;
+            self.count_next(
+                &next
+                    .into_iter()
+                    .map(|machine| Bundle::read(rows, machine))
+                    .collect::<Result<Vec<_>, _>>()?,
+            );
         }
-        let (query, mut entries) = (MachineQuery::of_all(None, self.now), BTreeMap::new());
-        for (id, machine) in machines {
-            let bundle = machine.map(|machine| Bundle::read(rows, machine)).transpose()?;
-            entries.insert(id, bundle.and_then(|bundle| NewEntry::of(&bundle, &query, &self.census.rules)));
-        }
-        self.changes += entries.len() as u64;
-        Arc::make_mut(&mut self.census).replace(entries);
         // Only when all else is done, or each step would find the same machines again.
-        if self.recount == Recount::Done && self.machines.is_empty() {
+        if self.is_done() {
             let due = self.census.segments.iter().flat_map(|segment| segment.due(self.now));
             self.machines.extend(due.take(WAITING_MAX / 2));
         }
@@ -196,30 +181,49 @@ impl CensusKeeper {
         if versions != old.versions || self.recount == Recount::Due {
             let new =
                 Rules { versions, ..Rules::new(lookup::compliance_policy(rows)?, &lookup::policy(rows)?) };
-            if (&new.policy, &new.groups) != (&old.policy, &old.groups) {
+            if self.recount == Recount::Due || (&new.policy, &new.groups) != (&old.policy, &old.groups) {
                 self.count_again();
+                self.recount = Recount::BySteps;
             }
             Arc::make_mut(&mut self.census).rules = Arc::new(new);
         }
         Ok(())
     }
 
-    /// Adds the next machines of the state to `machines`, and `None` for those between them that only the census has.
-    fn recount_next<S: Rows>(
-        &mut self,
-        rows: &S,
-        machines: &mut BTreeMap<Vec<u8>, Option<MachineRecord>>,
-    ) -> Result<(), StateError> {
-        let after = if let Recount::Running(last) = &self.recount { Some(&last[..]) } else { None };
-        let next: Vec<MachineRecord> = rows.rows(&[], after, STEP_MACHINES)?;
-        let last = next.get(STEP_MACHINES - 1).map(|last| last.id.row_key());
-        let range = (
-            after.map_or(Bound::Unbounded, Bound::Excluded),
-            last.as_deref().map_or(Bound::Unbounded, Bound::Included),
-        );
-        machines.extend(self.census.ids(range).into_iter().map(|id| (id, None)));
-        machines.extend(next.into_iter().map(|machine| (machine.id.row_key(), Some(machine))));
-        self.recount = last.map_or(Recount::Done, Recount::Running);
+    fn read_changed<S: Rows>(&mut self, rows: &S) -> Result<(), StateError> {
+        for id in std::iter::from_fn(|| self.keys.pop_first()).take(STEP_MACHINES) {
+            self.machines.extend(rows.row::<KeyRecord>(&id)?.map(|key| key.machine.row_key()));
+        }
+        // With all keys known first, a machine is read only once.
+        let count = if self.keys.is_empty() { STEP_MACHINES } else { 0 };
+        let ids: Vec<_> = std::iter::from_fn(|| self.machines.pop_first()).take(count).collect();
+        let mut bundles = Vec::new();
+        for id in &ids {
+            bundles.extend(rows.row(id)?.map(|machine| Bundle::read(rows, machine)).transpose()?);
+        }
+        self.replace(ids, &bundles);
         Ok(())
+    }
+
+    /// Counts the next machines of the state, and removes those between them that only the census has.
+    fn count_next(&mut self, bundles: &[Bundle]) {
+        let last = bundles.get(STEP_MACHINES - 1).map(|last| last.machine.id.row_key());
+        let end = last.as_deref().map_or(Bound::Unbounded, Bound::Included);
+        self.replace(self.census.ids(&self.counted_to, end), bundles);
+        match last {
+            Some(last) => self.counted_to = last,
+            None => self.recount = Recount::Done,
+        }
+    }
+
+    /// Puts `bundles` in the place of the machines with the row keys `old`.
+    fn replace(&mut self, old: Vec<Vec<u8>>, bundles: &[Bundle]) {
+        let (query, rules) = (MachineQuery::of_all(None, self.now), &self.census.rules);
+        let mut entries: BTreeMap<_, _> = old.into_iter().map(|id| (id, None)).collect();
+        entries.extend(
+            bundles.iter().map(|bundle| (bundle.machine.id.row_key(), NewEntry::of(bundle, &query, rules))),
+        );
+        self.changes += entries.len() as u64;
+        Arc::make_mut(&mut self.census).replace(entries);
     }
 }

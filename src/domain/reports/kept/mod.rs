@@ -12,8 +12,9 @@
 //! | `segment` | neighbouring machines, column by column |
 //! | `totals` | the figures |
 //! | `select`, `list` | filters and the export; pages in any order |
-//! | `keeper` | follows the changes of the state |
+//! | `changes`, `keeper` | the changes of the state, and following them |
 
+mod changes;
 mod entry;
 mod keeper;
 mod list;
@@ -30,8 +31,9 @@ use std::sync::Arc;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
+pub use self::changes::ChangedRows;
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
-pub use self::keeper::{CensusKeeper, ChangedRows, STEP_MACHINES};
+pub use self::keeper::{CensusKeeper, STEP_MACHINES};
 pub use self::list::ListPage;
 pub use self::segment::Segment;
 use self::segment::Trigrams;
@@ -131,15 +133,14 @@ impl KeptCensus {
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }
 
-    /// The row keys of the machines in a range.
-    fn ids(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> Vec<Vec<u8>> {
-        let place = |bound, open| match bound {
-            Bound::Included(id) | Bound::Excluded(id) => self.place_of(id),
-            Bound::Unbounded => open,
-        };
-        let (first, last) = (place(range.0, 0), place(range.1, self.segments.len()));
-        let ids = self.segments.iter().take(last + 1).skip(first).flat_map(|segment| segment.ids());
-        ids.filter(|id| RangeBounds::<[u8]>::contains(&range, &id[..])).collect()
+    /// The row keys of the machines behind `after`, up to `end`.
+    fn ids(&self, after: &[u8], end: Bound<&[u8]>) -> Vec<Vec<u8>> {
+        let is_before = |id: &[u8], after| RangeBounds::<[u8]>::contains(&(after, end), id);
+        let segments = self.segments.iter().skip(self.place_of(after));
+        let ids = segments
+            .take_while(|segment| is_before(segment.first(), Bound::Unbounded))
+            .flat_map(|segment| segment.ids());
+        ids.filter(|id| is_before(id, Bound::Excluded(after))).collect()
     }
 
     /// The segment for a machine. The first one also takes the ids before it.

@@ -10,7 +10,7 @@ use super::segment::{Segment, Trigrams};
 use super::totals::{Counts, Figures};
 use crate::ids::{Timestamp, UserName};
 use crate::reports::enterprise::Overview;
-use crate::reports::{Cell, LIST_SEPARATOR, MachineFilter, MachineQuery};
+use crate::reports::{Cell, LIST_SEPARATOR, MachineFilter, MachineQuery, ReportKind};
 use crate::scope::Scope;
 
 /// The machines of a scope at one time, and a filter on them.
@@ -54,34 +54,47 @@ impl KeptCensus {
         }
     }
 
-    /// The rows of the details for `query`, which is of the present. They keep only what is still to be read, and not the
-    /// census: a slow reader would soon be the only one who needs it.
-    pub fn details(
+    /// Whether it has this report of the present: as an [overview](Selection::overview), or as [rows](Self::rows).
+    pub fn has_report(kind: ReportKind) -> bool {
+        matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails | ReportKind::Findings)
+    }
+
+    /// The rows of each machine in the details or the findings. They keep only what is still to be read, and not the census:
+    /// a slow reader would soon be the only one who needs it.
+    pub fn rows(
         &self,
         scope: &Scope,
         query: &MachineQuery,
-    ) -> impl Iterator<Item = Vec<String>> + Send + use<> {
+    ) -> impl Iterator<Item = Vec<Vec<String>>> + Send + use<> {
         let selection = self.select(None, scope, &query.filter);
+        let kind = if query.kind == ReportKind::Findings { TextKind::Findings } else { TextKind::Details };
         let part = |(place, segment): (usize, &Segment)| {
             let admitted: Vec<bool> = selection.admitted(place).collect();
-            (admitted, [TextKind::Who, TextKind::Details].map(|kind| segment.packed(kind).clone()))
+            admitted
+                .contains(&true)
+                .then(|| (admitted, [TextKind::Who, kind].map(|kind| segment.packed(kind).clone())))
         };
-        let parts: Vec<_> = selection.segments().map(part).collect();
-        let (query, joiner) = (query.clone(), RowJoiner::new());
-        parts.into_iter().filter(|(admitted, _)| admitted.contains(&true)).flat_map(
-            move |(admitted, packed)| {
-                let [who, details] = packed.map(|packed| packed.unpack());
-                let machines =
-                    who.iter().zip(details.iter()).zip(admitted).filter(|(_, is_admitted)| *is_admitted);
-                let row = |((who, details), _)| {
-                    let who @ [id, name, domain, users] = who_cells(who);
-                    let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).to_string());
-                    admits(&query.filter, who)
-                        .then(|| joiner.row([id, name, domain, named.as_deref().unwrap_or(users)], details))
-                };
-                machines.filter_map(row).collect::<Vec<_>>()
-            },
-        )
+        let parts: Vec<_> = selection.segments().filter_map(part).collect();
+        let (query, joiner) = (query.clone(), RowJoiner::new(query.kind.columns()));
+        let finding = query.kind.column("finding").ok().filter(|_| !query.filter.findings.is_empty());
+        parts.into_iter().flat_map(move |(admitted, packed)| {
+            let [who, others] = packed.map(|packed| packed.unpack());
+            let machines = who.iter().map(who_cells).zip(others.iter()).zip(admitted);
+            let rows = |(([id, name, domain, users], others), _): (([&str; 4], _), _)| {
+                let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).to_string());
+                let mut rows = joiner.rows([id, name, domain, named.as_deref().unwrap_or(users)], others);
+                if let Some(column) = finding {
+                    rows.retain(|row| {
+                        query.filter.findings.iter().any(|wanted| wanted.as_str() == row[column])
+                    });
+                }
+                rows
+            };
+            machines
+                .filter(|((who, _), is_admitted)| *is_admitted && admits(&query.filter, *who))
+                .map(rows)
+                .collect::<Vec<_>>()
+        })
     }
 }
 

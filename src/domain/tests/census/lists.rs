@@ -9,7 +9,6 @@ use crate::command::SetPolicy;
 use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::features::FeatureLevel;
 use crate::ids::Role;
-use crate::reports::ReportKind;
 use crate::reports::census::{LineOrder, MachineLine};
 use crate::reports::kept::STEP_MACHINES;
 use crate::search::term::{Field, Needle};
@@ -88,13 +87,7 @@ proptest! {
         }
         prop_assert_eq!(listed, lines.into_iter().map(|line| line.machine).collect::<Vec<_>>());
 
-        let query = MachineQuery { as_of: false, at: kept.at, ..query };
-        let [mut details, mut overview] = [ReportKind::EnterpriseDetails, ReportKind::Enterprise]
-            .map(|kind| ReportBuilder::new(MachineQuery { kind, ..query.clone() }, policy.clone()));
-        let rows = own().flat_map(|bundle| [overview.add(bundle), details.add(bundle)].concat());
-        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
-        prop_assert_eq!(kept.details(&scope, &query).collect::<Vec<_>>(), rows);
-        prop_assert_eq!(kept.select(None, &scope, &filter).overview(), (overview.finish(), overview.machines()));
+        check_rows(kept, &scope, &MachineQuery { as_of: false, at: kept.at, ..query }, own());
     }
 }
 
@@ -176,5 +169,24 @@ fn a_clock_that_was_a_year_ahead_leaves_nothing_behind() {
     for today in [TODAY, TODAY + 365, TODAY + 1, TODAY + 40] {
         follower.check(&state, day(today), &[1]);
         assert_eq!(follower.keeper.census().at, day(today));
+    }
+}
+
+#[test]
+fn a_pass_that_is_older_than_a_change_does_not_undo_it() {
+    for steps in [1, 3] {
+        let (mut state, mut follower) = (bare_fleet(), Follower::default());
+        follower.note(&state);
+        assert!(!follower.step(day(TODAY)) && follower.keeper.begin_pass());
+        let pass = bundles(&state);
+        state.delete::<MachineRecord>(b"PC-0001");
+        state.put(&machine("PC-0001A"));
+        follower.note(&state);
+        assert!(!follower.step(day(TODAY)));
+        let goes_on = pass.chunks(STEP_MACHINES).take(steps).all(|next| follower.keeper.take_from_pass(next));
+        assert_eq!(goes_on, steps == 1);
+        follower.keeper.end_pass();
+        assert!(!follower.keeper.begin_pass(), "one that has failed is not tried again");
+        follower.check(&state, day(TODAY), &[]);
     }
 }

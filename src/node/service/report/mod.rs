@@ -1,6 +1,6 @@
 //! Reports from this node's replica.
 //!
-//! The enterprise report of the present comes from the node's census, if that has every change.
+//! The enterprise report and the findings of the present come from the node's census, if that has every change.
 //!
 //! For other reports, one pass over the database copies all that is needed, as of one index
 //! ([`Node::take_machines`](crate::raft::Node)). After that only temporary files are read, as fast as the
@@ -129,7 +129,7 @@ impl Service {
             }
             (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
             (kind, None) => {
-                if query.is_of_now && matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails) {
+                if query.is_of_now && KeptCensus::has_report(kind) {
                     let census = self.census(Effort::Report).await?;
                     if census.is_current && !(census.is_cut() && query.members.is_limited()) {
                         let (policy, policy_version, position) =

@@ -185,21 +185,24 @@ impl ReportSender {
             // Past the limit, each row only says again that there are more.
             return rows.into_iter().try_for_each(|row| self.take(row, sorter).map(drop));
         }
-        let (rows, mut last) = (census.details(members.scope(), query), String::new());
+        let (machines, mut last) = (census.rows(members.scope(), query), String::new());
         drop(census);
-        for row in rows {
-            if let Some(sorter) = sorter {
-                let cell = Cell::of_text(query.kind.columns()[sorter.column].kind, &row[sorter.column]);
-                sorter.push_texts(&cell, &row, self.order.descending)?;
-                if self.totals.machines.is_multiple_of(BATCH_ROWS as u64) {
-                    self.check()?;
-                }
-            } else if self.is_full() {
+        for rows in machines {
+            if self.totals.machines.is_multiple_of(BATCH_ROWS as u64) {
+                self.check()?;
+            }
+            if sorter.is_none() && !rows.is_empty() && self.is_full() {
                 (self.totals.truncated, self.totals.next) = (true, last);
                 break;
-            } else {
-                last.clone_from(&row[0]);
-                self.send_row(row)?;
+            }
+            for row in rows {
+                if let Some(sorter) = sorter {
+                    let cell = Cell::of_text(query.kind.columns()[sorter.column].kind, &row[sorter.column]);
+                    sorter.push_texts(&cell, &row, self.order.descending)?;
+                } else {
+                    last.clone_from(&row[0]);
+                    self.send_row(row)?;
+                }
             }
             self.totals.machines += 1;
         }

@@ -6,13 +6,14 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_domain::ids::{ClusterId, Timestamp};
 use strongroom_domain::lookup;
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
 use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
-use crate::raft::{Consensus, NodeError, on_own_thread};
+use crate::raft::{Consensus, Node, NodeError, on_own_thread};
 use crate::service::{Service, now};
 
 /// How often the census follows the changes. A visitor does that too, and should find little left to do.
@@ -27,6 +28,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const VISIT_MACHINES_MAX: usize = 2_048;
 /// A report waits for one in this many machines, which takes no longer than a pass over all.
 const REPORT_SHARE: usize = 16;
+/// A fleet of more machines is counted in a pass. Steps would take seconds, and empty the cache of the database.
+const PASS_FROM_MACHINES: usize = 16_384;
+/// With a saved census to show, the count waits this long after a start, while the node catches up.
+const START_PAUSE: Duration = Duration::from_secs(10);
 /// The census is saved when one in this many machines has changed, and not for fewer than a visitor waits for.
 const SAVE_SHARE: usize = 4;
 /// Longest time for which a change is not saved. So the name of a purged machine leaves the file.
@@ -61,7 +66,7 @@ impl Censuses {
         // Keys take steps of their own, and writes go on meanwhile.
         for _ in 0..3 * most / STEP_MACHINES {
             let (changed, view) = node.take_changes()?;
-            keeper.note(changed);
+            keeper.note(&changed);
             if keeper.backlog() > most || step(&mut keeper, &view)? {
                 break;
             }
@@ -76,6 +81,32 @@ fn step(keeper: &mut CensusKeeper, view: &View) -> Result<bool, NodeError> {
     Ok(keeper.census().is_current)
 }
 
+impl Service {
+    /// Counts the fleet, and keeps the count up to date.
+    pub async fn keep_census(self) {
+        let mut upkeep = Upkeep { service: self, counted: (Instant::now(), 0), saved: (Instant::now(), 0) };
+        if upkeep.resume().await.is_ok_and(|is_large| is_large) {
+            sleep(START_PAUSE).await;
+        }
+        loop {
+            let pause = upkeep.turn().await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "the fleet cannot be counted");
+                RETRY_AFTER
+            });
+            sleep(pause).await;
+        }
+    }
+
+    /// Runs `work` on a thread for blocking work, with the keeper locked.
+    async fn with_keeper<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut CensusKeeper, &Node) -> Result<T, NodeError> + Send + 'static,
+    ) -> Result<T, NodeError> {
+        let (censuses, node) = (self.censuses.clone(), self.node.clone());
+        on_own_thread(move || work(&mut lock(&censuses.0), &node)).await
+    }
+}
+
 /// The task that keeps the census.
 struct Upkeep {
     service: Service,
@@ -85,65 +116,78 @@ struct Upkeep {
     saved: (Instant, u64),
 }
 
-impl Service {
-    /// Counts the fleet, and keeps the count up to date.
-    pub async fn keep_census(self) {
-        let mut upkeep = Upkeep { service: self, counted: (Instant::now(), 0), saved: (Instant::now(), 0) };
-        let mut is_first = true;
-        loop {
-            let turn = move || {
-                if is_first {
-                    upkeep.resume();
-                }
-                let pause = upkeep.turn().unwrap_or_else(|error| {
-                    tracing::warn!(%error, "the fleet cannot be counted");
-                    RETRY_AFTER
-                });
-                Ok((upkeep, pause))
-            };
-            // The runtime is stopping, or a panic was logged.
-            let Ok((same, pause)) = on_own_thread(turn).await else { return };
-            (upkeep, is_first) = (same, false);
-            sleep(pause).await;
-        }
-    }
-}
-
 impl Upkeep {
-    /// Begins with the saved census, if there is one. Blocks.
-    fn resume(&self) {
-        let Service { node, censuses, .. } = &self.service;
-        let mut keeper = lock(&censuses.0);
-        let Some(cluster) = node.view().ok().and_then(|view| lookup::cluster(&view).ok()?) else { return };
-        match node.maintenance.reports.census.load(cluster.id) {
-            Ok(saved) if !keeper.census().is_whole => *keeper = CensusKeeper::resume(saved),
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::info!(%error, "the saved census is not used")
+    /// Begins with the saved census, if there is one. Returns whether counting again will take a pass.
+    async fn resume(&self) -> Result<bool, NodeError> {
+        let resume = |keeper: &mut CensusKeeper, node: &Node| {
+            match node.maintenance.reports.census.load(cluster_of(node)?) {
+                Ok(saved) if !keeper.census().is_whole => *keeper = CensusKeeper::resume(saved),
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    tracing::info!(%error, "the saved census is not used")
+                }
+                _ => {}
             }
-            _ => {}
-        }
+            // The saved one lacks the policy.
+            follow(keeper, node)?;
+            Ok(keeper.census().machines() > PASS_FROM_MACHINES)
+        };
+        self.service.with_keeper(resume).await
     }
 
-    /// Takes one step, and returns the pause before the next. Blocks.
-    fn turn(&mut self) -> Result<Duration, NodeError> {
-        let mut keeper = lock(&self.service.censuses.0);
-        let (began, (changed, view)) = (Instant::now(), self.service.node.take_changes()?);
-        self.counted.1 += keeper.note(changed);
-        let is_current = step(&mut keeper, &view)?;
-        let (census, changes) = (keeper.census().clone(), keeper.changes());
-        drop((keeper, view));
-        if self.is_burst() {
+    /// Takes one step, and returns the pause before the next.
+    async fn turn(&mut self) -> Result<Duration, NodeError> {
+        let began = Instant::now();
+        let step = |keeper: &mut CensusKeeper, node: &Node| {
+            Ok((follow(keeper, node)?, keeper.census().clone(), keeper.changes()))
+        };
+        let (more, census, changes) = self.service.with_keeper(step).await?;
+        let pause = rest_after(began.elapsed());
+        if self.is_burst(more) {
             return Ok(BURST_PAUSE);
         }
-        if !is_current {
-            // At most two thirds of a core, and visitors get the lock meanwhile.
-            return Ok((began.elapsed() / 2).min(FOLLOW_EVERY));
+        if census.is_current {
+            self.save_if_due(census, changes).await;
+            return Ok(FOLLOW_EVERY);
         }
-        self.save_if_due(&census, changes)?;
-        Ok(FOLLOW_EVERY)
+        let is_large = census.machines() > PASS_FROM_MACHINES;
+        drop(census);
+        if is_large && self.service.with_keeper(|keeper, _| Ok(keeper.begin_pass())).await? {
+            if let Err(error) = self.pass().await {
+                tracing::info!(%error, "the fleet is counted machine by machine");
+            }
+            let end = |keeper: &mut CensusKeeper, _: &Node| {
+                keeper.end_pass();
+                Ok(())
+            };
+            self.service.with_keeper(end).await?;
+        }
+        Ok(pause)
     }
 
-    fn is_burst(&mut self) -> bool {
+    async fn pass(&self) -> Result<(), NodeError> {
+        let reports = &self.service.node.maintenance.reports;
+        let (sink, _) = reports.take_course(reports.spool(), Timestamp(0)).await?;
+        let Service { censuses, node, draining, .. } = self.service.clone();
+        let feed = move || {
+            let mut bundles = sink.bundles()?;
+            while !draining.is_cancelled() {
+                let (began, next) =
+                    (Instant::now(), bundles.by_ref().take(STEP_MACHINES).collect::<Result<Vec<_>, _>>()?);
+                let mut keeper = lock(&censuses.0);
+                keeper.note(&node.take_changes()?.0);
+                if !keeper.take_from_pass(&next) {
+                    break;
+                }
+                drop(keeper);
+                std::thread::sleep(rest_after(began.elapsed()));
+            }
+            Ok(())
+        };
+        on_own_thread(feed).await
+    }
+
+    fn is_burst(&mut self, more: usize) -> bool {
+        self.counted.1 += more;
         let (elapsed, machines) = (self.counted.0.elapsed(), self.counted.1);
         if elapsed < FOLLOW_EVERY {
             return false;
@@ -152,21 +196,36 @@ impl Upkeep {
         machines as f64 > BURST_MACHINES * elapsed.as_secs_f64()
     }
 
-    fn save_if_due(&mut self, census: &KeptCensus, changes: u64) -> Result<(), NodeError> {
-        let enough = if self.saved.0.elapsed() < SAVE_EVERY {
-            VISIT_MACHINES_MAX.max(census.machines() / SAVE_SHARE)
-        } else {
-            1
-        };
+    async fn save_if_due(&mut self, census: Arc<KeptCensus>, changes: u64) {
+        let is_recent = self.saved.0.elapsed() < SAVE_EVERY;
+        let enough = if is_recent { VISIT_MACHINES_MAX.max(census.machines() / SAVE_SHARE) } else { 1 };
         if changes - self.saved.1 < enough as u64 {
-            return Ok(());
+            return;
         }
-        self.saved = (Instant::now(), changes);
-        let node = &self.service.node;
-        let cluster = lookup::cluster(&node.view()?)?.ok_or(NodeError::NoCluster)?;
-        if let Err(error) = node.maintenance.reports.census.save(cluster.id, census) {
+        let node = self.service.node.clone();
+        let saved =
+            on_own_thread(move || Ok(node.maintenance.reports.census.save(cluster_of(&node)?, &census)?))
+                .await;
+        if let Err(error) = &saved {
             tracing::warn!(%error, "the census is not saved");
         }
-        Ok(())
+        // After a failure one change is left, so that it is tried again within the hour.
+        self.saved = (Instant::now(), changes - u64::from(saved.is_err()));
     }
+}
+
+/// Notes the changes and takes a step. Returns how many more machines had to wait.
+fn follow(keeper: &mut CensusKeeper, node: &Consensus) -> Result<usize, NodeError> {
+    let (changed, view) = node.take_changes()?;
+    let more = keeper.note(&changed);
+    step(keeper, &view).map(|_| more)
+}
+
+/// The count takes at most two thirds of a core, and visitors get the lock meanwhile.
+fn rest_after(work: Duration) -> Duration {
+    (work / 2).min(FOLLOW_EVERY)
+}
+
+fn cluster_of(node: &Consensus) -> Result<ClusterId, NodeError> {
+    Ok(lookup::cluster(&node.view()?)?.ok_or(NodeError::NoCluster)?.id)
 }

@@ -1,0 +1,62 @@
+//! The changed rows that a census depends on, as the store notes them.
+
+use crate::state::Table;
+
+/// Most bytes that are noted. Beyond that, all rows count as changed.
+const NOTED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The tables whose row keys are a machine's id, or begin with it and a zero byte.
+const BY_MACHINE: [Table; 9] = [
+    Table::Machine,
+    Table::Access,
+    Table::Inventory,
+    Table::Compliance,
+    Table::ComplianceChange,
+    Table::LastContact,
+    Table::Exemption,
+    Table::MachineKey,
+    Table::OlderKey,
+];
+/// Those whose row keys are a key's id. A key that leaves its machine also changes one of the others.
+const BY_KEY: [Table; 2] = [Table::Key, Table::KeyHistory];
+
+/// The changes since some time. Every write passes here, so it only copies bytes. The default stands for all
+/// rows, as in a state that was just opened or replaced.
+#[derive(Debug, Default)]
+pub struct ChangedRows {
+    pub(super) is_listed: bool,
+    /// Each id ends in a zero byte.
+    machines: Vec<u8>,
+    keys: Vec<u8>,
+}
+
+impl ChangedRows {
+    /// Returns the changes, and begins again without any.
+    pub fn take(&mut self) -> Self {
+        std::mem::replace(self, Self { is_listed: true, ..Self::default() })
+    }
+
+    /// Notes a row of the table with this number.
+    pub fn note(&mut self, table: u8, key: &[u8]) {
+        let is_in = |tables: &[Table]| self.is_listed && tables.iter().any(|known| *known as u8 == table);
+        if is_in(&BY_MACHINE) {
+            self.machines.extend_from_slice(&key[..memchr::memchr(0, key).unwrap_or(key.len())]);
+            self.machines.push(0);
+        } else if is_in(&BY_KEY) {
+            self.keys.extend_from_slice(key);
+        }
+        if self.machines.len() + self.keys.len() > NOTED_BYTES_MAX {
+            *self = Self::default();
+        }
+    }
+
+    /// The row keys of machines. Many come several times.
+    pub(super) fn machines(&self) -> impl Iterator<Item = &[u8]> {
+        self.machines.split(|byte| *byte == 0).filter(|id| !id.is_empty())
+    }
+
+    /// The ids of keys.
+    pub(super) fn keys(&self) -> &[[u8; 16]] {
+        self.keys.as_chunks().0
+    }
+}
