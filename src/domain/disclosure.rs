@@ -21,7 +21,7 @@ use super::legacy;
 use super::lookup;
 use super::people::UserNames;
 use super::policy::document::{Policy, RevealLimits};
-use super::policy::patterns::PatternTargets;
+use super::policy::patterns::PatternSet;
 use super::policy::{Operation, allows, must_name_user};
 use super::records::{Approval, KeyRecord, MachineRecord, RevealTally};
 use super::rotation::MachineKeyState;
@@ -286,37 +286,26 @@ pub(super) fn is_guarded<R: Rows>(rows: &R, key: &KeyRecord, at: Timestamp) -> R
     is_guarded_under(rows, (&lookup::policy(rows)?, lookup::feature_level(rows)?), key, at)
 }
 
+/// The policy may list a machine under any of its names.
 fn is_guarded_under<R: Rows>(
     rows: &R,
-    rules: (&Policy, FeatureLevel),
+    (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    for machine in opened_by(rows, key)? {
-        if needs_approval(rows, rules, &machine, key, at)? {
+    let patterns = PatternSet::new(policy.approval_patterns());
+    let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
+    for machine in machines {
+        let is_listed = if legacy::APPROVAL_BY_ID.holds_at(level) {
+            legacy::needs_approval(rows, (policy, level), &machine.id)?
+        } else {
+            patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)?
+        };
+        if is_listed {
             return Ok(true);
         }
     }
     is_lost(rows, key)
-}
-
-/// Whether the policy requires a second person. It may list the machine under any of its names.
-fn needs_approval<R: Rows>(
-    rows: &R,
-    (policy, level): (&Policy, FeatureLevel),
-    machine: &MachineRecord,
-    key: &KeyRecord,
-    at: Timestamp,
-) -> Result<bool, StateError> {
-    if legacy::APPROVAL_BY_ID.holds_at(level) {
-        return legacy::needs_approval(rows, (policy, level), &machine.id);
-    }
-    if policy.approval_patterns().next().is_none() {
-        return Ok(false);
-    }
-    let targets =
-        PatternTargets::read(rows, policy, &MachineAccess::read(rows, machine, at)?, key.escrowed_at)?;
-    Ok(policy.approval_patterns().any(|pattern| targets.matches(pattern)))
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved

@@ -11,6 +11,7 @@ use crate::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
 use crate::lookup;
 use crate::mutation::Mutation;
 use crate::named::named;
+use crate::policy::document::UserRules;
 use crate::records::USERS_PER_MACHINE_MAX;
 use crate::state::{Rows, StateError};
 use crate::tally::DAY_MS;
@@ -333,7 +334,9 @@ impl MachineAccess {
         if followed.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
             return Ok(());
         }
-        let period = u64::from(lookup::policy(rows)?.users.lapse_days()) * DAY_MS;
+        let rules =
+            lookup::policy_record(rows)?.map(|record| UserRules::stored(&record.policy)).transpose()?;
+        let period = u64::from(rules.unwrap_or_default().lapse_days()) * DAY_MS;
         for (assignment, followed) in self.assignments.iter_mut().zip(followed) {
             if let Some((last, next)) = followed.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
                 assignment.end = Some((Timestamp(last.0 + period).max(next).min(at), EndCause::Lapsed));

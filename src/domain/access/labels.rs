@@ -13,6 +13,7 @@ use crate::lookup;
 use crate::mutation::Mutation;
 use crate::names::{NamedMachine, names_of, resolve};
 use crate::policy::document::Policy;
+use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::secrets::check_is_none;
 use crate::state::{Rows, StateError};
 use crate::typed::lower;
@@ -173,8 +174,9 @@ impl MachineAccess {
 
     /// Drops names beyond the bound, and returns them. A device cannot leave a group by renaming itself often.
     pub(crate) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
-        bound(&mut self.claimed_names, policy);
-        bound(&mut self.names, policy)
+        let listed = PatternSet::new(policy.patterns());
+        bound(&mut self.claimed_names, &listed);
+        bound(&mut self.names, &listed)
     }
 
     /// Every name that the machine has or had, and its serial number.
@@ -206,13 +208,13 @@ pub fn usable_unit(path: &str) -> &str {
     unit
 }
 
-fn bound(names: &mut Vec<String>, policy: &Policy) -> Vec<String> {
-    let mut dropped = Vec::new();
-    while names.len() > NAMES_MAX {
-        // The first name is most often that of an import.
-        let spare = names.iter().skip(1).position(|name| !policy.lists_name(name));
-        dropped.push(names.remove(spare.map_or(NAMES_MAX, |place| place + 1)));
-    }
+fn bound(names: &mut Vec<String>, listed: &PatternSet) -> Vec<String> {
+    let excess = names.len().saturating_sub(NAMES_MAX);
+    // The first name is most often that of an import.
+    let spare =
+        names.extract_if(names.len().min(1).., |name| !listed.matches(&PatternTargets::of_name(name)));
+    let mut dropped: Vec<String> = spare.take(excess).collect();
+    dropped.extend(names.drain(names.len().min(NAMES_MAX)..));
     dropped
 }
 

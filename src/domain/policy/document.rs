@@ -98,6 +98,19 @@ pub struct UserRules {
 }
 
 impl UserRules {
+    /// Reads these rules from a stored policy, and skips its groups: every report of a shared machine needs them.
+    ///
+    /// # Errors
+    /// As [`Policy::stored`].
+    pub fn stored(policy: &str) -> Result<Self, StateError> {
+        #[derive(Deserialize)]
+        struct Part {
+            #[serde(default)]
+            users: UserRules,
+        }
+        serde_json::from_str(policy).map(|part: Part| part.users).map_err(|error| StateError(error.into()))
+    }
+
     /// An assignment ends this many days after its user was last seen, if the device has reported another since.
     pub fn lapse_days(&self) -> u32 {
         self.lapse_days.unwrap_or(LAPSE_DAYS_DEFAULT)

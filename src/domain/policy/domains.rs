@@ -33,22 +33,20 @@ impl Domains {
 
     /// Whether both names stand for one domain.
     pub fn are_one(&self, one: &str, other: &str) -> bool {
-        let [one, other] = [one, other].map(|name| self.stands_for(name).to_lowercase());
-        one == other
+        is_same(self.stands_for(one), self.stands_for(other))
     }
 
     /// The domain that a name stands for, which may be the name itself.
     fn stands_for<'a>(&'a self, name: &'a str) -> &'a str {
-        let stated = self.0.iter().find(|(stated, _)| stated.to_lowercase() == name.to_lowercase());
+        let stated = self.0.iter().find(|(stated, _)| is_same(stated, name));
         stated.map_or(name, |(_, domain)| domain)
     }
 
     /// `user` under each name of the domain, beginning with the given one.
     pub fn names_of(&self, user: &UserName) -> Vec<UserName> {
-        let is = |one: &str, other: &str| one.to_lowercase() == other.to_lowercase();
         let domain = self.stands_for(user.domain());
-        let also = self.0.iter().filter(|(_, other)| is(other, domain)).map(|(name, _)| name.as_str());
-        let others = also.chain([domain]).filter(|name| !is(name, user.domain()));
+        let also = self.0.iter().filter(|(_, other)| is_same(other, domain)).map(|(name, _)| name.as_str());
+        let others = also.chain([domain]).filter(|name| !is_same(name, user.domain()));
         std::iter::once(user.clone()).chain(others.filter_map(|domain| user.in_domain(domain))).collect()
     }
 
@@ -72,7 +70,7 @@ impl Domains {
                     format!("names of domains, each at most {PATTERN_MAX_BYTES} bytes"),
                 ));
             }
-            if self.0.keys().any(|other| other.to_lowercase() == domain.to_lowercase()) {
+            if folded.contains(&domain.to_lowercase()) {
                 return Err(Invalid::new(
                     FIELD,
                     "each name with the one domain it stands for, which stands for no other",
@@ -80,6 +78,15 @@ impl Domains {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether two names differ only in case. Each lookup compares a name with the whole table, so ASCII is not copied.
+fn is_same(one: &str, other: &str) -> bool {
+    if one.is_ascii() && other.is_ascii() {
+        one.eq_ignore_ascii_case(other)
+    } else {
+        one.to_lowercase() == other.to_lowercase()
     }
 }
 

@@ -41,8 +41,22 @@ impl PatternTargets {
         access: &MachineAccess,
         since: Timestamp,
     ) -> Result<Self, StateError> {
+        Self::read_with(
+            rows,
+            policy,
+            access,
+            policy.patterns().any(|pattern| is_of_people(pattern)).then_some(since),
+        )
+    }
+
+    fn read_with<R: Rows>(
+        rows: &R,
+        policy: &Policy,
+        access: &MachineAccess,
+        users_since: Option<Timestamp>,
+    ) -> Result<Self, StateError> {
         let mut user_names = Vec::new();
-        if policy.patterns().any(|pattern| is_of_people(pattern)) {
+        if let Some(since) = users_since {
             for assignment in
                 access.assignments.iter().filter(|own| own.end.is_none_or(|(at, _)| at >= since))
             {
@@ -84,38 +98,85 @@ impl PatternTargets {
         Self { machine_names, user_names: Vec::new(), units: units(access.map_or("", |access| &access.unit)) }
     }
 
-    /// Whether `pattern` matches the machine or one of its people.
+    /// Whether `pattern` matches the machine or one of its people. For several patterns, a [`PatternSet`] is faster.
     pub fn matches(&self, pattern: &str) -> bool {
-        let (pattern, names) = match pattern.rsplit_once('@') {
-            _ if is_of_units(pattern) => (folded_unit(pattern), &self.units),
-            _ if !is_of_people(pattern) => (folded(pattern), &self.machine_names),
-            Some((name, domain)) if !pattern.contains('\\') => {
-                (folded_user(&format!(r"{domain}\{name}")), &self.user_names)
+        PatternSet::new([pattern]).matches(self)
+    }
+
+    /// One name of a machine.
+    pub(crate) fn of_name(name: &str) -> Self {
+        Self { machine_names: forms(name).collect(), ..Self::default() }
+    }
+}
+
+/// Patterns that are prepared once, to be compared with many machines or names.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct PatternSet {
+    names: PreparedPatterns,
+    units: PreparedPatterns,
+    people: PreparedPatterns,
+}
+
+impl PatternSet {
+    /// Prepares `patterns`.
+    pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let [mut names, mut units, mut people] = [const { Vec::new() }; 3];
+        for pattern in patterns {
+            let pattern = pattern.as_ref();
+            match pattern.rsplit_once('@') {
+                _ if is_of_units(pattern) => units.push(folded_unit(pattern)),
+                _ if !is_of_people(pattern) => names.push(folded(pattern)),
+                Some((name, domain)) if !pattern.contains('\\') => {
+                    people.push(folded_user(&format!(r"{domain}\{name}")));
+                }
+                _ => people.push(folded_user(pattern)),
             }
-            _ => (folded_user(pattern), &self.user_names),
-        };
-        let pattern = WildMatchPattern::<'*', '?'>::new(&pattern);
-        names.iter().any(|name| pattern.matches(name))
+        }
+        let [names, units, people] = [names, units, people].map(|all| PreparedPatterns::new(all.into_iter()));
+        Self { names, units, people }
+    }
+
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.units.is_empty() && self.people.is_empty()
+    }
+
+    /// Whether one of them matches what [`PatternTargets::read`] reads of a machine.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn lists<R: Rows>(
+        &self,
+        rows: &R,
+        policy: &Policy,
+        access: &MachineAccess,
+        since: Timestamp,
+    ) -> Result<bool, StateError> {
+        let users_since = (!self.people.is_empty()).then_some(since);
+        Ok(self.matches(&PatternTargets::read_with(rows, policy, access, users_since)?))
+    }
+
+    /// Whether one of them matches the machine or one of its people.
+    pub fn matches(&self, targets: &PatternTargets) -> bool {
+        self.names.match_one_of(&targets.machine_names)
+            || self.units.match_one_of(&targets.units)
+            || self.people.match_one_of(&targets.user_names)
     }
 }
 
 /// Patterns for machines, prepared once for a pass over the fleet. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct MachinePatterns(Arc<[PreparedPatterns; 2]>);
+pub(crate) struct MachinePatterns(Arc<PatternSet>);
 
 impl MachinePatterns {
     /// Leaves out the patterns for people.
     pub fn new<'a>(patterns: impl Iterator<Item = &'a String>) -> Self {
-        let (units, names): (Vec<_>, Vec<_>) =
-            patterns.filter(|text| !is_of_people(text)).partition(|text| is_of_units(text));
-        let names = PreparedPatterns::new(names.into_iter().map(|text| folded(text)));
-        Self(Arc::new([names, PreparedPatterns::new(units.into_iter().map(|text| folded_unit(text)))]))
+        Self(Arc::new(PatternSet::new(patterns.filter(|text| !is_of_people(text)))))
     }
 
     /// Whether one of them matches a name or a unit of the machine.
     pub fn matches(&self, targets: &PatternTargets) -> bool {
-        let [names, units] = &*self.0;
-        names.match_one_of(&targets.machine_names) || units.match_one_of(&targets.units)
+        self.0.matches(targets)
     }
 }
 
@@ -134,6 +195,10 @@ impl PreparedPatterns {
         Self { exact, wild: wild.iter().map(|pattern| WildMatchPattern::new(pattern)).collect() }
     }
 
+    fn is_empty(&self) -> bool {
+        self.exact.is_empty() && self.wild.is_empty()
+    }
+
     fn match_one_of(&self, texts: &[String]) -> bool {
         texts
             .iter()
@@ -149,7 +214,9 @@ impl Policy {
 
     /// The patterns that demand a second person.
     pub fn approval_patterns(&self) -> impl Iterator<Item = &String> {
-        let grouped = self.approval.groups.iter().filter_map(|group| self.groups.get(group)).flatten();
+        // A group may be listed any number of times.
+        let listed: BTreeSet<&String> = self.approval.groups.iter().collect();
+        let grouped = listed.into_iter().filter_map(|group| self.groups.get(group)).flatten();
         self.approval.machines.iter().chain(grouped)
     }
 
@@ -161,13 +228,8 @@ impl Policy {
     /// Whether the machines in this organisational unit need a second person because of it.
     pub(crate) fn guards_unit(&self, unit: &str) -> bool {
         let targets = PatternTargets { units: units(unit), ..PatternTargets::default() };
-        self.approval_patterns().any(|pattern| targets.matches(pattern))
-    }
-
-    /// Whether any pattern matches this name of a machine.
-    pub fn lists_name(&self, name: &str) -> bool {
-        let targets = PatternTargets { machine_names: forms(name).collect(), ..PatternTargets::default() };
-        self.patterns().any(|pattern| targets.matches(pattern))
+        !targets.units.is_empty()
+            && PatternSet::new(self.approval_patterns().filter(|text| is_of_units(text))).matches(&targets)
     }
 }
 

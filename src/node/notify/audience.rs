@@ -10,7 +10,7 @@ use strongroom_domain::ids::Timestamp;
 use strongroom_domain::lookup;
 use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::state::{Rows, StateError};
 
 use super::message::Message;
@@ -81,12 +81,8 @@ fn is_in_groups<R: Rows>(
     machine: Option<&MachineAccess>,
 ) -> Result<bool, StateError> {
     let Some(machine) = machine.filter(|_| !groups.is_empty()) else { return Ok(groups.is_empty()) };
-    let targets = PatternTargets::read(rows, policy, machine, Timestamp(0))?;
-    Ok(groups
-        .iter()
-        .filter_map(|group| policy.groups.get(group))
-        .flatten()
-        .any(|pattern| targets.matches(pattern)))
+    let patterns = PatternSet::new(groups.iter().filter_map(|group| policy.groups.get(group)).flatten());
+    patterns.lists(rows, policy, machine, Timestamp(0))
 }
 
 /// One address for each user who had the machine at the time `at`, or has it now.

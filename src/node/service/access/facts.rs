@@ -10,7 +10,7 @@ use strongroom_domain::ids::{MachineId, Timestamp, UserName};
 use strongroom_domain::lookup;
 use strongroom_domain::people::{Person, UserNames};
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::records::{KeyRecord, KeyState, MachineRecord};
 use strongroom_domain::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::rows::UserMachine;
@@ -61,14 +61,14 @@ pub(in crate::service) fn machine<R: Rows>(
         })
     };
     let oldest_key = access.current_keys(&keys).map(|known| known.key.escrowed_at).min();
-    let targets = PatternTargets::read(rows, &policy, &access, oldest_key.unwrap_or(at))?;
+    let guarded = PatternSet::new(policy.approval_patterns());
     Ok(Some(MachineFacts {
         machine: id.to_string(),
         names: access.all_names(rows)?,
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
         tpm: access.known_tpm().unwrap_or_default().to_owned(),
         needs_approval: access.life.loss.is_some()
-            || policy.approval_patterns().any(|pattern| targets.matches(pattern)),
+            || guarded.lists(rows, &policy, &access, oldest_key.unwrap_or(at))?,
         devices: devices(rows, &access)?,
         assignments: access.assignments.iter().map(|own| assignment(id, own)).collect(),
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,
