@@ -92,7 +92,20 @@ impl State for Memory {
     }
 }
 
+#[cfg(test)]
+thread_local!(static ROWS_READ: std::cell::Cell<u64> = const { std::cell::Cell::new(0) });
+
+/// How many rows `work` reads.
+#[cfg(test)]
+pub(crate) fn rows_read(work: impl FnOnce()) -> u64 {
+    let before = ROWS_READ.get();
+    work();
+    ROWS_READ.get() - before
+}
+
 fn decode<R: Row>(row: &[u8]) -> Result<R, StateError> {
+    #[cfg(test)]
+    ROWS_READ.set(ROWS_READ.get() + 1);
     serde_json::from_slice(row).map_err(|error| StateError(error.into()))
 }
 

@@ -3,6 +3,7 @@
 //! Windows calls every system volume `C:`, so a volume is known by its keys. It is new if it has none of the keys that
 //! it had before, and no rotation explains that.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,13 @@ impl<'a> ReportedUsers<'a> {
 impl MachineAccess {
     /// Those of `keys` that should open a volume of the machine now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
-        keys.iter().filter(|known| is_in_use(&known.key) && self.closed_at(known.key.id).is_none())
+        let closed =
+            if Mutation::GiveKeysOfOldDisks.is_active() { BTreeSet::new() } else { self.closed_ids() };
+        keys.iter().filter(move |known| is_in_use(&known.key) && !closed.contains(&known.key.id))
+    }
+
+    fn closed_ids(&self) -> BTreeSet<KeyId> {
+        self.closed_keys.iter().map(|closed| closed.key_id).collect()
     }
 
     pub(super) fn closed_at(&self, key: KeyId) -> Option<Timestamp> {
@@ -260,12 +267,7 @@ impl MachineAccess {
     /// Closes older keys to the user whom an import names for a newer key of the same volume, if somebody else had the
     /// machine before that key. The name may have gone to another computer. A report that lists them opens them again.
     pub(crate) fn close_keys_before_owners<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        let mut changes = Vec::new();
-        for new in self.assignments.iter().filter(|own| own.is_dated()) {
-            let others = self.assignments.iter().filter(|other| other.user != new.user && !other.is_undone());
-            changes
-                .extend(others.map(|other| other.first..=new.first).filter(|span| span.start() < span.end()));
-        }
+        let changes = self.changes_of_owner();
         if changes.is_empty() {
             return Ok(());
         }
@@ -277,15 +279,40 @@ impl MachineAccess {
             }
         }
         dated.sort_by_key(|(_, made)| *made);
-        let listed = self.system_volume.as_ref().map(|system| system.keys.clone()).unwrap_or_default();
-        let is_at_a_change = |made| changes.iter().any(|span| span.contains(&made) && *span.start() < made);
-        for (new, made) in dated.iter().filter(|(_, made)| is_at_a_change(*made)) {
-            let older = dated.iter().filter(|(old, at)| at < made && old.volume.is_same(&new.volume));
-            for (old, _) in older.filter(|(old, _)| !(listed.contains(&old.id) && listed.contains(&new.id))) {
-                self.close_as(ClosedKey { key_id: old.id, at: *made, by_import: true });
+        let listed: BTreeSet<KeyId> =
+            self.system_volume.iter().flat_map(|system| &system.keys).copied().collect();
+        // For each volume, the keys that were made at a change: when, and whether the last report lists them.
+        let mut newer: BTreeMap<String, Vec<(Timestamp, bool)>> = BTreeMap::new();
+        for (new, made) in &dated {
+            if changes.iter().any(|(after, until)| after < made && made <= until) {
+                newer.entry(new.volume.folded()).or_default().push((*made, listed.contains(&new.id)));
             }
         }
+        let closed = self.closed_ids();
+        for (old, made) in dated.iter().filter(|(old, _)| !closed.contains(&old.id)) {
+            let Some(newer) = newer.get(&old.volume.folded()) else { continue };
+            let (newer, is_listed) =
+                (&newer[newer.partition_point(|(at, _)| at <= made)..], listed.contains(&old.id));
+            let next = newer.iter().find(|(_, is_listed_too)| !(is_listed && *is_listed_too));
+            self.closed_keys.extend(next.map(|(at, _)| ClosedKey {
+                key_id: old.id,
+                at: *at,
+                by_import: true,
+            }));
+        }
+        self.bound_closed_keys();
         Ok(())
+    }
+
+    /// The periods in which the machine went to a user whom an import has dated: from the first time of anybody else,
+    /// which is not part of the period, to the first time of that user.
+    pub(crate) fn changes_of_owner(&self) -> Vec<(Timestamp, Timestamp)> {
+        let period = |new: &Assignment| {
+            let others =
+                self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());
+            Some((others.filter(|other| other.user != new.user).map(|other| other.first).min()?, new.first))
+        };
+        self.assignments.iter().filter(|own| own.is_dated()).filter_map(period).collect()
     }
 
     /// Ends the assignments of those who were last seen in the time of the `old` disk.
@@ -311,6 +338,10 @@ impl MachineAccess {
             Some(old) => old.by_import &= new.by_import,
             None => self.closed_keys.push(new),
         }
+        self.bound_closed_keys();
+    }
+
+    fn bound_closed_keys(&mut self) {
         let excess = self.closed_keys.len().saturating_sub(KEYS_PER_MACHINE_MAX);
         self.closed_keys.drain(..excess);
     }

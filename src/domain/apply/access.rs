@@ -18,6 +18,9 @@ use crate::rotation::keys_of;
 use crate::rows::UserMachine;
 use crate::state::{Row, State, StateError};
 
+/// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
+const SHARED_MAX: usize = 16;
+
 /// The access of a machine while a command changes it. Begin it before the command writes other rows of the machine:
 /// one that an older release stored is converted from those.
 pub(super) struct AccessEdit {
@@ -181,6 +184,7 @@ fn unshare<S: State>(
     access: &mut MachineAccess,
 ) -> Result<Vec<Fingerprint>, StateError> {
     let mut ended = Vec::new();
+    access.shared.drain(..access.shared.len().saturating_sub(SHARED_MAX));
     for id in std::mem::take(&mut access.shared) {
         match lookup::key(context.state, id)? {
             Some(key) if copies::is_live(&key) && access.life.retirement().is_none() => {

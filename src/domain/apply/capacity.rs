@@ -9,7 +9,7 @@
 //!
 //! A device that stores new keys without end is stopped all the same, by a limit per day.
 
-use super::ApplyContext;
+use super::{ApplyContext, batch};
 use crate::ids::{KeyId, MachineId, Timestamp};
 use crate::legacy;
 use crate::records::KEYS_PER_MACHINE_MAX;
@@ -23,6 +23,39 @@ const KEYS_PER_LOOK: usize = 32;
 /// Most keys of a machine that are set aside within a day. Beyond it, the machine has space for
 /// [`KEYS_PER_MACHINE_MAX`] more, and then for none until the day is over.
 const SET_ASIDE_PER_DAY_MAX: u64 = 4_096;
+
+/// The keys of a machine that are not set aside.
+pub(super) fn listed<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<Vec<MachineKey>, StateError> {
+    context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)
+}
+
+/// Takes a place for one more key of a machine, and returns whether there was one. A command counts the keys of a large
+/// machine once, and again only when it has used up the free places. So all its keys must get their places here.
+pub(super) fn take_place<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<bool, StateError> {
+    let free = match context.batch.free_places.remove(id) {
+        Some(free) => free,
+        None => {
+            let mut keys = listed(context, id)?;
+            if keys.len() < KEYS_PER_LOOK {
+                return Ok(true);
+            }
+            batch::settle(context, id)?;
+            make_place(context, &mut keys)?;
+            KEYS_PER_MACHINE_MAX - keys.len()
+        }
+    };
+    // After the last place, the next key sets old ones aside. A zero stands for a machine where that has failed.
+    if free != 1 {
+        context.batch.free_places.insert(id.clone(), free.saturating_sub(1));
+    }
+    Ok(free > 0)
+}
 
 /// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
 pub(super) fn make_place<S: State>(

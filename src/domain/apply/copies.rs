@@ -4,15 +4,15 @@
 //! Call these functions while no [`AccessEdit`](super::access::AccessEdit) is open.
 
 use super::access::edit_id;
-use super::{ApplyContext, ApplyError, reveal};
+use super::{ApplyContext, ApplyError, capacity, reveal};
 use crate::command::Reply;
-use crate::ids::{KeyId, Timestamp};
+use crate::ids::{KeyId, MachineId, Timestamp};
 use crate::legacy;
 use crate::lookup;
 use crate::policy::Operation;
 use crate::records::{Fingerprint, KeyRecord, KeyState};
 use crate::rotation::MachineKeyState;
-use crate::rows::ONLY_ROW;
+use crate::rows::{MachineKey, ONLY_ROW};
 use crate::sources::{COPIES_MAX, IndexProgress, SecretRecord};
 use crate::state::{State, StateError};
 
@@ -28,6 +28,27 @@ pub(super) fn newest<S: State>(
 ) -> Result<Vec<KeyRecord>, StateError> {
     let ids = &secret.keys[secret.keys.len().saturating_sub(COMPARED_MAX)..];
     ids.iter().map(|id| context.state.required(&id.row_key())).collect()
+}
+
+/// The keys of `machine` that have a secret and are not set aside, in the order of their ids.
+pub(super) fn listed_on<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+    fingerprint: Fingerprint,
+) -> Result<Vec<MachineKey>, StateError> {
+    let SecretRecord { mut keys, former_ids, .. } = SecretRecord::read(context.state, fingerprint)?;
+    // The index may have dropped some of many copies, and lacks the keys of older releases until it is complete.
+    let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
+        || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
+    {
+        capacity::listed(context, machine)?
+    } else {
+        keys.sort_unstable();
+        let rows = keys.iter().map(|id| context.state.row(&MachineKey::row_key(machine, *id)));
+        rows.filter_map(Result::transpose).collect::<Result<_, _>>()?
+    };
+    listed.retain(|row| row.fingerprint == fingerprint);
+    Ok(listed)
 }
 
 /// Notes a key that was stored, or sent again. If a person has seen its secret, the key counts as seen.

@@ -21,7 +21,7 @@ use crate::filing::{KeyPlace, Renaming, RowNotes};
 use crate::ids::{KeyId, MachineId, RequestId, Role, VolumeId};
 use crate::lookup;
 use crate::records::{AuditEvent, KeyRecord, KeyState};
-use crate::rotation::recent_keys_of;
+use crate::rotation::{first_keys_of, recent_keys_of};
 use crate::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::state::{State, StateError};
 
@@ -236,7 +236,7 @@ fn meet_elsewhere<S: State>(
         && imports::is_new_machine(context, &escrow.machine)?
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()
-            || recent_keys_of(context.state, &escrow.machine)?.is_empty())
+            || first_keys_of(context.state, &escrow.machine, 1)?.is_empty())
     {
         match offer.notes.rename {
             Renaming::Never => {}

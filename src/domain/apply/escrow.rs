@@ -15,7 +15,7 @@ mod earlier;
 
 use super::access::AccessEdit;
 use super::{
-    ApplyContext, ApplyError, capacity, denials, disputes, imports, life, machine, requests, rotation,
+    ApplyContext, ApplyError, capacity, copies, denials, disputes, imports, life, machine, requests, rotation,
 };
 use crate::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::digest::Canonical;
@@ -129,9 +129,12 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
     if let Some(reply) = sealed_for_another_name(context, offer, machine.is_some())? {
         return Ok(reply);
     }
-    let mut keys = listed_keys(context, machine.as_ref())?;
+    // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at an index.
+    let is_known = machine.is_some();
+    let copies =
+        if is_known { copies::listed_on(context, &escrow.machine, escrow.fingerprint)? } else { Vec::new() };
     if !escrow.key_id_given
-        && let Some(same) = same_key(context, &keys, escrow)?
+        && let Some(same) = same_key(context, &copies, escrow)?
     {
         return Ok(already_escrowed(context, &same, offer)?);
     }
@@ -146,7 +149,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
         }
         return conflict(context, &stored, offer);
     }
-    if !capacity::make_place(context, &mut keys)? {
+    if is_known && !capacity::take_place(context, &escrow.machine)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
@@ -154,11 +157,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
     }
     let edit = AccessEdit::begin(context, &escrow.machine, machine.as_ref())?;
     if state == KeyState::Pending {
-        rotation::displace(context, &keys, escrow, edit.as_ref())?;
+        rotation::displace(context, &listed_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
     }
     let key = keep(context, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
-        retire_derived_ids(context, &keys, &key)?;
+        retire_derived_ids(context, &copies, &key)?;
     }
     Ok(Reply::Escrowed(escrowed(&key, false)))
 }
@@ -173,9 +176,7 @@ fn listed_keys<S: State>(
     context: &ApplyContext<'_, S>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
-    // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at the index.
-    let Some(machine) = machine else { return Ok(Vec::new()) };
-    context.state.rows(&MachineKey::prefix(&machine.id), None, KEYS_PER_MACHINE_MAX)
+    machine.map_or(Ok(Vec::new()), |machine| capacity::listed(context, &machine.id))
 }
 
 /// The refusal of a key for which its machine has no free place.
@@ -189,13 +190,10 @@ pub(super) fn add<S: State>(
     offer: &Offer<'_>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let id = &offer.escrow.machine;
-    let (machine, mut keys) = (
-        lookup::machine(context.state, id)?,
-        context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)?,
-    );
-    if !capacity::make_place(context, &mut keys)? {
+    if !capacity::take_place(context, id)? {
         return Ok(None);
     }
+    let machine = lookup::machine(context.state, id)?;
     let edit = AccessEdit::begin(context, id, machine.as_ref())?;
     keep(context, machine, offer, edit).map(Some)
 }
@@ -205,10 +203,8 @@ pub(super) fn keys_with_secret<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let keys: Vec<MachineKey> =
-        context.state.rows(&MachineKey::prefix(&escrow.machine), None, KEYS_PER_MACHINE_MAX)?;
-    let same = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
-    same.map(|row| context.state.required(&row.key_id.row_key())).collect()
+    let same = copies::listed_on(context, &escrow.machine, escrow.fingerprint)?;
+    same.iter().map(|row| context.state.required(&row.key_id.row_key())).collect()
 }
 
 /// The answer to an escrow that is sealed for another name of its machine. The domain in the name is stored
@@ -349,10 +345,10 @@ fn keep<S: State>(
     }
     if let Some(edit) = &mut edit {
         // An imported key that comes again with its own id is no new secret.
-        let same = MachineKey::prefix(&key.machine);
         if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-            && let Some(copy) = (context.state.rows::<MachineKey>(&same, None, KEYS_PER_MACHINE_MAX)?.iter())
-                .find(|row| row.fingerprint == key.fingerprint && row.key_id != key.id)
+            && let Some(copy) = copies::listed_on(context, &key.machine, key.fingerprint)?
+                .iter()
+                .find(|row| row.key_id != key.id)
         {
             edit.sent_again(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
         }

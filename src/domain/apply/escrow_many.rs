@@ -5,7 +5,7 @@
 //! batch, and a contradiction is still recorded once.
 
 use super::escrow::{self, Offer};
-use super::{ApplyContext, ApplyError, check_count, imports};
+use super::{ApplyContext, ApplyError, batch, check_count, imports};
 use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
 use crate::filing::{RowNotes, SealingRequest};
 use crate::ids::{Invalid, RequestId};
@@ -27,11 +27,10 @@ pub(super) fn apply<S: State>(
     check(context, escrows.iter().map(|one| &one.escrow))?;
     imports::begin(context)?;
     let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
-    let answers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
-        apply_one(context, *request, &Offer { import, ..Offer::direct(escrow, KeyState::Active) })
+    let offers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
+        (*request, Offer { import, ..Offer::direct(escrow, KeyState::Active) })
     });
-    let answers = answers.collect::<Result<_, StateError>>()?;
-    reply(context, answers)
+    apply_all(context, offers)
 }
 
 pub(super) fn apply_imported<'k, S: State>(
@@ -41,11 +40,19 @@ pub(super) fn apply_imported<'k, S: State>(
     check(context, keys.clone().map(|(key, _)| &key.escrow))?;
     imports::begin(context)?;
     let import = Some(context.command.request);
-    let answers = keys.map(|(ImportedKey { request, escrow, domain, made_at }, notes)| {
-        let offer = Offer { escrow, state: KeyState::Active, import, domain, made_at: *made_at, notes };
-        apply_one(context, *request, &offer)
+    let offers = keys.map(|(ImportedKey { request, escrow, domain, made_at }, notes)| {
+        (*request, Offer { escrow, state: KeyState::Active, import, domain, made_at: *made_at, notes })
     });
-    let answers = answers.collect::<Result<_, StateError>>()?;
+    apply_all(context, offers)
+}
+
+fn apply_all<'k, S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offers: impl Iterator<Item = (RequestId, Offer<'k>)>,
+) -> Result<Reply, ApplyError> {
+    let answers = batch::run(context, |context| {
+        offers.map(|(request, offer)| apply_one(context, request, &offer)).collect::<Result<_, StateError>>()
+    })?;
     reply(context, answers)
 }
 
@@ -107,9 +114,10 @@ fn apply_one<S: State>(
         heads_before: context.heads_before.clone(),
         sealings: context.sealings,
         import: context.import,
+        batch: std::mem::take(&mut context.batch),
     };
     let reply = escrow::apply(&mut single, offer).or_else(ApplyError::into_reply)?;
-    context.heads = single.heads;
+    (context.heads, context.batch) = (single.heads, single.batch);
     Ok(match reply {
         Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
         Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },

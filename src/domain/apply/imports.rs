@@ -1,6 +1,7 @@
 //! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
 
 use super::access::AccessEdit;
+use super::batch::{self, MachineNews};
 use super::escrow::Offer;
 use super::refile::{self, Verdict};
 use super::{ApplyContext, ApplyError, copies, disputes, life};
@@ -86,6 +87,9 @@ pub(super) fn state_users<S: State>(
     life::note_source(context, edit, notes.is_retired)?;
     let (users, overrules) = (users.to_vec(), notes.overrules);
     edit.access.take_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
+    if edit.access.changes_of_owner().is_empty() || batch::postpone(context, &id, MachineNews::Owners) {
+        return Ok(());
+    }
     edit.access.close_keys_before_owners(context.state)
 }
 

@@ -3,7 +3,7 @@
 
 use super::access::edit_id;
 use super::{
-    ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, copies, disputes, labels, machine, refile,
+    ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, batch, copies, disputes, labels, machine, refile,
     review, sealed_bytes,
 };
 use crate::enrolment::devices_of;
@@ -47,6 +47,8 @@ fn move_all<S: State>(
     is_rename: bool,
     keeps_name: bool,
 ) -> Result<(), ApplyError> {
+    batch::settle(context, from)?;
+    batch::settle(context, into)?;
     let mut fingerprints = Vec::new();
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?

@@ -16,6 +16,7 @@ mod access;
 mod approval;
 mod audit_expiry;
 mod backup;
+mod batch;
 mod capacity;
 mod compliance;
 mod computers;
@@ -122,6 +123,7 @@ struct ApplyContext<'a, S> {
     sealings: &'a [SealedCopy],
     /// The import that the command is part of, or undoes.
     import: Option<RequestId>,
+    batch: batch::BatchNotes,
 }
 
 impl<'a, S: State> ApplyContext<'a, S> {
@@ -149,7 +151,11 @@ impl<'a, S: State> ApplyContext<'a, S> {
         let heads: Heads = state.row(ONLY_ROW)?.unwrap_or_default();
         let at = command.at.max(heads.last_stamp);
         let heads_before = heads.clone();
-        Ok((Self { state, command, position, at, heads, heads_before, sealings: &[], import: None }, cluster))
+        let batch = batch::BatchNotes::default();
+        Ok((
+            Self { state, command, position, at, heads, heads_before, sealings: &[], import: None, batch },
+            cluster,
+        ))
     }
 
     fn act(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {

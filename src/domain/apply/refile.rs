@@ -1,15 +1,13 @@
 //! The two changes that every correction is made of: a key gets another place, or another state. Neither deletes a
 //! secret.
 
-use super::access::{AccessEdit, edit_id};
-use super::{APPROVALS_MAX, ApplyContext, ApplyError, capacity, copies, machine, reseal, rotation};
+use super::access::edit_id;
+use super::batch::keys_changed;
+use super::{APPROVALS_MAX, ApplyContext, ApplyError, capacity, copies, machine, reseal};
 use crate::filing::{KeyPlace, SealingRequest};
-use crate::ids::{KeyId, MachineId};
+use crate::ids::KeyId;
 use crate::lookup::{self, FIND_ROWS_MAX};
-use crate::records::{
-    Approval, AuditEvent, KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
-    MachineRecord,
-};
+use crate::records::{Approval, AuditEvent, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord};
 use crate::rows::{MachineKey, ONLY_ROW, OlderKey};
 use crate::sources::{KeySources, Withdrawal};
 use crate::state::{Row, State, StateError};
@@ -124,9 +122,7 @@ pub(super) fn store<S: State>(
         edit_id(context, &new.machine, |access| access.life.got_key(now))?;
     }
     let was_set_aside = unlist(context, old)?;
-    let mut listed: Vec<MachineKey> =
-        context.state.rows(&MachineKey::prefix(&new.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if was_set_aside || !capacity::make_place(context, &mut listed)? {
+    if was_set_aside || !capacity::take_place(context, &new.machine)? {
         capacity::set_aside(context, &new.machine, new.id)?;
     } else {
         context.state.put(&MachineKey {
@@ -156,18 +152,20 @@ pub(super) fn unlist<S: State>(
     let listed = MachineKey::row_key(&key.machine, key.id);
     if context.state.row::<MachineKey>(&listed)?.is_some() {
         context.state.delete::<MachineKey>(&listed);
+        context.batch.free_places.remove(&key.machine);
         return Ok(false);
     }
-    let mut after = None;
+    // A merge and a purge take the keys in the order of these rows, so the first page is short.
+    let (mut after, mut size) = (None, 1);
     loop {
         let page: Vec<OlderKey> =
-            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), FIND_ROWS_MAX)?;
+            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), size)?;
         let found = page.iter().find(|row| row.key_id == key.id);
         found.iter().for_each(|row| context.state.delete::<OlderKey>(&row.key()));
-        if found.is_some() || page.len() < FIND_ROWS_MAX {
+        if found.is_some() || page.len() < size {
             return Ok(true);
         }
-        after = page.last().map(Row::key);
+        (after, size) = (page.last().map(Row::key), (2 * size).min(FIND_ROWS_MAX));
     }
 }
 
@@ -265,21 +263,4 @@ pub(super) fn judge<S: State>(
     context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
     keys_changed(context, &key.machine)?;
     copies::review(context, key.fingerprint)
-}
-
-/// Works out again what depends on all keys of a machine.
-pub(super) fn keys_changed<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
-    let machine: MachineRecord = context.state.required(&id.row_key())?;
-    let rotation_owed_since = rotation::still_owed(context, &machine)?;
-    if rotation_owed_since != machine.rotation_owed_since {
-        context.state.put(&MachineRecord { rotation_owed_since, ..machine.clone() });
-    }
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
-    edit.access.check_volume_again();
-    edit.access.closed_keys.retain(|closed| !closed.by_import);
-    edit.access.close_keys_before_owners(context.state)?;
-    edit.finish(context)
 }

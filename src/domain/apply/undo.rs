@@ -3,7 +3,9 @@
 
 use super::access::AccessEdit;
 use super::refile::{self, Verdict};
-use super::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES, copies, disputes, erase, life, machine};
+use super::{
+    ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES, batch, copies, disputes, erase, life, machine,
+};
 use crate::access::life::RetiredBy;
 use crate::command::{Refusal, Reply};
 use crate::disclosure;
@@ -38,6 +40,16 @@ pub(super) fn apply<S: State>(
         context.state.put(&ImportLog { undone_at: Some(context.at), ..log });
         context.audit(AuditEvent::ImportUndone { import });
     }
+    batch::run(context, |context| undo_keys(context, (import, began_at), keys))?;
+    machines.iter().try_for_each(|machine| undo_machine(context, import, machine))?;
+    Ok(Reply::Corrected)
+}
+
+fn undo_keys<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (import, began_at): (RequestId, Timestamp),
+    keys: &[KeyId],
+) -> Result<(), ApplyError> {
     let mut unsealed: Vec<SealingRequest> = Vec::new();
     for id in keys {
         match undo_key(context, (import, began_at), *id) {
@@ -50,11 +62,7 @@ pub(super) fn apply<S: State>(
             other => other?,
         }
     }
-    if !unsealed.is_empty() {
-        return Err(ApplyError::Unsealed(unsealed));
-    }
-    machines.iter().try_for_each(|machine| undo_machine(context, import, machine))?;
-    Ok(Reply::Corrected)
+    if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
 }
 
 /// An undo needs no secret, so an importer could take any key out of its need for an approval: by moving it back, or by
@@ -128,7 +136,7 @@ fn undo_key<S: State>(
             context.state.delete::<KeyOrigin>(&id.row_key());
             let made_at = ruling.made_at.or_else(|| sources.claims.iter().find_map(|claim| claim.made_at));
             made_at.into_iter().for_each(|made_at| context.state.put(&KeyOrigin { key_id: id, made_at }));
-            refile::keys_changed(context, &moved.machine)?;
+            batch::keys_changed(context, &moved.machine)?;
         }
         let stored = KeySources::read(context.state, id)?;
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });

@@ -3,8 +3,8 @@
 
 use super::{
     Offer, adopt, already_escrowed, check, differences, escrowed, has_package, in_words, is_moved,
-    is_replaced, keep, keys_with_secret, listed_keys, machine_is_full, record_conflict, retire_derived_ids,
-    same_key, sealed_for_another_name, sealed_with_old_key,
+    is_replaced, keep, listed_keys, machine_is_full, record_conflict, retire_derived_ids, same_key,
+    sealed_for_another_name, sealed_with_old_key,
 };
 use crate::apply::{ApplyContext, ApplyError, capacity, requests, rotation};
 use crate::command::{Escrow, Escrowed, Refusal, Reply};
@@ -99,9 +99,10 @@ fn find_by_secret<S: State>(
     if !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
         return Ok(same_key(context, keys, escrow)?);
     }
-    let same = keys_with_secret(context, escrow)?
-        .into_iter()
-        .filter(|key| exact_differences(key, escrow).is_empty());
+    let same = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
+    let same: Vec<KeyRecord> =
+        same.map(|row| context.state.required(&row.key_id.row_key())).collect::<Result<_, _>>()?;
+    let same = same.into_iter().filter(|key| exact_differences(key, escrow).is_empty());
     Ok(same.min_by_key(|key| key.position))
 }
 

@@ -1,5 +1,6 @@
 //! Mistakes and their corrections, and the end of a machine.
 
+mod costs;
 mod disputes;
 mod erasing;
 mod imports;
