@@ -44,5 +44,10 @@ pub fn composed(text: &str) -> String {
 
 /// The letters and digits of `text` in lower case, to compare words without regard to punctuation.
 pub fn letters(text: &str) -> String {
+    if text.is_ascii() {
+        let mut letters = text.to_ascii_lowercase();
+        letters.retain(|letter| letter.is_ascii_alphanumeric());
+        return letters;
+    }
     text.chars().filter(|letter| letter.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }

@@ -195,9 +195,9 @@ impl ColumnMapping {
         self.column == "machine"
     }
 
-    /// Whether the file calls the column `name`.
+    /// Whether the file calls the column `name`, which is without case and punctuation.
     pub fn is_called(&self, name: &str) -> bool {
-        self.name == letters(name)
+        self.name == name
     }
 
     /// Checks that `names` has the column.
@@ -205,7 +205,7 @@ impl ColumnMapping {
     /// # Errors
     /// [`Invalid`] if it has not.
     pub fn check_is_in(&self, names: &[&str]) -> Result<(), Invalid> {
-        if names.iter().any(|name| self.is_called(name)) {
+        if names.iter().any(|name| self.is_called(&letters(name))) {
             return Ok(());
         }
         Err(Invalid::new("header", format!("the column that --map names for {}", self.column)))
@@ -244,10 +244,9 @@ fn own_names() -> impl Iterator<Item = &'static str> {
 }
 
 impl ImportColumn {
-    /// Whether a column of a table of keys can fill this field, by its name.
+    /// Whether a column of a table of keys can fill this field, by its name without case and punctuation.
     pub fn is_called(self, name: &str) -> bool {
-        let name = letters(name);
-        KEY_COLUMNS.iter().any(|(column, known)| *column == self && known.contains(&name.as_str()))
+        KEY_COLUMNS.iter().any(|(column, known)| *column == self && known.contains(&name))
     }
 
     /// Whether the field only helps to read others. `--map` does not offer it, and it may be there twice.
@@ -257,14 +256,14 @@ impl ImportColumn {
 }
 
 impl TableHeader {
-    /// Whether a column of this name holds secrets.
+    /// Whether a column holds secrets. Here and below, `name` is without case and punctuation.
     pub fn is_secret(name: &str) -> bool {
         Secret.is_called(name) || TpmOwner.is_called(name)
     }
 
     /// Whether a column of this name holds the ids of keys in any export.
     pub fn is_key_id(name: &str) -> bool {
-        KeyId.is_called(name) && letters(name) != "id"
+        KeyId.is_called(name) && name != "id"
     }
 
     /// Whether a column fills this field.
@@ -279,8 +278,11 @@ impl TableHeader {
     /// that are known: if the file has no header, the first line holds a key.
     pub fn read(names: &[&str], mappings: &[ColumnMapping]) -> Result<Self, Invalid> {
         let own_name = |name: &&str| {
-            let mapping = mappings.iter().find(|mapping| mapping.is_called(name));
-            letters(mapping.map_or(*name, |mapping| mapping.column))
+            let name = letters(name);
+            mappings
+                .iter()
+                .find(|mapping| mapping.is_called(&name))
+                .map_or(name, |mapping| letters(mapping.column))
         };
         let own: Vec<String> = names.iter().map(own_name).collect();
         let has_name = |known: &[&str]| own.iter().any(|name| known.contains(&name.as_str()));

@@ -74,7 +74,7 @@ impl<R: Read> CsvRows<R> {
             records,
             delimiter,
             header_line: values.bytes.to_vec(),
-            table: RowReader::new(header, values),
+            table: RowReader::new(header.into(), values),
             defaults,
             habits: FileHabits::default(),
             rows: VecDeque::new(),

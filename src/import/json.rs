@@ -16,6 +16,7 @@
 //! An object in a record adds its fields to the record. A list of objects with secrets makes a record of
 //! each, with the fields around the list.
 
+mod headers;
 mod machines;
 mod objects;
 mod record;
@@ -28,6 +29,7 @@ use std::io::Read;
 
 use strongroom_domain::ids::Invalid;
 
+use self::headers::HeaderCache;
 use self::machines::{MachineIndex, ReferredMachine};
 pub(crate) use self::objects::ObjectReader;
 use self::record::JsonRecord;
@@ -53,6 +55,7 @@ pub struct JsonRows<R> {
     approved: HashSet<u64>,
     /// The highest number of a secret of Crypt-Server that was read.
     last_secret: Option<u64>,
+    headers: HeaderCache,
     habits: FileHabits,
     dropped: DroppedFields,
     /// Opens the file again, for one second pass.
@@ -71,6 +74,7 @@ impl<R: Read> JsonRows<R> {
             all_machines: None,
             approved: HashSet::new(),
             last_secret: None,
+            headers: HeaderCache::default(),
             habits: FileHabits::default(),
             dropped: DroppedFields::default(),
             reopen,
@@ -159,9 +163,14 @@ impl<R: Read> JsonRows<R> {
             *is_seen |= record.has_field_of(mapping);
         }
         let mut record = record.with_own_names(&self.defaults.mappings);
-        record.check_is_whole(&self.defaults.mappings)?;
+        let mut header = self.headers.of(&record, &self.defaults.mappings);
+        // The secret may be under a name that `--map` gives. Then the reader of rows knows.
+        if self.defaults.mappings.is_empty()
+            || !header.as_ref().is_ok_and(|header| header.has(ImportColumn::Secret))
+        {
+            record.check_is_whole()?;
+        }
         let reference = record.reference();
-        let mut header = record.header(&self.defaults.mappings);
         let names_machine = header.as_ref().is_ok_and(|header| header.has(ImportColumn::Machine));
         let mut is_resolved = true;
         if record.has_secret()
@@ -169,7 +178,7 @@ impl<R: Read> JsonRows<R> {
             && let Some(reference) = &reference
         {
             is_resolved = self.resolve(&mut record, reference)?;
-            header = record.header(&self.defaults.mappings);
+            header = self.headers.of(&record, &self.defaults.mappings);
         }
         let header = match header {
             Ok(header) => header,

@@ -3,6 +3,8 @@
 
 mod keys;
 
+use std::sync::Arc;
+
 use strongroom_client::Label;
 use strongroom_domain::ids::{Invalid, KeyId, with_domain_before};
 use strongroom_domain::secret::Secret;
@@ -28,7 +30,7 @@ pub(super) const FIELD: &str = "row";
 
 /// Reads rows under one header.
 pub(super) struct RowReader {
-    pub(super) header: TableHeader,
+    pub(super) header: Arc<TableHeader>,
     /// The current row.
     pub(super) values: RowValues,
     /// The values are padded with spaces, to stand below each other.
@@ -56,7 +58,7 @@ pub(super) struct RowValues {
 }
 
 impl RowReader {
-    pub(super) fn new(header: TableHeader, values: RowValues) -> Self {
+    pub(super) fn new(header: Arc<TableHeader>, values: RowValues) -> Self {
         Self { header, values, is_padded: false }
     }
 
@@ -106,12 +108,13 @@ impl RowReader {
     /// the table passes for one of machines, and its keys would be lost.
     fn check_unknown(&self, has_key: bool) -> Result<(), Invalid> {
         use ImportColumn::{Created, Date, Note, Protector, Secret, Time, TpmOwner, VolumeType};
+        let secret = self.lossy(Secret);
         for (place, column) in self.header.columns.iter().enumerate() {
             let text = std::str::from_utf8(self.values.at(place)).unwrap_or_default();
             let is_read =
                 !matches!(column, None | Some(Note | Protector | VolumeType | Created | Date | Time));
             // A script may print one text with the id and the password into the columns of both.
-            let is_repeated = has_key && text.trim() == self.lossy(Secret);
+            let is_repeated = has_key && text.trim() == secret;
             // The fields of a machine have their own checks.
             let is_checked = is_repeated || self.header.kind == TableKind::Machines;
             if matches!(column, Some(Secret | TpmOwner)) || (is_read && is_checked) {
@@ -259,9 +262,14 @@ pub(super) fn text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid>
 
 impl RowValues {
     pub(super) fn new() -> Self {
+        Self::with_capacity(LINE_MAX_BYTES)
+    }
+
+    /// For values of at most `bytes` together. All of that is wiped in the end, used or not.
+    pub(super) fn with_capacity(bytes: usize) -> Self {
         Self {
             // It never grows, which would leave copies behind.
-            bytes: Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES)),
+            bytes: Zeroizing::new(Vec::with_capacity(bytes)),
             ends: Vec::new(),
             is_open: false,
             is_joined: false,

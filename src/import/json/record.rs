@@ -1,5 +1,7 @@
 //! One record of a JSON file, with its fields under the names that tables have.
 
+use std::collections::HashMap;
+
 use strongroom_domain::ids::{Invalid, MachineId};
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::{check_is_none, kind_of};
@@ -18,40 +20,104 @@ use crate::import::volumes::DRIVE_TYPES;
 const UNREAD: &str = "other ";
 /// Fields that link records. They are read, but as no column.
 const LINKS: [&str; 7] = ["pk", "id", "hostid", "computer", "deviceid", "azureaddeviceid", "othermodel"];
+/// What a field costs beside its name and its value, in bytes.
+const FIELD_OVERHEAD_BYTES: usize = 64;
 
-/// The names and values of one record.
-#[derive(Default, Clone)]
-pub(super) struct JsonRecord(Vec<(String, Zeroizing<String>)>);
+/// The fields of one record.
+#[derive(Default)]
+pub(super) struct JsonRecord {
+    fields: Vec<JsonField>,
+    /// A field for secrets has a value. Such a field is never removed or renamed, unless another stays.
+    has_secret: bool,
+}
+
+#[derive(Clone)]
+struct JsonField {
+    name: String,
+    /// The name without case and punctuation.
+    folded: String,
+    /// The name is that of a column of secrets.
+    is_secret: bool,
+    value: Zeroizing<String>,
+}
+
+impl JsonField {
+    fn new(name: String, value: Zeroizing<String>) -> Self {
+        let folded = letters(&name);
+        Self { is_secret: TableHeader::is_secret(&folded), name, folded, value }
+    }
+
+    fn rename(&mut self, name: String) {
+        *self = Self::new(name, std::mem::take(&mut self.value));
+    }
+
+    fn leave_unread(&mut self) {
+        self.rename(format!("{UNREAD}{}", self.name));
+    }
+}
 
 impl JsonRecord {
-    /// Adds a field. Of two fields with the same name, the first with a value counts. A recovery key in the other one
-    /// stays, so that it is reported.
+    /// Adds a field. [`JsonRecord::merge_repeats`] must follow the last one.
     pub(super) fn add(&mut self, name: String, value: Zeroizing<String>) {
-        match self.0.iter_mut().find(|(known, _)| letters(known) == letters(&name)) {
-            None => self.0.push((name, value)),
-            Some((_, first)) if first.is_empty() => *first = value,
-            Some((_, first)) if *first == value || check_is_none("", &value).is_ok() => {}
-            Some(_) => self.0.push((format!("{UNREAD}{name}"), value)),
+        self.push(JsonField::new(name, value));
+    }
+
+    fn push(&mut self, field: JsonField) {
+        self.has_secret |= field.is_secret && !field.value.is_empty();
+        self.fields.push(field);
+    }
+
+    /// Of two fields with the same name, the first with a value counts. A recovery key in the other one stays, so that
+    /// it is reported.
+    pub(super) fn merge_repeats(&mut self) {
+        let mut places = HashMap::with_capacity(self.fields.len());
+        let firsts = self
+            .fields
+            .iter()
+            .enumerate()
+            .map(|(place, field)| *places.entry(&field.folded).or_insert(place));
+        let firsts: Vec<usize> = firsts.collect();
+        let mut stays = vec![true; firsts.len()];
+        for (place, first) in firsts.into_iter().enumerate() {
+            let Ok([first, field]) = self.fields.get_disjoint_mut([first, place]) else { continue };
+            if first.value.is_empty() {
+                std::mem::swap(&mut first.value, &mut field.value);
+            }
+            stays[place] = first.value != field.value && check_is_none("", &field.value).is_err();
+            if stays[place] {
+                field.leave_unread();
+            }
         }
+        let mut stays = stays.into_iter();
+        self.fields.retain(|_| stays.next() == Some(true));
     }
 
     /// Adds the fields around a key, but not those of another key.
     pub(super) fn inherit(&mut self, around: &Self) {
-        let is_of_key = |name: &str| TableHeader::is_secret(name) || TableHeader::is_key_id(name);
         let has_own_key = around.has_secret() && (self.has_secret() || self.has_recovery_key());
-        for (name, value) in around.0.iter().filter(|(name, _)| !(has_own_key && is_of_key(name))) {
-            self.add(name.clone(), value.clone());
-        }
+        let is_of_key = |field: &JsonField| field.is_secret || TableHeader::is_key_id(&field.folded);
+        around
+            .fields
+            .iter()
+            .filter(|field| !(has_own_key && is_of_key(field)))
+            .for_each(|field| self.push(field.clone()));
+        self.merge_repeats();
     }
 
+    /// About how much memory the record takes.
+    pub(super) fn bytes(&self) -> usize {
+        self.fields.iter().map(|field| FIELD_OVERHEAD_BYTES + field.name.len() + field.value.len()).sum()
+    }
+
+    /// Here and in [`JsonRecord::value`], `name` is without case and punctuation.
     pub(super) fn set(&mut self, name: &str, value: &str) {
-        self.0.retain(|(known, _)| letters(known) != letters(name));
-        self.0.push((name.to_owned(), Zeroizing::new(value.to_owned())));
+        self.fields.retain(|field| field.folded != name);
+        self.add(name.to_owned(), Zeroizing::new(value.to_owned()));
     }
 
     pub(super) fn value(&self, name: &str) -> Option<&str> {
-        let field = self.0.iter().find(|(known, _)| letters(known) == name);
-        field.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+        let field = self.fields.iter().find(|field| field.folded == name);
+        field.map(|field| field.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// Renames what Fleet, Crypt-Server and Microsoft Graph call otherwise than tables do. Fleet and
@@ -66,26 +132,24 @@ impl JsonRecord {
             let is_recovery_key = matches!(self.value("secrettype"), None | Some("recovery_key"));
             let kind = if is_recovery_key && kind_of(&secret).is_some() { "" } else { "generic" };
             self.set("kind", kind);
-            self.0.retain(|(name, _)| letters(name) != "secrettype");
+            self.fields.retain(|field| field.folded != "secrettype");
         }
-        for (name, _) in self.0.iter_mut().filter(|_| knows_serials) {
-            match letters(name).as_str() {
-                "hardwareserial" | "serial" => "machine".clone_into(name),
-                "computername" => "name".clone_into(name),
+        for field in self.fields.iter_mut().filter(|_| knows_serials) {
+            match field.folded.as_str() {
+                "hardwareserial" | "serial" => field.rename("machine".to_owned()),
+                "computername" => field.rename("name".to_owned()),
                 // A number.
-                "computer" => "hostid".clone_into(name),
+                "computer" => field.rename("hostid".to_owned()),
                 // Many machines share such a name.
-                "hostname" | "displayname" | "model" => name.insert_str(0, UNREAD),
+                "hostname" | "displayname" | "model" => field.leave_unread(),
                 _ => {}
             }
         }
         let is_device = self.value("deviceid").is_some()
             && !self.has_secret()
             && !mappings.iter().any(ColumnMapping::is_of_machine);
-        for (name, _) in self.0.iter_mut().filter(|_| is_device) {
-            if letters(name) == "displayname" {
-                "machine".clone_into(name);
-            }
+        for field in self.fields.iter_mut().filter(|field| is_device && field.folded == "displayname") {
+            field.rename("machine".to_owned());
         }
         // Microsoft Graph numbers the kinds of volumes.
         let volume = self.value("volumetype").and_then(|number| number.parse::<usize>().ok());
@@ -96,12 +160,7 @@ impl JsonRecord {
     }
 
     /// Refuses a record whose key was left out of the export: nobody would miss the key until it is needed.
-    pub(super) fn check_is_whole(&self, mappings: &[ColumnMapping]) -> Result<(), Invalid> {
-        if !mappings.is_empty() && self.header(mappings).is_ok_and(|header| header.has(ImportColumn::Secret))
-        {
-            // The secret may be under a name that `--map` gives. The reader of rows knows.
-            return Ok(());
-        }
+    pub(super) fn check_is_whole(&self) -> Result<(), Invalid> {
         let is_of_graph = self.value("volumetype").is_some() && self.value("deviceid").is_some();
         let is_of_windows = self.value("keyprotector").is_some_and(|text| text.contains("RecoveryPassword"));
         let expected = match (is_of_graph, is_of_windows) {
@@ -109,7 +168,7 @@ impl JsonRecord {
             (true, _) => "the key itself: ask Graph for each with $select=key",
             (_, true) => "the parts of each protector: ConvertTo-Json -Depth 4",
             _ if self.lacks_secret() => return Err(missing_secret()),
-            _ if self.value("hostid").is_some() && self.0.iter().any(|(name, _)| name == "key") => {
+            _ if self.value("hostid").is_some() && self.names().any(|name| name == "key") => {
                 "the key itself: the export has an empty one for this host"
             }
             _ => return Ok(()),
@@ -124,12 +183,13 @@ impl JsonRecord {
 
     /// Whether any field has a recovery key.
     pub(super) fn has_recovery_key(&self) -> bool {
-        self.0.iter().any(|(_, value)| check_is_none("", value).is_err())
+        self.fields.iter().any(|field| check_is_none("", &field.value).is_err())
     }
 
     /// Whether the record names a recovery key that it does not have.
     fn lacks_secret(&self) -> bool {
-        let has = |is: &dyn Fn(&str, &str) -> bool| self.0.iter().any(|(name, value)| is(name, value));
+        let has =
+            |is: &dyn Fn(&str, &str) -> bool| self.fields.iter().any(|field| is(&field.folded, &field.value));
         !self.has_secret()
             && !self.has_recovery_key()
             && has(&|name, value| TableHeader::is_key_id(name) && !is_null(value))
@@ -138,13 +198,15 @@ impl JsonRecord {
 
     /// Names the fields with a value that `header` does not read.
     pub(super) fn note_dropped(&self, header: &TableHeader, dropped: &mut DroppedFields) {
-        for (((name, value), column), folded) in self.0.iter().zip(&header.columns).zip(&header.names) {
+        for ((JsonField { name, value, .. }, column), folded) in
+            self.fields.iter().zip(&header.columns).zip(&header.names)
+        {
             if column.is_none()
                 && !value.is_empty()
                 && !LINKS.contains(&folded.as_str())
                 && !name.starts_with('@')
             {
-                dropped.add(name.strip_prefix(UNREAD).unwrap_or(name));
+                dropped.add(name.trim_start_matches(UNREAD));
             }
         }
     }
@@ -164,7 +226,11 @@ impl JsonRecord {
         if !referred.serial.is_empty() {
             self.set("serial", &referred.serial);
         }
-        if !self.0.iter().any(|(name, value)| ImportColumn::User.is_called(name) && !value.is_empty()) {
+        if !self
+            .fields
+            .iter()
+            .any(|field| ImportColumn::User.is_called(&field.folded) && !field.value.is_empty())
+        {
             self.set("user", &referred.user);
         }
         if let Some(is_retired) = referred.is_retired {
@@ -174,25 +240,26 @@ impl JsonRecord {
 
     /// Whether a field has the name that `mapping` gives.
     pub(super) fn has_field_of(&self, mapping: &ColumnMapping) -> bool {
-        self.0.iter().any(|(name, _)| mapping.is_called(name))
+        self.fields.iter().any(|field| mapping.is_called(&field.folded))
     }
 
-    pub(super) fn header(&self, mappings: &[ColumnMapping]) -> Result<TableHeader, Invalid> {
-        let names: Vec<&str> = self.0.iter().map(|(name, _)| name.as_str()).collect();
-        TableHeader::read(&names, mappings)
+    /// The names of the fields, as the file has them.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(|field| field.name.as_str())
     }
 
     pub(super) fn has_secret(&self) -> bool {
-        self.0.iter().any(|(name, value)| TableHeader::is_secret(name) && !value.is_empty())
+        self.has_secret
     }
 
     pub(super) fn values(&self) -> Result<RowValues, Invalid> {
-        let mut values = RowValues::new();
-        for (_, value) in &self.0 {
-            if values.bytes.len() + value.len() > LINE_MAX_BYTES {
-                return Err(Invalid::new(FIELD, format!("a record of at most {LINE_MAX_BYTES} bytes")));
-            }
-            values.bytes.extend_from_slice(value.as_bytes());
+        let bytes = self.fields.iter().map(|field| field.value.len()).sum();
+        if bytes > LINE_MAX_BYTES {
+            return Err(Invalid::new(FIELD, format!("a record of at most {LINE_MAX_BYTES} bytes")));
+        }
+        let mut values = RowValues::with_capacity(bytes);
+        for field in &self.fields {
+            values.bytes.extend_from_slice(field.value.as_bytes());
             values.ends.push(values.bytes.len());
         }
         Ok(values)

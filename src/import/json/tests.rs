@@ -233,3 +233,45 @@ fn a_key_behind_another_field_of_its_name_is_taken_or_reported() {
         assert!(rows.iter().any(is_right), "{fields}: {:?}", described(&rows));
     }
 }
+
+/// One record with `fields` fields around `keys` keys.
+fn wide(fields: usize, keys: u16) -> String {
+    let fields: String = (0..fields).map(|number| format!(r#""f{number}":1,"#)).collect();
+    let keys: Vec<String> = (1..=keys).map(|number| format!(r#"{{"key":"{}"}}"#, password(number))).collect();
+    format!(r#"{{"machine":"PC-1",{fields}"protectors":[{}]}}"#, keys.join(","))
+}
+
+#[test]
+fn the_work_for_a_record_grows_no_faster_than_its_fields() {
+    let [small, large] = [500, 2_000].map(|fields| {
+        let text = wide(fields, 2);
+        allocation_counter::measure(|| assert_eq!(secrets(&read(&text).unwrap()).len(), 2)).count_total
+    });
+    assert!(large < 5 * small, "{small} allocations, and {large} for four times the fields");
+}
+
+#[test]
+fn a_record_with_very_many_fields_around_very_many_keys_is_refused_at_once() {
+    for (fields, keys) in [(40, 1_000), (1_000, 40)] {
+        assert_eq!(secrets(&read(wide(fields, keys)).unwrap()).len(), keys.into());
+    }
+    let text = format!("{}\n{}", wide(5_000, 1_000), wide(1, 1));
+    let taken = allocation_counter::measure(|| {
+        assert_eq!(
+            described(&read(&text).unwrap()),
+            ["1 rejected row", "2 PC-1 unknown bitlocker-password - - 0"]
+        );
+    });
+    assert!(taken.count_total < text.len() as u64, "{taken:?}");
+}
+
+#[test]
+fn an_ordinary_record_takes_no_buffer_of_the_largest_size_and_no_header_of_its_own() {
+    let [few, more] = [1, 101].map(|records| {
+        let text =
+            format!(r#"{{"machine": "PC-1", "id": "{ID}", "key": "{}"}}"#, password(1)).repeat(records);
+        allocation_counter::measure(|| assert_eq!(secrets(&read(&text).unwrap()).len(), records))
+    });
+    let (count, bytes) = (more.count_total - few.count_total, more.bytes_total - few.bytes_total);
+    assert!(count < 100 * 100 && bytes < 100 * 16 * 1_024, "100 records: {count} allocations, {bytes} bytes");
+}

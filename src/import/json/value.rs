@@ -13,12 +13,19 @@ use super::record::JsonRecord;
 use crate::import::columns::{ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;
+use crate::import::table::FIELD;
 use crate::import::{notes, volumes};
 
 /// Names of objects that are the record itself. In any other, `enabled` and `status` are about something else.
 const WRAPPERS: [&str; 6] = ["fields", "host", "device", "computer", "general", "properties"];
 /// The fields with the name of a user in an object about one, the best first.
 const USER_NAMES: [&str; 4] = ["userprincipalname", "idpusername", "username", "email"];
+
+/// Most bytes that the keys of one object get from the fields around them, all together. Each key gets a copy, so the
+/// work grows with the product of both numbers. This is enough for 1,000 keys with 40 fields, or 40 keys with 1,000.
+const INHERITED_MAX_BYTES: usize = 32 * LINE_MAX_BYTES;
+/// Most characters of an object's name that go before the names of its fields.
+const WITHIN_MAX_CHARS: usize = 128;
 
 /// A parsed value. `serde_json::Value` would not wipe its texts.
 enum JsonValue {
@@ -34,27 +41,44 @@ pub(super) fn records(object: &[u8], dropped: &mut DroppedFields) -> Result<Vec<
     let value = serde_json::from_slice(object)
         .map_err(|error| Invalid::new("json", format!("an object: {}", fault(&error))))?;
     let JsonValue::Object(members) = value else { return Ok(Vec::new()) };
-    Ok(flattened(members, None, dropped))
+    flattened(members, None, dropped, &mut 0)
 }
 
 /// The keys in the lists of an object, each with the fields around it, and the object if it is a key or has
-/// none. `within` is the name of the list that it lies in.
-fn flattened(members: Members, within: Option<&str>, dropped: &mut DroppedFields) -> Vec<JsonRecord> {
+/// none. `within` is the name of the list that it lies in. `inherited` counts towards [`INHERITED_MAX_BYTES`].
+fn flattened(
+    members: Members,
+    within: Option<&str>,
+    dropped: &mut DroppedFields,
+    inherited: &mut usize,
+) -> Result<Vec<JsonRecord>, Invalid> {
     let (mut own, mut lists) = (JsonRecord::default(), Vec::new());
     gather(members, within, &mut own, &mut lists);
+    own.merge_repeats();
     let mut records = Vec::new();
     for (name, objects) in lists {
         let mut below = DroppedFields::default();
         let before = records.len();
         for members in objects {
-            records
-                .extend(flattened(members, Some(&name), &mut below).into_iter().filter(JsonRecord::is_key));
+            records.extend(
+                flattened(members, Some(&name), &mut below, inherited)?
+                    .into_iter()
+                    .filter(JsonRecord::is_key),
+            );
         }
         if records.len() > before {
             below.names().iter().for_each(|name| dropped.add(name));
         } else if !names_owner(&name) {
             dropped.add(&name);
         }
+    }
+    *inherited += records.len() * own.bytes();
+    if *inherited > INHERITED_MAX_BYTES {
+        let expected = format!(
+            "fewer keys in one record, or fewer fields around them: it has {} keys; export one record for each",
+            records.len()
+        );
+        return Err(Invalid::new(FIELD, expected));
     }
     // A protector in a list may have only the id of the secret that stands outside the list.
     let is_inherited = records.iter().any(|record| !record.has_secret() && !record.has_recovery_key());
@@ -64,7 +88,7 @@ fn flattened(members: Members, within: Option<&str>, dropped: &mut DroppedFields
     if records.is_empty() || (own.has_secret() && !is_inherited) {
         records.insert(0, own);
     }
-    records
+    Ok(records)
 }
 
 /// Puts the fields of an object, and of objects in it, into `own`. Objects that may be keys of their own go
@@ -80,13 +104,13 @@ fn gather(
         let values = match value {
             JsonValue::Text(text) => {
                 match within.filter(|_| notes::can_retire(&letters(&name))) {
-                    Some(within) => own.add(format!("{within}.{name}"), text),
+                    Some(within) => own.add(format!("{within:.WITHIN_MAX_CHARS$}.{name}"), text),
                     None => own.add(name, text),
                 }
                 continue;
             }
             JsonValue::Object(members) => {
-                if let Some(user) = user_name(&members).filter(|_| names_owner(&name)) {
+                if let Some(user) = names_owner(&name).then(|| user_name(&members)).flatten() {
                     own.add(name.clone(), Zeroizing::new(user.to_owned()));
                 }
                 inner.push((name, members));
@@ -94,10 +118,11 @@ fn gather(
             }
             JsonValue::List(values) => without_lists(values),
         };
+        let are_owners = names_owner(&name);
         let texts = values.iter().filter_map(|value| match value {
             JsonValue::Text(text) => Some(text.as_str()),
-            JsonValue::Object(members) => user_name(members).filter(|_| names_owner(&name)),
-            JsonValue::List(_) => None,
+            JsonValue::Object(members) if are_owners => user_name(members),
+            _ => None,
         });
         // `join` allocates once, so it leaves no copies that are not wiped.
         let texts = Zeroizing::new(texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join(";"));
@@ -137,13 +162,14 @@ fn without_lists(values: Vec<JsonValue>) -> Vec<JsonValue> {
 
 fn has_secret(members: &Members) -> bool {
     members.iter().any(|(name, value)| {
-        TableHeader::is_secret(name) && matches!(value, JsonValue::Text(text) if !text.is_empty())
+        matches!(value, JsonValue::Text(text) if !text.is_empty()) && TableHeader::is_secret(&letters(name))
     })
 }
 
 /// Whether the objects under this name are owners. Fleet lists every local account under `users`.
 fn names_owner(name: &str) -> bool {
-    ImportColumn::User.is_called(name) && letters(name) != "users"
+    let name = letters(name);
+    ImportColumn::User.is_called(&name) && name != "users"
 }
 
 fn user_name(members: &Members) -> Option<&str> {
