@@ -87,8 +87,8 @@ impl<R: Read> LineReader<R> {
             begun = true;
             // Some programs end lines with a carriage return alone. After one at the end of the chunk, a line
             // feed may follow.
-            let has_no_feed = !unread.contains(&b'\n') && unread[..unread.len() - 1].contains(&b'\r');
-            let line_end = *self.line_end.get_or_insert(if has_no_feed { b'\r' } else { b'\n' });
+            let has_no_feed = || !unread.contains(&b'\n') && unread[..unread.len() - 1].contains(&b'\r');
+            let line_end = *self.line_end.get_or_insert_with(|| if has_no_feed() { b'\r' } else { b'\n' });
             let end = unread.iter().position(|byte| *byte == line_end);
             let part = &unread[..end.unwrap_or(unread.len())];
             let room = LINE_MAX_BYTES - self.line.len();

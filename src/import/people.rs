@@ -1,6 +1,7 @@
 //! A table of people: each row has the names of one person, as `Get-ADUser` and Entra export them. Other columns are
 //! skipped. A mail address is not read as a name: in most directories it is no way to sign in.
 
+use std::collections::HashSet;
 use std::io::Read;
 
 use strongroom_domain::ids::{Invalid, UserName};
@@ -65,7 +66,7 @@ impl<R: Read> PeopleRows<R> {
         }
         let stated = self.domain_column.map(|place| self.text(place, "domain")).transpose()?;
         let domain = stated.filter(|domain| !domain.is_empty()).or(self.default_domain.as_deref());
-        let mut names = Vec::new();
+        let (mut names, mut known) = (Vec::new(), HashSet::new());
         for &(place, column) in &self.columns {
             let domain = if column == "azureadname" { Some("AzureAD") } else { domain };
             for text in self.text(place, column)?.split(';').filter(|text| !text.trim().is_empty()) {
@@ -75,7 +76,7 @@ impl<R: Read> PeopleRows<R> {
                         format!("{}; --default-domain is for a name alone", invalid.expected),
                     )
                 })?;
-                if !names.contains(&name) {
+                if known.insert(name.folded()) {
                     names.push(name);
                 }
             }
@@ -117,6 +118,17 @@ mod tests {
             Err(invalid) => format!("line {line}: {}", invalid.field),
         };
         rows.map(Result::unwrap).map(row).collect()
+    }
+
+    #[test]
+    fn a_row_with_very_many_names_compares_no_name_with_every_other() {
+        let [small, large] = [200, 800].map(|count| {
+            let table =
+                format!("upn,names\nada,{}", (0..count).map(|n| format!("é{n};")).collect::<String>());
+            allocation_counter::measure(|| assert_eq!(read(&table, Some("CORP")), ["line 2: row"]))
+                .count_total
+        });
+        assert!(large < 5 * small, "{small} allocations, and {large} for four times the names");
     }
 
     #[test]

@@ -167,7 +167,7 @@ fn dashes(kind: SecretKind) -> Option<usize> {
 /// them.
 fn keys_in(text: &str, kind: SecretKind, dashes: usize) -> Vec<KeyInText> {
     let mut keys: Vec<KeyInText> = Vec::new();
-    let (mut before, mut ids_follow) = (Vec::new(), None);
+    let (mut before, mut ids_follow, mut by_secret) = (Vec::new(), None, Vec::<usize>::new());
     for word in text.split(|letter: char| !letter.is_alphanumeric() && !is_dash(letter)) {
         let word = word.trim_matches(is_dash);
         let count = word.chars().filter(|letter| is_dash(*letter)).count();
@@ -185,7 +185,11 @@ fn keys_in(text: &str, kind: SecretKind, dashes: usize) -> Vec<KeyInText> {
             let last = before.last().filter(|(_, in_braces)| *in_braces).map(|(id, _)| vec![*id]);
             let ids = last.unwrap_or_else(|| before.iter().map(|(id, _)| *id).collect());
             before.clear();
-            if !keys.iter().any(|known| known.secret.expose() == secret.expose()) {
+            // Places, so that no copy of a secret is left behind.
+            if let Err(rank) =
+                by_secret.binary_search_by_key(&secret.expose(), |place| keys[*place].secret.expose())
+            {
+                by_secret.insert(rank, keys.len());
                 keys.push(KeyInText { kind, secret, ids, at: text_before(text, word).len() });
             }
         }

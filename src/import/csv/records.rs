@@ -18,6 +18,8 @@ pub(in crate::import) struct RecordReader<R> {
     lines: LineReader<R>,
     /// Lines that were read ahead and turned out to be records of their own.
     put_back: VecDeque<OwnedLine>,
+    /// A record of several lines, while it is joined.
+    joined: Zeroizing<Vec<u8>>,
     /// How many values a record has; 0 until the header is read.
     pub(in crate::import) columns: usize,
 }
@@ -37,7 +39,9 @@ impl OwnedLine {
 
 impl<R: Read> RecordReader<R> {
     pub(in crate::import) fn new(source: R) -> Self {
-        Self { lines: LineReader::new(source), put_back: VecDeque::new(), columns: 0 }
+        // It never grows, which would leave copies behind.
+        let joined = Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES));
+        Self { lines: LineReader::new(source), put_back: VecDeque::new(), joined, columns: 0 }
     }
 
     /// The next line.
@@ -78,8 +82,8 @@ impl<R: Read> RecordReader<R> {
         if !values.is_open {
             return Ok(Some((number, split)));
         }
-        let mut record = Zeroizing::new(Vec::with_capacity(LINE_MAX_BYTES));
-        record.extend_from_slice(line.bytes);
+        self.joined.clear();
+        self.joined.extend_from_slice(line.bytes);
         let mut ahead = Vec::new();
         while ahead.len() + 1 < RECORD_LINES_MAX && values.is_open {
             let Some(line) = self.line()? else { break };
@@ -87,16 +91,17 @@ impl<R: Read> RecordReader<R> {
             let is_record = self.columns > 0
                 && values.split(&line.bytes, delimiter).is_ok()
                 && values.ends.len() >= self.columns;
-            let continues = !line.is_cut && record.len() + line.bytes.len() < LINE_MAX_BYTES && !is_record;
+            let continues =
+                !line.is_cut && self.joined.len() + line.bytes.len() < LINE_MAX_BYTES && !is_record;
             if continues {
-                record.push(b'\n');
-                record.extend_from_slice(&line.bytes);
+                self.joined.push(b'\n');
+                self.joined.extend_from_slice(&line.bytes);
             }
             ahead.push(line);
             if !continues {
                 break;
             }
-            if values.split(&record, delimiter).is_ok() {
+            if values.split(&self.joined, delimiter).is_ok() {
                 values.is_joined = true;
                 return Ok(Some((number, Ok(()))));
             }
