@@ -127,6 +127,11 @@ impl<'a> StatusReport<'a> {
         // Older nodes do not report their health.
         let health = self.health.or_else(|| self.failure_tolerance.is_none().then_some("no-quorum"));
         let health = health.map(|health| format!("{health}: ")).unwrap_or_default();
+        // An end user is told only the addresses of the nodes.
+        if !self.nodes.is_empty() && self.nodes.iter().all(|node| node.role.is_empty()) {
+            let name = self.cluster_name.unwrap_or_default();
+            return format!("cluster {name} ({cluster})\n{}", self.health.unwrap_or_default());
+        }
         // Shown only until the old data keys are gone.
         let keyring = self.keyring.filter(|keyring| keyring.has_old_data_keys);
         let keyring = keyring.map(|keyring| format!("\n{}", keyring::text_of(keyring))).unwrap_or_default();
@@ -402,6 +407,13 @@ mod tests {
         assert_eq!(printed.concat(), include_str!("status.txt"));
         let text = text_of(&status());
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    }
+
+    #[test]
+    fn an_end_user_reads_the_health_and_no_empty_table() {
+        let nodes = vec![NodeStatus { id: 1, api_address: "node1:7420".into(), ..NodeStatus::default() }];
+        let text = text_of(&StatusResponse { nodes, ..status() });
+        assert_eq!(text, "cluster demo (b0b1c2d3-0000-4000-8000-000000000001)\ndegraded");
     }
 
     #[test]

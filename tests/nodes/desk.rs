@@ -131,6 +131,13 @@ async fn an_end_user_sees_only_keys_of_machines_that_know_that_user() {
     let (own, foreign) = (desk.escrow(1).await, desk.escrow(2).await);
     assert_ne!(deposit(1).user, deposit(2).user);
     let user = desk.client(Role::SelfService, "corp/USER1", 2);
+    let status = user.status().await.expect("the status");
+    assert!(!status.health.is_empty() && status.warnings.is_empty() && status.nodes.len() == ALL.len());
+    for node in status.nodes {
+        let (id, zone, api_address) = (node.id, node.zone.clone(), node.api_address.clone());
+        assert!(!api_address.is_empty(), "a client finds its zone by the address");
+        assert_eq!(node, strongroom::proto::NodeStatus { id, zone, api_address, ..Default::default() });
+    }
     let find = |machine: &str| FindRequest {
         machine: machine.to_owned(),
         consistency: Consistency::Quorum.into(),

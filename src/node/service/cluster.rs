@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::lineage::Lineage;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::peer::DescribeResponse;
@@ -26,13 +26,25 @@ use crate::raft::{NodeError, RotationOrder};
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Returns the status of the cluster.
+    /// Returns the status of the cluster. Of its nodes, an end user learns only what a client needs: which one leads, and
+    /// the address and the zone of each.
     pub async fn status(
         &self,
         caller: &Caller,
-        request: StatusRequest,
+        _request: StatusRequest,
     ) -> Result<StatusResponse, ServiceError> {
-        Ok(self.status_with_concerns(caller, request).await?.0)
+        let (status, _) = self.whole_status(caller).await?;
+        if caller.identity.role != Role::SelfService {
+            return Ok(status);
+        }
+        let endpoint = |node: &NodeStatus| NodeStatus {
+            id: node.id,
+            zone: node.zone.clone(),
+            api_address: node.api_address.clone(),
+            ..NodeStatus::default()
+        };
+        let (leader, nodes) = (status.leader, status.nodes.iter().map(endpoint).collect());
+        Ok(StatusResponse { leader, nodes, ..without_nodes(status) })
     }
 
     /// Returns the id of the cluster and its predecessors.
@@ -70,7 +82,8 @@ impl Service {
         self.request_membership_change(request, caller.clone(), async { Ok(()) })
     }
 
-    /// The status of the cluster, and what to do about each of its warnings.
+    /// The status of the cluster, and what to do about each of its warnings. An end user learns only whether the cluster
+    /// works.
     ///
     /// # Errors
     /// As [`Service::authorize`].
@@ -79,6 +92,12 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
+        let (status, concerns) = self.whole_status(caller).await?;
+        let is_end_user = caller.identity.role == Role::SelfService;
+        Ok(if is_end_user { (without_nodes(status), Vec::new()) } else { (status, concerns) })
+    }
+
+    async fn whole_status(&self, caller: &Caller) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
         self.authorize(caller, Operation::Status)?;
         let cluster = self.node.cluster()?;
         let vitals = self.node.vitals();
@@ -239,6 +258,20 @@ impl Service {
         let described = describe(&mut client, DESCRIBE_TIMEOUT).await.ok()?;
         self.node.heard_from(id);
         Some(described)
+    }
+}
+
+/// The status without anything that names a node. The tolerance counts the voters that are away, since the reader cannot.
+fn without_nodes(status: StatusResponse) -> StatusResponse {
+    let away = status.nodes.iter().filter(|node| node.voter && !node.reachable);
+    let failure_tolerance = away.fold(status.failure_tolerance, |left, _| left.saturating_sub(1));
+    StatusResponse {
+        failure_tolerance,
+        leader: None,
+        backup: None,
+        nodes: Vec::new(),
+        warnings: Vec::new(),
+        ..status
     }
 }
 

@@ -1,7 +1,6 @@
 //! The nodes, and what to do about each warning.
 
 use serde::Serialize;
-use strongroom_domain::ids::Role;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{BackupStatus, NodeStatus, StatusRequest};
 use utoipa::ToSchema;
@@ -74,7 +73,7 @@ pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
             keys_opened: node.opened_all_at_ms.map(|_| node.keys_opened),
         }),
     };
-    let answer = ClusterAnswer {
+    Ok(ClusterAnswer {
         advice: advice(&status.nodes),
         failure_tolerance: (status.failure_tolerance as usize)
             .checked_sub(away)
@@ -87,11 +86,5 @@ pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
         backup: status.backup,
         nodes: status.nodes.into_iter().map(member).collect(),
         warnings,
-    };
-    // End users learn whether the cluster works, and nothing about its nodes.
-    if by.account.identities().all(|own| own.role == Role::SelfService) {
-        let (nodes, warnings, advice) = (Vec::new(), Vec::new(), Vec::new());
-        return Ok(ClusterAnswer { leader: None, backup: None, nodes, warnings, advice, ..answer });
-    }
-    Ok(answer)
+    })
 }

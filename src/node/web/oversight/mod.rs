@@ -40,11 +40,13 @@ impl<'a> Overseer<'a> {
         &self.http.web.service
     }
 
-    /// The plain help desk is shown no users, so any other role of the caller comes first. A role for all machines
-    /// comes before one for some.
+    /// An end user is shown no nodes, and the plain help desk no users, so any other role of the caller comes first. A
+    /// role for all machines comes before one for some.
     fn caller(self, operation: Operation) -> Caller {
         let allowed = self.account.identities().filter(|own| allows(own.role, operation));
-        let wider = allowed.min_by_key(|own| (own.role == Role::Helpdesk, self.account.is_limited(own)));
+        let wider = allowed.min_by_key(|own| {
+            (own.role == Role::SelfService, own.role == Role::Helpdesk, self.account.is_limited(own))
+        });
         self.http.caller(wider.unwrap_or_else(|| self.account.acting(operation)))
     }
 
