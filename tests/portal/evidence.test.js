@@ -102,6 +102,12 @@ test("the trail is filtered by event and by parts of names, and explains denials
 test("an officer makes an enrolment key that is shown once, revokes it, and sees the refused device", async () => {
   const page = await signedIn(cluster, "officer");
   await page.goto("/enrolment");
+  // If the list cannot be read, no key is made: nobody would see it.
+  const make = page.getByRole("button", { name: "Make the key" });
+  await make.evaluate((button) => button.insertAdjacentHTML("afterend", '<input type="hidden" name="after" value="x">'));
+  await press(page, "Make the key");
+  assert.deepEqual((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys, []);
+  await page.goto("/enrolment");
   await page.getByLabel("Number of devices").fill("5");
   await press(page, "Make the key");
   const enrolment_key = await download(page, "Save as a file");
@@ -113,6 +119,11 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   assert.equal((await enrol("NEW-1")).status, 200);
   await page.goto("/enrolment");
   assert.ok(!(await page.content()).includes(enrolment_key.slice(0, 150)), BROKEN);
+  await page.locator("main summary").click();
+  await page.getByRole("button", { name: "Revoke the key" }).evaluate((button) => button.setAttribute("value", "other"));
+  await press(page, "Revoke the key");
+  assert.equal((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys[0].state, "valid");
+  await page.goto("/enrolment");
   await page.locator("main summary").click();
   await press(page, "Revoke the key");
   assert.equal((await enrol("NEW-2")).status, 403, BROKEN);

@@ -37,18 +37,32 @@ struct EnrolmentPage<'a> {
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    show(v, Ok(None)).await
+    EnrolmentPage::read(v).await?.show(None)
 }
 
 pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     let by = v.overseer()?;
-    let outcome = match v.field("change") {
-        "create" => async { enrolment::create(by, order(v)?).await.map(Some) }.await,
-        change => enrolment::revoke(by, v.field("key"), change == "revoke-devices").await.map(|()| None),
+    let revoked = match v.field("change") {
+        "create" => return create(v).await,
+        "revoke" => enrolment::revoke(by, v.field("key"), false).await,
+        "revoke-devices" => enrolment::revoke(by, v.field("key"), true).await,
+        _ => Err(Invalid::new("change", "create, revoke or revoke-devices").into()),
     };
-    match or_problem(outcome)? {
-        Ok(None) => Ok(redirect("/enrolment")),
-        outcome => show(v, outcome).await,
+    match or_problem(revoked)? {
+        Ok(()) => Ok(redirect("/enrolment")),
+        Err(problem) => EnrolmentPage::read(v).await?.show(Some(problem)),
+    }
+}
+
+async fn create(v: &PageRequest) -> PageResult {
+    // The lists come first. The new key is shown only once, so nothing may fail after it is made.
+    let (by, mut page) = (v.overseer()?, EnrolmentPage::read(v).await?);
+    match or_problem(async { enrolment::create(by, order(v)?).await }.await)? {
+        Ok(made) => {
+            page.list.keys.push(made.key.clone());
+            EnrolmentPage { made: Some(made), ..page }.show(None)
+        }
+        Err(problem) => page.show(Some(problem)),
     }
 }
 
@@ -64,21 +78,24 @@ fn order(v: &PageRequest) -> Result<EnrolmentKeyOrder, Invalid> {
     })
 }
 
-async fn show(v: &PageRequest, outcome: Result<Option<NewEnrolmentKey>, ServiceError>) -> PageResult {
-    let by = v.overseer()?;
-    let (made, problem) = outcome.map_or_else(|problem| (None, Some(problem)), |made| (made, None));
-    let (mut list, mut refused) =
-        (enrolment::keys(by, v.field("after")).await?, enrolment::refusals(by).await?);
-    list.keys.sort_by_key(|key| (key.state != "valid", Reverse(key.expires_at_ms)));
-    let refused_in_all = refused.refusals.len();
-    // Senders with a credential come first, so strangers cannot push a device off the page.
-    refused.refusals.truncate(REFUSALS_SHOWN_MAX);
-    let may_change = by.may(Operation::ManageEnrolment);
-    let page = EnrolmentPage { v, list, refused, refused_in_all, made, may_change, problem };
-    answer(&page, page.problem.as_ref())
-}
+impl<'a> EnrolmentPage<'a> {
+    async fn read(v: &'a PageRequest) -> Result<Self, ServiceError> {
+        let by = v.overseer()?;
+        let (list, mut refused) =
+            (enrolment::keys(by, v.field("after")).await?, enrolment::refusals(by).await?);
+        let refused_in_all = refused.refusals.len();
+        // Senders with a credential come first, so strangers cannot push a device off the page.
+        refused.refusals.truncate(REFUSALS_SHOWN_MAX);
+        let may_change = by.may(Operation::ManageEnrolment);
+        Ok(Self { v, list, refused, refused_in_all, made: None, may_change, problem: None })
+    }
 
-impl EnrolmentPage<'_> {
+    fn show(mut self, problem: Option<ServiceError>) -> PageResult {
+        self.list.keys.sort_by_key(|key| (key.state != "valid", Reverse(key.expires_at_ms)));
+        self.problem = problem;
+        answer(&self, self.problem.as_ref())
+    }
+
     fn scope(&self, key: &EnrolmentKeyFacts) -> Text {
         match (key.machine.as_str(), key.known_machines) {
             ("", false) => self.v.t("enrolment.scope_new"),
