@@ -53,6 +53,14 @@ fn texts<const N: usize>(values: &[Option<String>; N]) -> [&str; N] {
     values.each_ref().map(|value| value.as_deref().unwrap_or_default())
 }
 
+/// Looks up the `values` of the parameters `names`; a missing one is empty.
+fn by_name<'a, const N: usize>(
+    names: [&'a str; N],
+    values: &'a [Option<String>; N],
+) -> impl Fn(&str) -> &'a str + Copy {
+    move |name| names.iter().position(|known| *known == name).map_or("", |place| texts(values)[place])
+}
+
 /// The names of `filters`, and then `more`.
 fn and<'a, const N: usize>(filters: &[&'a str], more: &[&'a str]) -> [&'a str; N] {
     [filters, more].concat().try_into().expect("as many as the caller takes")
@@ -148,9 +156,10 @@ pub(super) async fn describe_machine(call: ApiCall) -> ApiResult {
     params(TrailFilters, ("to" = Option<String>, Query, description = "The number of the newest record to look at.")),
     responses((status = OK, description = "A page of records.", body = TrailAnswer)))]
 pub(super) async fn list_audit(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<11>(and(&audit::FILTERS, &["to"]))?;
-    let [filters @ .., to] = texts(&values);
-    call.document(audit::list(call.overseer(), filters, to)).await
+    let names = and::<11>(&audit::FILTERS, &["to"]);
+    let values = call.parameters(names)?;
+    let value = by_name(names, &values);
+    call.document(audit::list(call.overseer(), audit::TrailFilter::read(value), value("to"))).await
 }
 
 /// The audit trail as a file
@@ -161,9 +170,10 @@ pub(super) async fn list_audit(call: ApiCall) -> ApiResult {
     ),
     responses((status = OK, description = "The records, the oldest first.", content(("application/x-ndjson"), ("text/csv")))))]
 pub(super) async fn export_audit(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<11>(and(&audit::FILTERS, &["format"]))?;
-    let [filters @ .., format] = texts(&values);
-    call.caught_up(audit::export(call.overseer(), filters, format)).await
+    let names = and::<11>(&audit::FILTERS, &["format"]);
+    let values = call.parameters(names)?;
+    let value = by_name(names, &values);
+    call.caught_up(audit::export(call.overseer(), audit::TrailFilter::read(value), value("format"))).await
 }
 
 /// Whether the audit chain holds, and is the same on all members

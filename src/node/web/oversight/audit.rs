@@ -24,7 +24,7 @@ use super::{Overseer, UtcTime, given, moment, words};
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 
-/// The parameters that select records, in the order in which they are passed.
+/// The parameters that select records.
 pub const FILTERS: [&str; 10] =
     ["since", "until", "actor", "machine", "user", "key", "outcome", "source", "event", "match"];
 /// Records on a page.
@@ -35,6 +35,39 @@ const CSV_COLUMNS: [&str; 15] = [
     "seq", "time", "event", "what", "actor", "machine", "user", "key_id", "reason", "outcome", "source",
     "denial", "approver", "address", "kind",
 ];
+
+/// The values of [`FILTERS`]. An empty one selects everything.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct TrailFilter<'a> {
+    pub since: &'a str,
+    pub until: &'a str,
+    pub actor: &'a str,
+    pub machine: &'a str,
+    pub user: &'a str,
+    pub key: &'a str,
+    pub outcome: &'a str,
+    pub source: &'a str,
+    pub event: &'a str,
+    pub matching: &'a str,
+}
+
+impl<'a> TrailFilter<'a> {
+    /// Asks `value` for each parameter.
+    pub fn read(value: impl Fn(&str) -> &'a str) -> Self {
+        Self {
+            since: value("since"),
+            until: value("until"),
+            actor: value("actor"),
+            machine: value("machine"),
+            user: value("user"),
+            key: value("key"),
+            outcome: value("outcome"),
+            source: value("source"),
+            event: value("event"),
+            matching: value("match"),
+        }
+    }
+}
 
 #[derive(Default, Serialize, ToSchema)]
 pub struct TrailAnswer {
@@ -72,6 +105,8 @@ pub struct RecordAnswer {
     /// The record, as a line of an export has it.
     #[schema(value_type = Object)]
     pub record: Value,
+    #[serde(skip)]
+    event: AuditEvent,
 }
 
 impl RecordAnswer {
@@ -107,13 +142,13 @@ impl RecordAnswer {
             approver: Some(stored.approver.clone()).filter(|approver| !approver.is_empty()),
             degraded: facts.source == AnsweredBy::Degraded,
             record,
+            event: parsed.event,
         })
     }
 
     /// The version of a policy that this record sets, with every setting.
     pub fn policy(&self) -> Option<(PolicyVersion, Value)> {
-        let event = line::parse(&self.record.to_string()).ok()?.record.event;
-        let (version, policy) = PolicyVersion::set_by(&event)?;
+        let (version, policy) = PolicyVersion::set_by(&self.event)?;
         Some((version, serde_json::from_str(&version.written_out(policy)).ok()?))
     }
 
@@ -144,10 +179,10 @@ impl RecordAnswer {
 }
 
 /// The newest records up to number `to`, which may be empty.
-pub async fn list(by: Overseer<'_>, filters: [&str; 10], to: &str) -> Result<TrailAnswer, ServiceError> {
+pub async fn list(by: Overseer<'_>, filter: TrailFilter<'_>, to: &str) -> Result<TrailAnswer, ServiceError> {
     let to =
         given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of a record")))?.unwrap_or(0);
-    let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filters)? };
+    let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filter)? };
     let mut parts =
         by.service().read_audit(&by.caller(Operation::ReadAudit), message, Reader::Current).await?;
     let (began, mut answer) = (Instant::now(), TrailAnswer::default());
@@ -168,10 +203,14 @@ pub async fn list(by: Overseer<'_>, filters: [&str; 10], to: &str) -> Result<Tra
 }
 
 /// The selected records as CSV, or the whole trail with its signature, which `audit verify` checks.
-pub async fn export(by: Overseer<'_>, filters: [&str; 10], format: &str) -> Result<Response, ServiceError> {
+pub async fn export(
+    by: Overseer<'_>,
+    filter: TrailFilter<'_>,
+    format: &str,
+) -> Result<Response, ServiceError> {
     let is_csv = match format {
         "csv" => true,
-        "" | "jsonl" if filters.concat().is_empty() => false,
+        "" | "jsonl" if filter == TrailFilter::default() => false,
         _ => {
             return Err(
                 Invalid::new("format", "csv, or jsonl without filters: a signed export has no gaps").into()
@@ -180,7 +219,7 @@ pub async fn export(by: Overseer<'_>, filters: [&str; 10], format: &str) -> Resu
     };
     let parts = by
         .service()
-        .read_audit(&by.caller(Operation::ReadAudit), read_filter(filters)?, Reader::Current)
+        .read_audit(&by.caller(Operation::ReadAudit), read_filter(filter)?, Reader::Current)
         .await?;
     let mut head = 0;
     let pieces = parts.map(move |part| {
@@ -211,7 +250,7 @@ fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, ServiceError> {
 
 /// The policy that `record` replaced; `None` if it changed none, or the record of that version has expired.
 pub async fn policy_before(by: Overseer<'_>, record: &RecordAnswer) -> Result<Option<Value>, ServiceError> {
-    let Some((version, _)) = record.policy() else { return Ok(None) };
+    let Some((version, _)) = PolicyVersion::set_by(&record.event) else { return Ok(None) };
     by.announce_long_answer(Operation::ReadAudit);
     let before = by.service().replaced_policy(&by.caller(Operation::ReadAudit), version, record.seq).await?;
     Ok(before.and_then(|before| serde_json::from_str(&before).ok()))
@@ -221,9 +260,8 @@ pub async fn chain(by: Overseer<'_>) -> Result<ChainState, ServiceError> {
     by.service().chain_state(&by.caller(Operation::ReadAudit), CheckpointsRequest {}).await
 }
 
-fn read_filter(
-    [since, until, actor, machine, user, key, outcome, source, event, matching]: [&str; 10],
-) -> Result<ReadAuditRequest, Invalid> {
+fn read_filter(filter: TrailFilter<'_>) -> Result<ReadAuditRequest, Invalid> {
+    let TrailFilter { since, until, actor, machine, user, key, outcome, source, event, matching } = filter;
     let partial = match matching {
         "" | "whole" => false,
         "part" => true,

@@ -10,7 +10,7 @@ use super::settings::settings_of;
 use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
-use crate::web::oversight::audit::{self, FILTERS, RecordAnswer, TrailAnswer};
+use crate::web::oversight::audit::{self, FILTERS, RecordAnswer, TrailAnswer, TrailFilter};
 use crate::web::oversight::rules::PolicyKind;
 use crate::web::oversight::{UtcTime, words};
 use crate::web::pages::PageResult;
@@ -46,7 +46,7 @@ pub(super) struct PolicyChange {
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     let by = v.overseer()?;
-    let trail = or_problem(audit::list(by, FILTERS.map(|name| v.field(name)), v.field("to")).await)?;
+    let trail = or_problem(audit::list(by, TrailFilter::read(|name| v.field(name)), v.field("to")).await)?;
     let page = TrailPage {
         v,
         chain: audit::chain(by).await?,
@@ -58,7 +58,8 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
 
 pub(in crate::web::pages) async fn record(v: &PageRequest) -> PageResult {
     let (by, number) = (v.overseer()?, &v.http.id);
-    let records = or_problem(audit::list(by, FILTERS.map(|_| ""), number).await)?.unwrap_or_default().records;
+    let records =
+        or_problem(audit::list(by, TrailFilter::default(), number).await)?.unwrap_or_default().records;
     let record = records.into_iter().find(|record| record.seq.to_string() == *number);
     let record = record.ok_or_else(|| ServiceError::not_found("no such record"))?;
     let change = PolicyChange::of(v, &record, audit::policy_before(by, &record).await?.as_ref());
@@ -68,7 +69,7 @@ pub(in crate::web::pages) async fn record(v: &PageRequest) -> PageResult {
 }
 
 pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
-    audit::export(v.overseer()?, FILTERS.map(|name| v.field(name)), v.field("format")).await
+    audit::export(v.overseer()?, TrailFilter::read(|name| v.field(name)), v.field("format")).await
 }
 
 impl PolicyChange {

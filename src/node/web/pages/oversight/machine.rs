@@ -76,12 +76,8 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
                 page.access = Some(access::machine(by, id).await?);
             }
             if by.may(Operation::ReadAudit) {
-                let filters = audit::FILTERS.map(|name| match name {
-                    "machine" => id,
-                    "until" => at,
-                    _ => "",
-                });
-                page.trail = Some(audit::list(by, filters, "").await);
+                let filter = audit::TrailFilter { machine: id, until: at, ..Default::default() };
+                page.trail = Some(audit::list(by, filter, "").await);
             }
             page.machine = Some(machine);
         }
