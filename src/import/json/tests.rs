@@ -253,7 +253,7 @@ fn the_work_for_a_record_grows_no_faster_than_its_fields() {
 #[test]
 fn a_record_with_very_many_fields_around_very_many_keys_is_refused_at_once() {
     for (fields, keys) in [(40, 1_000), (1_000, 40)] {
-        assert_eq!(secrets(&read(wide(fields, keys)).unwrap()).len(), keys.into());
+        assert_eq!(secrets(&read(wide(fields, keys)).unwrap()).len(), usize::from(keys));
     }
     let text = format!("{}\n{}", wide(5_000, 1_000), wide(1, 1));
     let taken = allocation_counter::measure(|| {
