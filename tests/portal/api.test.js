@@ -98,7 +98,7 @@ test("every route lets in exactly the roles in the table of docs/api.md", async 
         approval: key_id,
         granted: "true",
         name: route === "/person" ? NOBODY : machine,
-        change: route === "/access" ? "revoke" : "add-user",
+        change: ["/access", "/enrolment"].includes(route) ? "revoke" : "add-user",
         person: "nobody",
         target: "CORP\\walk",
         exemption: key_id,

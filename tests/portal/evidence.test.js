@@ -104,7 +104,9 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   await page.goto("/enrolment");
   // If the list cannot be read, no key is made: nobody would see it.
   const make = page.getByRole("button", { name: "Make the key" });
-  await make.evaluate((button) => button.insertAdjacentHTML("afterend", '<input type="hidden" name="after" value="x">'));
+  await make.evaluate((button) =>
+    button.insertAdjacentHTML("afterend", '<input type="hidden" name="after" value="x">'),
+  );
   await press(page, "Make the key");
   assert.deepEqual((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys, []);
   await page.goto("/enrolment");
@@ -120,7 +122,9 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   await page.goto("/enrolment");
   assert.ok(!(await page.content()).includes(enrolment_key.slice(0, 150)), BROKEN);
   await page.locator("main summary").click();
-  await page.getByRole("button", { name: "Revoke the key" }).evaluate((button) => button.setAttribute("value", "other"));
+  await page
+    .getByRole("button", { name: "Revoke the key" })
+    .evaluate((button) => button.setAttribute("value", "other"));
   await press(page, "Revoke the key");
   assert.equal((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys[0].state, "valid");
   await page.goto("/enrolment");
