@@ -28,7 +28,7 @@ const FIRST_ROW_KEY: &[u8] = &[1];
 /// Size of the segments of sled's log. This is its default: it refuses to open a database with another size.
 pub(super) const SEGMENT_BYTES: usize = 512 * 1024;
 /// The filter has this share of the size of the cache: by default, 8 bits a row for a million machines with two keys.
-const FILTER_SHARE: u64 = 8;
+const FILTER_SHARE: u64 = 4;
 /// How long sled's threads may hold its lock after the database was dropped.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
