@@ -10,7 +10,6 @@
 //! one before it, and an empty one is removed without touching another. The last block has the bound
 //! [`LAST_BOUND`].
 
-use std::collections::btree_map;
 use std::iter::Peekable;
 
 use bytes::{Buf, BufMut, Bytes};
@@ -79,7 +78,7 @@ impl Block {
     /// Its rows after the next `changes`, up to `bound`, are applied.
     pub(super) fn changed<'a, 'c: 'a>(
         &'a self,
-        changes: &mut Peekable<btree_map::Range<'c, Bytes, RowChange>>,
+        changes: &mut Peekable<impl Iterator<Item = (&'c Bytes, &'c RowChange)>>,
         bound: &[u8],
     ) -> Result<BlockRows<'a>, StoreError> {
         let mut rows = BlockRows::new();

@@ -115,14 +115,14 @@ impl Database {
     /// The blocks of the changes from the key `from` on, and the first change that did not fit.
     fn batch(&self, changes: &Changes, from: &[u8]) -> Result<(Batch, Option<Bytes>), StoreError> {
         let (mut batch, mut packer, mut blocks) = (Batch::default(), Packer::default(), 0);
-        let up_to = |end| changes.range::<[u8], _>((Bound::Included(from), end));
-        let mut bytes = 0;
-        let end = up_to(Bound::Unbounded).find_map(|(key, change)| {
-            let is_full = bytes >= BATCH_FULL_BYTES;
+        let (mut bytes, mut end) = (0, None);
+        let rest = changes.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+        let fitting = rest.take_while(|(key, change)| {
+            end = (bytes >= BATCH_FULL_BYTES).then_some(*key);
             bytes += key.len() + change.as_ref().map_or(0, Bytes::len);
-            is_full.then_some(key)
+            end.is_none()
         });
-        let mut changes = up_to(end.map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]))).peekable();
+        let mut changes = fitting.peekable();
         while let Some((key, _)) = changes.peek().filter(|_| blocks < BATCH_FULL_BLOCKS) {
             let (bound, before) =
                 self.block(Bound::Included(key))?.unwrap_or_else(|| (LAST_BOUND.into(), Block::empty()));
@@ -134,7 +134,8 @@ impl Database {
             }
             packed.into_iter().for_each(|(bound, block)| batch.insert(bound, block));
         }
-        Ok((batch, changes.next().map(|(key, _)| key).or(end).cloned()))
+        let next = changes.next().map(|(key, _)| key);
+        Ok((batch, next.or(end).cloned()))
     }
 
     /// Writes a batch with the mark of its unfinished flush, or else with the position `upto`.
