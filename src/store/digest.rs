@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 /// A digest is kept at every multiple of this index, so that replicas can compare at the same index.
@@ -72,11 +72,9 @@ pub struct Digest {
 /// SHA-256 over the length of the key, the key and the value. With the length, different rows never have the
 /// same input.
 fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
-    let mut context = Context::new(&SHA256);
-    context.update(&(key.len() as u64).to_le_bytes());
-    context.update(key);
-    context.update(value);
-    DigestValue::from_bytes(context.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")).0
+    // In one call: to set up a context takes longer than to copy and hash a row.
+    let hash = digest(&SHA256, &[&(key.len() as u64).to_le_bytes(), key, value].concat());
+    DigestValue::from_bytes(hash.as_ref().try_into().expect("SHA-256 has 32 bytes")).0
 }
 
 #[cfg(test)]

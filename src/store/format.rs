@@ -49,10 +49,15 @@ pub enum FormatError {
 /// Encodes `value`, with the version in front.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
-    bytes.push(VERSION);
-    bincode::serde::encode_into_std_write(value, &mut bytes, config::standard())
-        .expect("a vector takes every write, and every stored type has fields of known length only");
+    encode_into(value, &mut bytes);
     bytes
+}
+
+/// As [`encode`], behind what `bytes` has.
+pub(super) fn encode_into<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) {
+    bytes.push(VERSION);
+    bincode::serde::encode_into_std_write(value, bytes, config::standard())
+        .expect("a vector takes every write, and every stored type has fields of known length only");
 }
 
 /// Decodes what [`encode`] made.

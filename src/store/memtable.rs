@@ -80,7 +80,11 @@ pub(super) struct Generation {
 impl Generation {
     /// The last change of each row.
     pub fn changes(&self) -> Changes {
-        read(&self.rows).range((Bound::Unbounded, Bound::Unbounded), usize::MAX).collect()
+        let rows = read(&self.rows);
+        // A map is built from a vector. One that grows would take twice the memory.
+        let mut changes = Vec::with_capacity(rows.len());
+        changes.extend(rows.range((Bound::Unbounded, Bound::Unbounded), usize::MAX));
+        Changes::from_iter(changes)
     }
 
     /// Its number; they ascend.

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use sled::IVec;
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::state::{Row, Rows, State, StateError};
 
@@ -13,7 +14,12 @@ use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::Database;
 use super::format;
-use super::memtable::{Changes, Epoch, MemtableRows, RowChange};
+use super::memtable::{Changes, Epoch, MemtableRows, RowChange, is_only_row};
+
+/// The rows that a transaction writes share buffers of this size.
+const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
+/// Most row keys are shorter than this, and need no allocation to be looked up.
+const SHORT_KEY_BYTES: usize = 96;
 
 /// The state after one entry, however much is applied meanwhile. Cheap to make. Drop it soon, because no
 /// write reaches the database while it lives: use it within a request, not while a report is sent (which
@@ -115,6 +121,14 @@ pub(super) fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
     whole
 }
 
+/// Calls `read` with the [`row_key`].
+fn with_row_key<R: Row, T>(key: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
+    let mut short = [R::TABLE as u8; SHORT_KEY_BYTES];
+    let Some(whole) = short.get_mut(..=key.len()) else { return read(&row_key::<R>(key)) };
+    whole[1..].copy_from_slice(key);
+    read(whole)
+}
+
 pub(super) fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
     format::decode(value)
         .map_err(|error| StateError(format!("a row of table {:?}: {error}", R::TABLE).into()))
@@ -128,7 +142,7 @@ impl From<StoreError> for StateError {
 
 impl Rows for View {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        self.value(&row_key::<R>(key))?.map(|value| decode(&value)).transpose()
+        with_row_key::<R, _>(key, |key| self.value(key))?.map(|value| decode(&value)).transpose()
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
@@ -142,30 +156,51 @@ impl Rows for View {
 pub struct Transaction {
     view: View,
     changes: Changes,
+    /// The [bits](table_bit) of the tables in `changes`. Most reads are of other tables.
+    changed_tables: u128,
     /// Rows before the entry that were read by key. Most changed rows were read first, and the digest needs
     /// them again.
-    read: RefCell<HashMap<Vec<u8>, RowChange>>,
+    read: RefCell<HashMap<IVec, RowChange>>,
+    /// The last row that was written, with its key in front.
+    encoded: Vec<u8>,
+    /// Space for the next keys and values of `changes`.
+    written: BytesMut,
 }
 
 impl Transaction {
     /// A transaction without changes.
     pub fn over(view: View) -> Self {
-        Self { view, changes: Changes::new(), read: RefCell::default() }
+        Self {
+            view,
+            changes: Changes::new(),
+            changed_tables: 0,
+            read: RefCell::default(),
+            encoded: Vec::new(),
+            written: BytesMut::new(),
+        }
     }
 
-    /// The value under the key of a row before the entry.
-    fn before(&self, key: Vec<u8>) -> Result<RowChange, StoreError> {
-        if let Some(value) = self.read.borrow().get(&key) {
+    /// The value under the key of a row.
+    fn value(&self, key: &[u8]) -> Result<RowChange, StoreError> {
+        if self.changed_tables & table_bit(key) != 0
+            && let Some(change) = self.changes.get(key)
+        {
+            return Ok(change.clone());
+        }
+        if is_only_row(key) {
+            return self.view.value(key);
+        }
+        if let Some(value) = self.read.borrow().get(key) {
             return Ok(value.clone());
         }
-        let value = self.view.value(&key)?;
-        self.read.borrow_mut().insert(key, value.clone());
+        let value = self.view.value(key)?;
+        self.read.borrow_mut().insert(key.into(), value.clone());
         Ok(value)
     }
 
     /// The changes of the entry, and the position and digest after it.
     pub(super) fn finish(self, mut applied: Applied, position: LogPosition) -> Result<Effect, StoreError> {
-        let Self { view, mut changes, read } = self;
+        let Self { view, mut changes, read, .. } = self;
         let mut read = read.into_inner();
         let mut failure = None;
         changes.retain(|key, after| {
@@ -176,9 +211,12 @@ impl Transaction {
                     return false;
                 }
             };
+            // An unchanged row needs no hash, and no place in the memtable.
+            if before == *after {
+                return false;
+            }
             applied.change(key, before.as_deref(), after.as_deref());
-            // An unchanged row needs no place in the memtable.
-            before != *after
+            true
         });
         if let Some(error) = failure {
             return Err(error);
@@ -187,19 +225,36 @@ impl Transaction {
         Ok(Effect { changes, applied })
     }
 
-    fn change(&mut self, key: Vec<u8>, change: RowChange) {
-        self.changes.insert(key.into(), change);
+    /// The key and the value of `row`.
+    fn encode<R: Row>(&mut self, row: &R) -> (Bytes, Bytes) {
+        let Self { encoded, written, .. } = self;
+        encoded.clear();
+        encoded.push(R::TABLE as u8);
+        encoded.extend_from_slice(&row.key());
+        let key_bytes = encoded.len();
+        format::encode_into(row, encoded);
+        if written.capacity() < encoded.len() {
+            *written = BytesMut::with_capacity(WRITTEN_BUFFER_BYTES.max(encoded.len()));
+        }
+        written.extend_from_slice(encoded);
+        (written.split_to(key_bytes).freeze(), written.split().freeze())
     }
+
+    /// Returns whether it is the first change of this row.
+    fn change(&mut self, key: Bytes, change: RowChange) -> bool {
+        self.changed_tables |= table_bit(&key);
+        self.changes.insert(key, change).is_none()
+    }
+}
+
+/// A bit for the table of a row's key. Two tables may share one.
+fn table_bit(key: &[u8]) -> u128 {
+    1_u128.rotate_left(key[0].into())
 }
 
 impl Rows for Transaction {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let key = row_key::<R>(key);
-        let value = match self.changes.get(key.as_slice()) {
-            Some(change) => change.clone(),
-            None => self.before(key)?,
-        };
-        value.map(|value| decode(&value)).transpose()
+        with_row_key::<R, _>(key, |key| self.value(key))?.map(|value| decode(&value)).transpose()
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
@@ -210,25 +265,26 @@ impl Rows for Transaction {
 
 impl State for Transaction {
     fn put<R: Row>(&mut self, row: &R) {
-        self.change(row_key::<R>(&row.key()), Some(format::encode(row).into()));
+        let (key, value) = self.encode(row);
+        self.change(key, Some(value));
     }
 
     fn put_new<R: Row>(&mut self, row: &R) {
-        let key = row_key::<R>(&row.key());
         debug_assert!(
             !matches!(self.row::<R>(&row.key()), Ok(Some(_))),
             "a row of table {:?} that was to be new is there",
             R::TABLE
         );
+        let (key, value) = self.encode(row);
+        let new = IVec::from(&key[..]);
         // A row that an earlier command of this entry removed may have existed before the entry.
-        if !self.changes.contains_key(key.as_slice()) {
-            self.read.get_mut().insert(key.clone(), None);
+        if self.change(key, Some(value)) {
+            self.read.get_mut().insert(new, None);
         }
-        self.change(key, Some(format::encode(row).into()));
     }
 
     fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.change(row_key::<R>(key), None);
+        self.change(row_key::<R>(key).into(), None);
     }
 }
 
