@@ -25,9 +25,13 @@ use crate::raft::types::{LogId, Replies, TypeConfig};
 /// Most entries applied in one batch. Their callers are answered after it.
 pub const APPLY_BATCH_MAX: usize = 256;
 
-/// Largest batch, in bytes of commands, that may be applied on a runtime thread. It holds a full group of
-/// escrows, and takes a few milliseconds. The other runtime threads go on meanwhile.
-const APPLY_IN_PLACE_MAX_BYTES: usize = 40 * 1024;
+/// Most machines that a batch may concern if it is applied on a runtime thread. That is a full group of escrows,
+/// and takes a few milliseconds. The other runtime threads go on meanwhile.
+const APPLY_IN_PLACE_MACHINES_MAX: usize = 192;
+/// The size of a usual command about one machine.
+const ONE_MACHINE_BYTES: usize = 320;
+/// The size of a contact, the smallest item of a command about many machines.
+const CONTACT_BYTES: usize = 48;
 
 /// How long to retry the installation of a snapshot if the disk fails. No entries are applied meanwhile.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,8 +82,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut batches = entries.ready_chunks(APPLY_BATCH_MAX);
         while let Some(batch) = batches.next().await {
             let batch = batch.into_iter().collect::<io::Result<Vec<_>>>()?;
-            let bytes = batch.iter().map(|(entry, _)| command_bytes(entry)).sum::<usize>();
-            let is_short = bytes <= APPLY_IN_PLACE_MAX_BYTES && self.storage.state_store.applies_at_once();
+            let machines = batch.iter().map(|(entry, _)| machines_in(entry)).sum::<usize>();
+            let is_short =
+                machines <= APPLY_IN_PLACE_MACHINES_MAX && self.storage.state_store.applies_at_once();
             let state_store = self.storage.state_store.clone();
             let apply = move || {
                 batch.into_iter().try_for_each(|(entry, caller)| apply_one(&state_store, &entry, caller))
@@ -128,9 +133,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-fn command_bytes(entry: &EntryOf<TypeConfig>) -> usize {
+/// Estimates how many machines an entry concerns, without decoding it. Each costs reads of the database, however few
+/// bytes name it.
+fn machines_in(entry: &EntryOf<TypeConfig>) -> usize {
+    let machines = |bytes: usize| 1 + bytes.saturating_sub(ONE_MACHINE_BYTES) / CONTACT_BYTES;
     match &entry.payload {
-        EntryPayload::Normal(commands) => commands.0.iter().map(|command| command.len()).sum(),
+        EntryPayload::Normal(commands) => commands.0.iter().map(|command| machines(command.len())).sum(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
 }
@@ -239,5 +247,30 @@ fn stored_membership(applied: &applied::Applied) -> io::Result<StoredMembershipO
         Some((position, bytes)) => {
             Ok(StoredMembership::new(Some(log_id(*position)), decode_membership(bytes)?))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
+    use strongroom_domain::command::{Action, Contact};
+    use strongroom_domain::ids::Role;
+    use strongroom_domain::testing;
+    use strongroom_store::format;
+
+    use super::*;
+    use crate::raft::types::EncodedCommands;
+
+    #[test]
+    fn a_group_of_escrows_is_applied_in_place_and_fewer_bytes_of_contacts_are_not() {
+        let machines = |count, action| {
+            let command = format::encode(&testing::command(1, Role::Importer, action));
+            let payload = EntryPayload::Normal(EncodedCommands(vec![command.into(); count]));
+            machines_in(&openraft::Entry { log_id: log_id(Default::default()), payload })
+        };
+        assert_eq!(machines(128, Action::Escrow(testing::escrow(1))), 128);
+        let contact = Contact { machine: testing::machine(), at: testing::day(20_000), digest: [7; 32] };
+        let contacts = Action::NoteContact(vec![contact; COMPLIANCE_BATCH_MAX]);
+        assert!(machines(1, contacts) > APPLY_IN_PLACE_MACHINES_MAX);
     }
 }
