@@ -4,8 +4,9 @@ use strongroom_domain::apply::apply;
 use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
 use strongroom_domain::compliance::contact::is_contact_due;
 use strongroom_domain::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId};
+use strongroom_domain::ids::{Invalid, KeyId, Timestamp};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::records::{KeyRecord, KeyState};
 use strongroom_domain::state::StateError;
 use strongroom_domain::{lookup, rotation};
 use strongroom_protocol::proto::{
@@ -95,9 +96,9 @@ impl Service {
         let machine = self.known_machine(&machine)?;
         self.check_speaks_for(caller, Operation::Escrow, &machine)?;
         let key_id = key_id.parse::<KeyId>()?;
-        let action = Action::ConfirmKey(ConfirmKey { machine: machine.clone(), key_id });
+        let action = Action::ConfirmKey(ConfirmKey { machine, key_id });
         let command = caller.command(wire::request_id(&request_id)?, action);
-        let repeated = self.repeated_confirmation(&command, &machine).await?;
+        let repeated = self.repeated_confirmation(&command, key_id).await?;
         let is_repeated = repeated.is_some();
         let Committed { position, reply } = match repeated {
             Some(repeated) => repeated,
@@ -124,26 +125,29 @@ impl Service {
     async fn repeated_confirmation(
         &self,
         command: &Command,
-        machine: &MachineId,
+        key_id: KeyId,
     ) -> Result<Option<Committed>, ServiceError> {
-        let rehearse = || {
-            let (command, machine) = (command.clone(), machine.clone());
-            self.node.read_briefly(move |node| Ok(rehearse(node.view()?, &command, &machine)?))
-        };
-        if rehearse().await?.is_none() {
+        let at = command.at;
+        if !self.node.read_briefly(move |node| Ok(may_be_repeated(&node.view()?, key_id, at)?)).await? {
             return Ok(None);
         }
         self.fresh(Consistency::Quorum.into()).await?;
-        Ok(rehearse().await?)
+        let command = command.clone();
+        Ok(self.node.read_briefly(move |node| Ok(rehearse(node.view()?, &command)?)).await?)
     }
 }
 
-/// Applies a confirmation to a copy of the state. `None` if it has to be committed: it is refused, is due as a contact,
-/// or changes a key, which always leaves an audit record.
-fn rehearse(view: View, command: &Command, machine: &MachineId) -> Result<Option<Committed>, StateError> {
-    if is_contact_due(lookup::last_contact(&view, machine)?.map(|last| last.at), command.at) {
-        return Ok(None);
-    }
+/// Whether a confirmation at the time `at` may do without a log entry: its key is in use, and no contact is due. A
+/// replica that lags has an earlier contact, and so errs towards an entry.
+fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, StateError> {
+    let is_in_use = |key: &KeyRecord| matches!(key.state, KeyState::Active | KeyState::Disclosed);
+    let Some(key) = lookup::key(view, key_id)?.filter(is_in_use) else { return Ok(false) };
+    Ok(!is_contact_due(lookup::last_contact(view, &key.machine)?.map(|last| last.at), at))
+}
+
+/// Applies a confirmation to a copy of the state. `None` if it has to be committed: it is refused, or changes a key,
+/// which always leaves an audit record.
+fn rehearse(view: View, command: &Command) -> Result<Option<Committed>, StateError> {
     let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
     let mut copy = Transaction::over(view);
     let reply = apply(&mut copy, position, command)?;
