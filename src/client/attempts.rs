@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -51,6 +51,8 @@ pub(super) struct Pool {
     pub(super) clusters: Clusters,
     /// When the last comparison of the clusters began. Calls wait for the first one only.
     compared: OnceCell<Mutex<Instant>>,
+    /// Whether a comparison has connected to all endpoints since the last answer.
+    has_spare_connections: AtomicBool,
     /// Numbers connections.
     connections: AtomicU64,
 }
@@ -85,6 +87,7 @@ impl Pool {
             surveyed: OnceCell::new(),
             clusters: Clusters::default(),
             compared: OnceCell::new(),
+            has_spare_connections: AtomicBool::new(false),
             connections: AtomicU64::new(0),
         }
     }
@@ -175,6 +178,7 @@ impl Pool {
             let budget = Budget { time, trace: trace.clone() };
             let Err(failure) = self.attempt(endpoint, operation, budget).await else {
                 endpoint.answered();
+                self.drop_spare_connections(endpoint);
                 return Ok(Some(RespondingEndpoint(endpoint)));
             };
             let what = match failure {
@@ -274,6 +278,16 @@ impl Pool {
         Ok(slot.insert(Established { channel, number, server, allegiance: Default::default() }).clone())
     }
 
+    /// Ends the connections that a comparison has left at other endpoints than `used`. Otherwise every node would hold
+    /// a slot and buffers for every client. Calls that are under way on them go on.
+    fn drop_spare_connections(&self, used: &Endpoint) {
+        if self.has_spare_connections.swap(false, Ordering::Relaxed) {
+            let others = self.endpoints.iter().filter(|other| !std::ptr::eq(*other, used));
+            // One that is locked is in use.
+            others.filter_map(|other| other.channel.try_lock().ok()).for_each(|mut slot| *slot = None);
+        }
+    }
+
     /// The endpoints by their current rank.
     fn ranked(&self) -> Vec<&Endpoint> {
         let now = Instant::now();
@@ -294,6 +308,7 @@ impl Pool {
             };
             let answers = join_all(self.endpoints.iter().map(|endpoint| timeout(time, ask(endpoint)))).await;
             self.clusters.forget_unless_among(answers.into_iter().flatten().flatten());
+            self.has_spare_connections.store(true, Ordering::Relaxed);
         };
         Box::pin(async move {
             if self.endpoints.len() < 2 {

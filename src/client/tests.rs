@@ -295,6 +295,26 @@ async fn a_call_falls_over_to_the_next_endpoint_with_the_same_request_id() {
 }
 
 #[tokio::test]
+async fn a_client_keeps_no_connection_to_an_endpoint_that_it_has_only_compared() {
+    let ca = TestCa::new(CLUSTER);
+    let used = ScriptedNode::start(ca.tls(Role::Node, "1"), vec![]).await;
+    let spare = ScriptedNode::start(ca.tls(Role::Node, "2"), vec![]).await;
+    let (ended, has_ended) = tokio::sync::oneshot::channel();
+    let relay = ScriptedNode::run("127.0.0.1:0", NodeScript::default(), async move |listener| {
+        let (mut caller, _) = listener.accept().await.unwrap();
+        let mut node = tokio::net::TcpStream::connect(spare.address).await.unwrap();
+        drop(tokio::io::copy_bidirectional(&mut caller, &mut node).await);
+        ended.send(spare.seen()).unwrap();
+    })
+    .await;
+    let client = client(&ca, &[&used, &relay]);
+    client.escrow(&deposit()).await.unwrap();
+    assert!(tokio::time::timeout(CALL_TIMEOUT, has_ended).await.unwrap().unwrap().is_empty());
+    client.escrow(&deposit()).await.unwrap();
+    assert_eq!(used.seen().len(), 2);
+}
+
+#[tokio::test]
 async fn a_temporary_answer_is_asked_again_until_it_is_another() {
     let ca = TestCa::new(CLUSTER);
     let answers = vec![Status::unavailable("electing"), Status::deadline_exceeded("electing")];

@@ -270,7 +270,8 @@ impl PortState {
             };
             Ok((stream, Some(certificate), None))
         };
-        let Some(accepted) = self.closing.run_until_cancelled(handshaking).await else { return };
+        // Boxed, so that a connection does not keep the memory of its handshake.
+        let Some(accepted) = self.closing.run_until_cancelled(Box::pin(handshaking)).await else { return };
         drop(handshake);
         let (stream, certificate, device) = match accepted {
             Ok(accepted) => accepted,
