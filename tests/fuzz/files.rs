@@ -95,7 +95,7 @@ fn chunks(dir: &Path) -> Vec<PathBuf> {
     chunks
 }
 
-/// A modified snapshot is set aside, even if its hash was adjusted to match.
+/// A modified snapshot is set aside. One whose hash was adjusted to match causes no panic.
 #[test]
 fn a_modified_snapshot_is_refused() {
     let dir = scratch();

@@ -66,8 +66,8 @@ struct Folder {
 }
 
 impl Snapshots {
-    /// Opens the folder, or makes it; removes unfinished files, and reads the newest snapshot through.
-    /// Blocks.
+    /// Opens the folder, or makes it; removes unfinished files, and checks the hash of the newest snapshot.
+    /// Blocks. Its rows were compared with its digest before it got its name, and are again whenever they are loaded.
     ///
     /// A damaged snapshot is renamed and kept for an investigation, and the next older one counts, if there
     /// is one. A snapshot that cannot be read at the moment may be good, and stays.
@@ -81,7 +81,7 @@ impl Snapshots {
         let mut complete = sweep(path).map_err(StoreError::io("clearing", path))?;
         let mut newest = None;
         while let Some(candidate) = complete.pop() {
-            let opened = SnapshotFile::open(&candidate).and_then(|file| file.verify().map(|()| file));
+            let opened = SnapshotFile::open(&candidate).and_then(|file| file.verify_hash().map(|()| file));
             match opened {
                 Ok(file) => {
                     newest = Some(file);
