@@ -5,7 +5,9 @@ use std::time::Duration;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
 use strongroom_protocol::proto::report_chunk::Part;
-use strongroom_protocol::proto::{ReportChunk, ReportHeader, ReportRequest, ReportRow, ReportTotals};
+use strongroom_protocol::proto::{
+    ReportChunk, ReportHeader, ReportRequest, ReportRow, ReportRows, ReportTotals,
+};
 use tonic::Streaming;
 
 use super::stream::next;
@@ -54,11 +56,19 @@ impl Report {
     /// # Errors
     /// Any [`ClientError`]: the rows so far are only a part of the report.
     pub async fn next(&mut self) -> Result<Option<Vec<ReportRow>>, ClientError> {
+        Ok(self.next_batch().await?.map(|batch| batch.rows))
+    }
+
+    /// As [`Report::next`], also for a request that asks for CSV.
+    ///
+    /// # Errors
+    /// As [`Report::next`].
+    pub async fn next_batch(&mut self) -> Result<Option<ReportRows>, ClientError> {
         if self.totals.is_some() {
             return Ok(None);
         }
         match next(&mut self.stream, &self.trace, ROWS_TIMEOUT, "the report").await?.part {
-            Some(Part::Rows(rows)) => Ok(Some(rows.rows)),
+            Some(Part::Rows(batch)) => Ok(Some(batch)),
             Some(Part::Totals(totals)) => {
                 self.totals = Some(totals);
                 Ok(None)

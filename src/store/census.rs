@@ -95,7 +95,8 @@ mod tests {
     use strongroom_domain::ids::Timestamp;
     use strongroom_domain::memory::Memory;
     use strongroom_domain::records::{LogPosition, MachineRecord};
-    use strongroom_domain::reports::MachineQuery;
+    use strongroom_domain::reports::MachineFilter;
+    use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
     use strongroom_domain::scope::Scope;
     use strongroom_domain::state::State as _;
@@ -114,14 +115,13 @@ mod tests {
         file.save(own, keeper.census()).unwrap();
 
         let loaded = file.load(own).unwrap();
-        let rows = |census: &KeptCensus| {
-            census.rows(&Scope::ALL, &MachineQuery::of_all(None, now)).collect::<Vec<_>>()
-        };
+        let any = MachineFilter::default();
+        let page = |census: &KeptCensus| census.select(None, &Scope::ALL, &any).page(LineOrder::Name, &[], 9);
         assert_eq!(
             (loaded.machines(), loaded.position.index, loaded.is_whole, loaded.is_current),
             (1, 7, true, false)
         );
-        assert_eq!(rows(&loaded), rows(keeper.census()));
+        assert_eq!(page(&loaded), page(keeper.census()));
         assert!(file.load(other).is_err());
 
         let whole = fs::read(&file.0).unwrap();

@@ -171,11 +171,14 @@ impl ReportCommand {
             OutputFormat::Table => ReportFormat::Table,
             OutputFormat::Json => ReportFormat::Json,
         });
-        let mut report = global.client()?.report(&request).await?;
+        let mut report = global
+            .client()?
+            .report(&proto::ReportRequest { csv: format == ReportFormat::Csv, ..request })
+            .await?;
         let mut render = Render::begin(kind, format, report.header(), printer)?;
-        while let Some(rows) = report.next().await? {
+        while let Some(batch) = report.next_batch().await? {
             // The reader has seen enough.
-            if !render.rows(&rows)? {
+            if !render.batch(&batch)? {
                 return Ok(());
             }
         }
@@ -225,6 +228,7 @@ impl ReportCommand {
             as_of_ms: past.and_then(|past| past.as_of).map(|at| at.0),
             consistency: common.read.consistency(),
             min_index: common.read.min_index,
+            csv: false,
         };
         (kind, common, request)
     }

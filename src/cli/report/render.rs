@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Stdout, Write};
 use serde_json::{Map, Value, json};
 use strongroom_domain::ids::Timestamp;
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::csv::{LIST_JOIN, csv_bytes, csv_writer};
-use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportTotals};
+use strongroom_protocol::proto::csv::{LIST_JOIN, csv_line};
+use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRows, ReportTotals};
 
 use super::ReportFormat;
 use super::computer::computer_text;
@@ -29,7 +29,7 @@ pub(in crate::cli) struct Render {
 }
 
 enum ReportOutput {
-    Csv(Box<csv::Writer<Stdout>>),
+    Csv(BufWriter<Stdout>),
     Json(BufWriter<Stdout>),
     Table(BufWriter<Stdout>),
 }
@@ -43,7 +43,7 @@ impl Render {
         printer: Printer,
     ) -> Result<Self, Failure> {
         let out = match format {
-            ReportFormat::Csv => ReportOutput::Csv(Box::new(csv_writer(io::stdout()))),
+            ReportFormat::Csv => ReportOutput::Csv(BufWriter::new(io::stdout())),
             ReportFormat::Json => ReportOutput::Json(BufWriter::new(io::stdout())),
             ReportFormat::Table => ReportOutput::Table(BufWriter::new(io::stdout())),
         };
@@ -57,7 +57,7 @@ impl Render {
         let written = match &mut self.out {
             ReportOutput::Csv(csv) => {
                 self.printer.note(&header_text(header));
-                csv.write_record(self.columns.iter().map(|column| &column.name)).map_err(io_error)
+                write_csv(csv, self.columns.iter().map(|column| &column.name))
             }
             ReportOutput::Json(out) => writeln!(out, "{}", json!({ "header": header })),
             ReportOutput::Table(out) => {
@@ -71,15 +71,19 @@ impl Render {
         has_reader(written).map(drop)
     }
 
-    /// Prints rows. Returns false once the reader has closed standard output.
+    /// Prints what a node has sent. Returns false once the reader has closed standard output.
+    pub fn batch(&mut self, ReportRows { rows, csv }: &ReportRows) -> Result<bool, Failure> {
+        match &mut self.out {
+            ReportOutput::Csv(out) if rows.is_empty() => has_reader(out.write_all(csv)),
+            _ => self.rows(rows),
+        }
+    }
+
+    /// As [`Render::batch`].
     pub fn rows(&mut self, rows: &[ReportRow]) -> Result<bool, Failure> {
         for row in rows {
             let written = match &mut self.out {
-                ReportOutput::Csv(csv) => {
-                    let cells =
-                        self.columns.iter().zip(&row.cells).map(|(column, cell)| csv_bytes(column, cell));
-                    csv.write_record(cells).map_err(io_error)
-                }
+                ReportOutput::Csv(csv) => write_csv(csv, &row.cells),
                 ReportOutput::Json(out) => {
                     writeln!(out, "{}", json!({ "row": object(&self.columns, row, None) }))
                 }
@@ -123,12 +127,10 @@ impl Render {
     }
 }
 
-fn io_error(error: csv::Error) -> io::Error {
-    let text = error.to_string();
-    match error.into_kind() {
-        csv::ErrorKind::Io(error) => error,
-        _ => io::Error::other(text),
-    }
+fn write_csv<'a>(out: &mut impl Write, cells: impl IntoIterator<Item = &'a String>) -> io::Result<()> {
+    let mut line = Vec::new();
+    csv_line(&mut line, cells);
+    out.write_all(&line)
 }
 
 fn header_text(header: &ReportHeader) -> String {

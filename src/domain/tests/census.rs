@@ -2,6 +2,7 @@
 
 mod lists;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -89,8 +90,13 @@ fn check_rows<'a>(
                 (fresh.finish(), fresh.machines())
             );
         } else {
-            let kept: Vec<_> = census.rows(scope, &query).collect();
-            assert_eq!((kept.concat(), kept.len() as u64), (rows, fresh.machines()));
+            let mut kept = Vec::new();
+            let take = |cells: &[&str]| {
+                kept.push(cells.iter().map(ToString::to_string).collect::<Vec<_>>());
+                Ok::<_, ()>(ControlFlow::Continue(()))
+            };
+            census.rows(scope, &query).read(take).unwrap();
+            assert_eq!((kept.concat(), kept.len() as u64), (rows.concat(), fresh.machines()));
         }
     }
 }

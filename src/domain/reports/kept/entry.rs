@@ -25,8 +25,8 @@ pub(super) type Day = u32;
 pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + COURSE_WEEKS * 7) as Day;
 /// The columns that filters read, in the order that they have in reports.
 const WHO: [&str; 4] = ["machine", "computer_name", "domain", "users"];
-/// Ends a cell. UTF-8 never has this byte.
-const CELL_END: u8 = 0xff;
+/// Ends a cell. No stored text has control characters.
+const CELL_END: u8 = 0x1f;
 
 /// The texts of a machine. Each kind is packed apart, so that a reader unpacks only what it needs.
 #[derive(Debug, Clone, Copy)]
@@ -189,15 +189,21 @@ fn without_who(columns: &[Column], rows: Vec<Vec<Cell>>) -> Vec<u8> {
 fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
     let mut text = Vec::new();
     for cell in cells {
+        let begin = text.len();
         write!(text, "{cell}").expect("a vector takes every write");
+        debug_assert!(!text[begin..].contains(&CELL_END), "{cell:?}");
         text.push(CELL_END);
     }
     text
 }
 
 fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
-    let cells = text.split_inclusive(|byte| *byte == CELL_END);
-    cells.map(|cell| std::str::from_utf8(&cell[..cell.len() - 1]).unwrap_or_default())
+    let mut rest = std::str::from_utf8(text).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (cell, behind) = rest.split_at(rest.bytes().position(|byte| byte == CELL_END)?);
+        rest = &behind[1..];
+        Some(cell)
+    })
 }
 
 /// The row key of the machine with this text [`TextKind::Who`].
@@ -219,16 +225,16 @@ impl RowJoiner {
         Self(columns.iter().map(|column| WHO.contains(&column.name)).collect())
     }
 
-    /// The rows of a machine, from a text with their other cells.
-    pub fn rows(&self, who: [&str; WHO.len()], others: &[u8]) -> Vec<Vec<String>> {
-        let (mut rows, mut others) = (Vec::new(), cells(others).peekable());
+    /// Adds the cells of all rows of a machine to `rows`. `others` is its text with those that are not in `who`.
+    pub fn join<'a>(&self, who: [&'a str; WHO.len()], others: &'a [u8], rows: &mut Vec<&'a str>) {
+        let mut others = cells(others).peekable();
         while others.peek().is_some() {
             let mut who = who.into_iter();
-            let cell = |is_who: &bool| {
-                if *is_who { who.next() } else { others.next() }.unwrap_or_default().to_owned()
-            };
-            rows.push(self.0.iter().map(cell).collect());
+            rows.extend(
+                self.0
+                    .iter()
+                    .map(|is_who| if *is_who { who.next() } else { others.next() }.unwrap_or_default()),
+            );
         }
-        rows
     }
 }

@@ -168,8 +168,7 @@ impl CensusKeeper {
         }
         // Only when all else is done, or each step would find the same machines again.
         if self.is_done() {
-            let due = self.census.segments.iter().flat_map(|segment| segment.due(self.now));
-            self.machines.extend(due.take(WAITING_MAX / 2));
+            self.machines.extend(Arc::make_mut(&mut self.census).due(self.now, WAITING_MAX / 2));
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Pages of the list of machines, in any order.
 //!
-//! The place of a machine is a rank, which lies open in its segment, and then its name. One scan of the ranks gives each
-//! segment a bound. Segments are unpacked in the order of their bounds, until no other can have a machine of the page.
+//! The place of a machine is a rank, which lies open in its segment, and then its name. Segments are read in the order of
+//! the nearest place that they may have, until no other can have a machine of the page.
 
 use std::cmp::Ordering;
 
-use super::entry::{TextKind, who_cells};
+use super::entry::who_cells;
 use super::select::{Selection, admits};
 use crate::ids::MachineId;
 use crate::reports::census::{LineOrder, name_key};
@@ -66,41 +66,43 @@ impl Selection<'_> {
         let nearer =
             |one: (u64, &[u8]), other: (u64, &[u8])| if FORWARD { one.cmp(&other) } else { other.cmp(&one) };
         let is_on_side = |place: (u64, &[u8])| (place > (from.0, &from.1[..])) == FORWARD;
-        let ranks = |place: usize| {
-            let machines = self
-                .marks(place)
-                .iter()
-                .zip(&self.census.segments[place].reported_at)
-                .zip(self.admitted(place));
-            machines.map(move |((mark, reported_at), is_admitted)| {
-                is_admitted.then(|| order.rank(*mark, *reported_at))
-            })
-        };
+        let [near, far] = [!FORWARD, FORWARD].map(usize::from);
         let mut bounds = Vec::new();
         for (place, segment) in self.segments() {
-            let [near, far] =
-                [!FORWARD, FORWARD].map(|greatest| &segment.name_keys[usize::from(greatest)][..]);
-            let has_same_rank = is_on_side((from.0, far));
-            let ranks = ranks(place).flatten();
-            let ranks = ranks
-                .filter(|rank| if *rank == from.0 { has_same_rank } else { (*rank > from.0) == FORWARD });
-            bounds.extend(if FORWARD { ranks.min() } else { ranks.max() }.map(|rank| ((rank, near), place)));
+            let ranks = match (self.past, order) {
+                (Some(_), LineOrder::Urgency) => {
+                    let ranks = self.marks(place).iter().map(|mark| mark.urgency());
+                    [ranks.clone().min(), ranks.max()].map(Option::unwrap_or_default)
+                }
+                _ => segment.ranks[order as usize],
+            };
+            if is_on_side((ranks[far], &segment.name_keys[far])) {
+                bounds.push(((ranks[near], &segment.name_keys[near][..]), place));
+            }
         }
         bounds.sort_by(|(one, _), (other, _)| nearer(*one, *other));
 
         let mut found: Vec<(Place, String)> = Vec::new();
         for (bound, place) in bounds {
             let last = found.get(count - 1).map(|((rank, name), _)| (*rank, &name[..]));
-            if last.is_some_and(|last| nearer(last, bound) == Ordering::Less) {
+            let is_too_far = |place| last.is_some_and(|last| nearer(last, place) == Ordering::Less);
+            if is_too_far(bound) {
                 break;
             }
-            let last_rank = last.map(|(rank, _)| rank);
-            let is_too_far =
-                |rank| last_rank.is_some_and(|last| nearer((last, &[]), (rank, &[])) == Ordering::Less);
-            for (rank, who) in
-                ranks(place).zip(self.census.segments[place].packed(TextKind::Who).unpack().iter())
+            // Most segments are ruled out here, without unpacking their names.
+            let segment = &self.census.segments[place];
+            let may_count =
+                |rank: &u64| is_on_side((*rank, &segment.name_keys[far])) && !is_too_far((*rank, bound.1));
+            let machines = self.marks(place).iter().zip(&segment.reported_at).zip(self.admitted(place));
+            let rank = |((mark, at), is_admitted): ((&_, &_), bool)| {
+                is_admitted.then(|| order.rank(*mark, *at)).filter(may_count)
+            };
+            let ranks: Vec<_> = machines.map(rank).collect();
+            let Some(who) = ranks.iter().any(Option::is_some).then(|| self.who(segment)).flatten() else {
+                continue;
+            };
+            for (rank, who) in ranks.into_iter().zip(who.iter()).filter_map(|(rank, who)| Some((rank?, who)))
             {
-                let Some(rank) = rank.filter(|rank| !is_too_far(*rank)) else { continue };
                 let cells @ [id, ..] = who_cells(who);
                 let name =
                     admits(self.filter, cells).then(|| name_key(id)).filter(|name| is_on_side((rank, name)));

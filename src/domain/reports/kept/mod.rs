@@ -9,9 +9,9 @@
 //! | `mark` | a status, findings and reasons in one number |
 //! | `entry` | what is kept of one machine |
 //! | `turns` | the times at which that changes by itself |
-//! | `segment` | neighbouring machines, column by column |
+//! | `segment`, `signature` | neighbouring machines, column by column; which names they may have |
 //! | `totals` | the figures |
-//! | `select`, `list` | filters and the export; pages in any order |
+//! | `select`, `list`, `rows` | filters; pages in any order; reports |
 //! | `changes`, `keeper` | the changes of the state, and following them |
 
 mod changes;
@@ -19,8 +19,10 @@ mod entry;
 mod keeper;
 mod list;
 pub(super) mod mark;
+mod rows;
 mod segment;
 mod select;
+mod signature;
 mod totals;
 mod turns;
 
@@ -35,9 +37,10 @@ pub use self::changes::ChangedRows;
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
 pub use self::list::ListPage;
+pub use self::rows::KeptRows;
 pub use self::segment::Segment;
-use self::segment::Trigrams;
 pub use self::select::Selection;
+use self::signature::{of_parts, of_whole};
 use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::census::COURSE_WEEKS;
@@ -67,6 +70,9 @@ pub struct KeptCensus {
     #[serde(skip)]
     rules: Arc<Rules>,
     totals: Totals,
+    /// No machine must be judged again before this time.
+    #[serde(skip)]
+    due_at: Timestamp,
     /// In the order of machine ids. None is empty.
     #[serde(skip)]
     pub segments: Vec<Arc<Segment>>,
@@ -127,9 +133,10 @@ impl KeptCensus {
     pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let text = if needle.is_whole { format!(" {} ", needle.text) } else { needle.text.clone() };
         let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
-        let (wanted, finder) =
-            (Trigrams::places(text.as_bytes()).collect::<Vec<_>>(), Finder::new(&text).into_owned());
-        let segments = self.segments.iter().filter(move |segment| segment.trigrams.has_all(&wanted));
+        let whole = needle.is_whole.then(|| of_whole(kind, needle.text.as_bytes())).into_iter().flatten();
+        let wanted: Vec<_> = whole.chain(of_parts(kind, needle.text.as_bytes())).collect();
+        let finder = Finder::new(&text).into_owned();
+        let segments = self.segments.iter().filter(move |segment| segment.signature.has_all(&wanted));
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }
 
@@ -141,6 +148,15 @@ impl KeptCensus {
             .take_while(|segment| is_before(segment.first(), Bound::Unbounded))
             .flat_map(|segment| segment.ids());
         ids.filter(|id| is_before(id, Bound::Excluded(after))).collect()
+    }
+
+    /// The row keys of up to `most` machines that must be judged again by `now`.
+    fn due(&mut self, now: Timestamp, most: usize) -> Vec<Vec<u8>> {
+        if now < self.due_at {
+            return Vec::new();
+        }
+        self.due_at = self.segments.iter().map(|segment| segment.due_at).min().unwrap_or(Timestamp(u64::MAX));
+        self.segments.iter().flat_map(|segment| segment.due(now)).take(most).collect()
     }
 
     /// The segment for a machine. The first one also takes the ids before it.
@@ -171,6 +187,7 @@ impl KeptCensus {
             // Equal parts, so that a split leaves no segment nearly empty.
             let size = entries.len().div_ceil(entries.len().div_ceil(SEGMENT_MACHINES_MAX).max(1)).max(1);
             let new = entries.chunks(size).map(|entries| Arc::new(Segment::of(entries, opened.as_ref())));
+            let new: Vec<_> = new.inspect(|segment| self.due_at = self.due_at.min(segment.due_at)).collect();
             self.segments.splice(place..place + usize::from(old.is_some()), new);
         }
     }

@@ -7,11 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, past_marks, who_cells};
 use super::mark::Mark;
+use super::signature::{Signature, of_parts, of_whole};
 use crate::ids::Timestamp;
-use crate::reports::census::name_key;
-
-/// Bits of the [`Trigrams`] of a segment. Names, serial numbers and users set about a third of them.
-const TRIGRAM_BITS: usize = 8_192;
+use crate::reports::census::{LineOrder, name_key};
 
 /// A part of a census.
 #[derive(Debug, Serialize, Deserialize)]
@@ -20,14 +18,16 @@ pub struct Segment {
     first: Vec<u8>,
     /// The least and the greatest [`name_key`].
     pub(super) name_keys: [Vec<u8>; 2],
+    /// The least and the greatest rank in each [`LineOrder`], now.
+    pub(super) ranks: [[u64; 2]; LineOrder::ALL.len()],
     pub(super) marks: Vec<Mark>,
     /// The bits of all its marks.
     pub(super) any_mark: Mark,
     pub(super) combinations: Vec<u16>,
     pub(super) reported_at: Vec<Timestamp>,
     /// When the first of its machines must be judged again.
-    due_at: Timestamp,
-    pub(super) trigrams: Trigrams,
+    pub(super) due_at: Timestamp,
+    pub(super) signature: Signature,
     packed: [Packed; TEXT_KINDS],
 }
 
@@ -45,28 +45,32 @@ impl Segment {
         let same_in =
             |kind: usize| old.filter(|old| old.texts[kind].0 == texts[kind].0).map(|old| old.segment);
         let [who, names, users] = [TextKind::Who, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
-        let (name_keys, trigrams) = match same_in(who).and(same_in(names)).and(same_in(users)) {
-            Some(old) => (old.name_keys.clone(), old.trigrams.clone()),
+        let (name_keys, signature) = match same_in(who).and(same_in(names)).and(same_in(users)) {
+            Some(old) => (old.name_keys.clone(), old.signature.clone()),
             None => {
                 let cells: Vec<_> = texts[who].iter().map(who_cells).collect();
                 let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
-                let lower: String = cells.iter().flatten().map(|cell| cell.to_lowercase()).collect();
                 (
                     [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
-                    Trigrams::of([lower.as_bytes(), texts[names].all(), texts[users].all()]),
+                    signature_of(&cells, &texts[names], &texts[users]),
                 )
             }
         };
         let marks: Vec<_> = entries.iter().map(|entry| entry.mark).collect();
+        let ranks = LineOrder::ALL.map(|order| {
+            let ranks = entries.iter().map(|entry| order.rank(entry.mark, entry.reported_at));
+            [ranks.clone().min(), ranks.max()].map(Option::unwrap_or_default)
+        });
         Self {
             first: entries[0].id().to_vec(),
             name_keys,
+            ranks,
             any_mark: Mark::union(&marks),
             marks,
             combinations: entries.iter().map(|entry| entry.combination).collect(),
             reported_at: entries.iter().map(|entry| entry.reported_at).collect(),
             due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
-            trigrams,
+            signature,
             packed: std::array::from_fn(|kind| {
                 same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
             }),
@@ -157,7 +161,7 @@ impl Texts {
     }
 
     /// All texts, with nothing between them.
-    fn all(&self) -> &[u8] {
+    pub fn all(&self) -> &[u8] {
         &self.0[4 * (1 + self.lengths().len())..]
     }
 
@@ -181,24 +185,18 @@ impl Packed {
     }
 }
 
-/// A bit for each run of three bytes in the texts of a segment. A search passes over a segment that lacks one of its own.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Trigrams(Bytes);
-
-impl Trigrams {
-    fn of(texts: [&[u8]; 3]) -> Self {
-        let mut bits = vec![0; TRIGRAM_BITS / 8];
-        texts.into_iter().flat_map(Self::places).for_each(|place| bits[place / 8] |= 1 << (place % 8));
-        Self(bits.into())
-    }
-
-    /// The bits of a text.
-    pub fn places(text: &[u8]) -> impl Iterator<Item = usize> {
-        let hash = |run: &[u8]| u32::from_le_bytes([run[0], run[1], run[2], 0]).wrapping_mul(0x9e37_79b1);
-        text.windows(3).map(move |run| (hash(run) >> (u32::BITS - TRIGRAM_BITS.ilog2())) as usize)
-    }
-
-    pub fn has_all(&self, places: &[usize]) -> bool {
-        places.iter().all(|place| self.0[place / 8] & (1 << (place % 8)) != 0)
-    }
+/// The signature of the folded names and users, for the search. For filters, it also has parts of ids and names, and whole
+/// account names, in lower case.
+fn signature_of(who: &[[&str; 4]], names: &Texts, users: &Texts) -> Signature {
+    let searched = [(TextKind::Names, names.all()), (TextKind::Users, users.all())].into_iter().flat_map(
+        |(kind, text)| {
+            let names = text.split(|byte| *byte == b' ').filter(|name| !name.is_empty());
+            names.flat_map(move |name| of_parts(kind, name).chain(of_whole(kind, name)))
+        },
+    );
+    let labels: String =
+        who.iter().flat_map(|[id, name, ..]| [id, name].map(|text| text.to_lowercase())).collect();
+    let accounts = who.iter().flat_map(|[.., users]| users.lines()).filter_map(|user| user.split_once('\\'));
+    let accounts = accounts.flat_map(|(_, name)| of_whole(TextKind::Who, name.to_lowercase().as_bytes()));
+    Signature::of(searched.chain(of_parts(TextKind::Who, labels.as_bytes())).chain(accounts))
 }

@@ -4,13 +4,14 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use super::KeptCensus;
-use super::entry::{RowJoiner, TextKind, day_of, who_cells};
+use super::entry::{TextKind, day_of, who_cells};
 use super::mark::{Mark, MarkFilter};
-use super::segment::{Segment, Trigrams};
+use super::segment::{Segment, Texts};
+use super::signature::{of_parts, of_whole};
 use super::totals::{Counts, Figures};
 use crate::ids::{Timestamp, UserName};
 use crate::reports::enterprise::Overview;
-use crate::reports::{Cell, LIST_SEPARATOR, MachineFilter, MachineQuery, ReportKind};
+use crate::reports::{Cell, MachineFilter};
 use crate::scope::Scope;
 
 /// The machines of a scope at one time, and a filter on them.
@@ -24,8 +25,10 @@ pub struct Selection<'a> {
     within: Option<Vec<bool>>,
     pub(super) filter: &'a MachineFilter,
     mark_filter: MarkFilter,
-    /// What the names of a segment must have for one of its machines to pass.
-    trigrams: Vec<usize>,
+    /// What the signature of a segment must have for one of its machines to pass.
+    wanted_bits: Vec<usize>,
+    /// The same for its names, in lower case.
+    wanted_text: String,
 }
 
 impl KeptCensus {
@@ -40,7 +43,8 @@ impl KeptCensus {
         let pattern = filter.machine.as_ref().map(ToString::to_string).unwrap_or_default();
         // Other letters have several spellings.
         let user = filter.user.as_ref().map(|user| user.name().to_lowercase()).filter(|name| name.is_ascii());
-        let parts = pattern.split(['*', '?']).chain(user.as_deref());
+        let parts = || pattern.split(['*', '?']);
+        let whole = user.iter().flat_map(|name| of_whole(TextKind::Who, name.as_bytes()));
         let past_marks = |at| self.segments.iter().map(|segment| segment.marks_on(day_of(at))).collect();
         Selection {
             census: self,
@@ -50,51 +54,15 @@ impl KeptCensus {
             within: self.totals.within(scope),
             filter,
             mark_filter: MarkFilter::of(filter),
-            trigrams: parts.flat_map(|part| Trigrams::places(part.as_bytes())).collect(),
+            wanted_bits: whole
+                .chain(parts().flat_map(|part| of_parts(TextKind::Who, part.as_bytes())))
+                .collect(),
+            wanted_text: parts()
+                .chain(user.as_deref())
+                .max_by_key(|part| part.len())
+                .unwrap_or_default()
+                .to_owned(),
         }
-    }
-
-    /// Whether it has this report of the present: as an [overview](Selection::overview), or as [rows](Self::rows).
-    pub fn has_report(kind: ReportKind) -> bool {
-        matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails | ReportKind::Findings)
-    }
-
-    /// The rows of each machine in the details or the findings. They keep only what is still to be read, and not the census:
-    /// a slow reader would soon be the only one who needs it.
-    pub fn rows(
-        &self,
-        scope: &Scope,
-        query: &MachineQuery,
-    ) -> impl Iterator<Item = Vec<Vec<String>>> + Send + use<> {
-        let selection = self.select(None, scope, &query.filter);
-        let kind = if query.kind == ReportKind::Findings { TextKind::Findings } else { TextKind::Details };
-        let part = |(place, segment): (usize, &Segment)| {
-            let admitted: Vec<bool> = selection.admitted(place).collect();
-            admitted
-                .contains(&true)
-                .then(|| (admitted, [TextKind::Who, kind].map(|kind| segment.packed(kind).clone())))
-        };
-        let parts: Vec<_> = selection.segments().filter_map(part).collect();
-        let (query, joiner) = (query.clone(), RowJoiner::new(query.kind.columns()));
-        let finding = query.kind.column("finding").ok().filter(|_| !query.filter.findings.is_empty());
-        parts.into_iter().flat_map(move |(admitted, packed)| {
-            let [who, others] = packed.map(|packed| packed.unpack());
-            let machines = who.iter().map(who_cells).zip(others.iter()).zip(admitted);
-            let rows = |(([id, name, domain, users], others), _): (([&str; 4], _), _)| {
-                let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).to_string());
-                let mut rows = joiner.rows([id, name, domain, named.as_deref().unwrap_or(users)], others);
-                if let Some(column) = finding {
-                    rows.retain(|row| {
-                        query.filter.findings.iter().any(|wanted| wanted.as_str() == row[column])
-                    });
-                }
-                rows
-            };
-            machines
-                .filter(|((who, _), is_admitted)| *is_admitted && admits(&query.filter, *who))
-                .map(rows)
-                .collect::<Vec<_>>()
-        })
     }
 }
 
@@ -120,7 +88,7 @@ impl Selection<'_> {
             return figures;
         }
         for (place, segment) in self.segments() {
-            let (who, marks) = (segment.packed(TextKind::Who).unpack(), self.marks(place));
+            let (Some(who), marks) = (self.who(segment), self.marks(place)) else { continue };
             let machines = who.iter().zip(self.admitted(place)).zip(marks.iter());
             let passing = machines
                 .filter(|((who, is_admitted), _)| *is_admitted && admits(self.filter, who_cells(who)));
@@ -134,8 +102,16 @@ impl Selection<'_> {
         let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
         segments.filter(|(_, segment)| {
             (self.past.is_some() || self.mark_filter.admits(segment.any_mark))
-                && segment.trigrams.has_all(&self.trigrams)
+                && segment.signature.has_all(&self.wanted_bits)
         })
+    }
+
+    /// The names of the machines of a segment, unless it is plain that none of them passes.
+    pub(super) fn who(&self, segment: &Segment) -> Option<Texts> {
+        let has_wanted =
+            |who: &Texts| String::from_utf8_lossy(who.all()).to_lowercase().contains(&self.wanted_text);
+        Some(segment.packed(TextKind::Who).unpack())
+            .filter(|who| self.wanted_text.is_empty() || has_wanted(who))
     }
 
     /// Whether each machine of a segment is in the scope, and has a mark that passes.
@@ -162,6 +138,6 @@ pub(super) fn admits(filter: &MachineFilter, [id, name, domain, users]: [&str; 4
     filter.admits_names(id, name, domain) && (filter.user.is_none() || filter.admits_users(&parsed(users)))
 }
 
-fn parsed(users: &str) -> Vec<UserName> {
-    users.split(LIST_SEPARATOR).filter_map(|user| UserName::try_from(user.to_owned()).ok()).collect()
+pub(super) fn parsed(users: &str) -> Vec<UserName> {
+    users.lines().filter_map(|user| UserName::try_from(user.to_owned()).ok()).collect()
 }

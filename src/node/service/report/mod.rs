@@ -108,7 +108,7 @@ impl Service {
         self.node.wait_applied(request.min_index).await?;
         let freshness = self.fresh(request.consistency).await?;
         tracing::info!(by = %caller.identity, report = %kind, "a report is made");
-        let sender = ReportSender::new(self.clone(), serving, query.order);
+        let sender = ReportSender::new(self.clone(), serving, query.order, request.csv);
         spawn(sender.run(query, freshness));
         Ok(answers)
     }

@@ -1,6 +1,7 @@
 //! What a new policy would do to the fleet. Each preview takes a pass over all machines, and the slot of a report.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::{self, CompliancePolicy, FindingKind};
@@ -8,7 +9,7 @@ use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::policy::patterns::PatternTargets;
+use strongroom_domain::policy::patterns::{PatternSet, PatternTargets};
 use strongroom_domain::records::MachineRecord;
 use strongroom_domain::reports::MachineQuery;
 use strongroom_domain::reports::census::MachineLine;
@@ -137,21 +138,23 @@ impl Service {
         compliance.check_members(&new)?;
         let compliance = [compliance.clone(), compliance.with_members(&new)];
         let _slot = self.streams.reports.take()?;
-        let mut unmatched: BTreeSet<String> = new.patterns().cloned().collect();
+        let mut unmatched: BTreeMap<_, _> =
+            new.patterns().map(|text| (text.clone(), PatternSet::new([text]))).collect();
+        let guarded = [&old, &new].map(|policy| PatternSet::new(policy.approval_patterns()));
+        let rules = Arc::new((PatternSet::new(new.patterns()), guarded, old, new, compliance));
         loop {
-            let (policies, compliance) = ([old.clone(), new.clone()], compliance.clone());
+            let rules = rules.clone();
             let read = move |view: &View| {
+                let (any, [was_guarded, is_guarded], old, new, compliance) = &*rules;
                 let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
                 for machine in &page {
                     let access = MachineAccess::read(view, machine, now())?;
-                    let [old, new] = &policies;
-                    let (before, after) = (
-                        PatternTargets::read(view, old, &access, now())?,
-                        PatternTargets::read(view, new, &access, now())?,
-                    );
-                    let was = old.approval_patterns().any(|pattern| before.matches(pattern));
-                    let is = new.approval_patterns().any(|pattern| after.matches(pattern));
-                    unmatched.retain(|pattern| !after.matches(pattern));
+                    let targets = PatternTargets::read(view, new, &access, now())?;
+                    let (was, is) =
+                        (was_guarded.lists(view, old, &access, now())?, is_guarded.matches(&targets));
+                    if any.matches(&targets) {
+                        unmatched.retain(|_, pattern| !pattern.matches(&targets));
+                    }
                     if was != is {
                         effects.count(PolicyEffect::Approval(is), &machine.id);
                     }
@@ -165,7 +168,7 @@ impl Service {
             (effects, unmatched, after) = self.read_state(read).await?;
             if after.is_none() {
                 effects.0.extend(
-                    unmatched.into_iter().map(|pattern| (PolicyEffect::Unmatched(pattern), (0, Vec::new()))),
+                    unmatched.into_keys().map(|pattern| (PolicyEffect::Unmatched(pattern), (0, Vec::new()))),
                 );
                 return Ok(effects);
             }

@@ -3,11 +3,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use serde::Serialize;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup;
 use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind};
 use strongroom_domain::scope::Members;
+use strongroom_protocol::proto::csv::csv_line;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};
 use strongroom_store::StoreError;
@@ -47,19 +49,21 @@ pub(super) struct ReportSender {
     serving: Serving<ReportChunk>,
     runtime: Handle,
     order: SortOrder,
-    batch: Vec<ReportRow>,
+    is_csv: bool,
+    batch: ReportRows,
     batch_bytes: usize,
     totals: ReportTotals,
 }
 
 impl ReportSender {
-    pub fn new(service: Service, serving: Serving<ReportChunk>, order: SortOrder) -> Self {
+    pub fn new(service: Service, serving: Serving<ReportChunk>, order: SortOrder, is_csv: bool) -> Self {
         Self {
             service,
             serving,
             runtime: Handle::current(),
             order,
-            batch: Vec::new(),
+            is_csv,
+            batch: ReportRows::default(),
             batch_bytes: 0,
             totals: ReportTotals::default(),
         }
@@ -185,28 +189,29 @@ impl ReportSender {
             // Past the limit, each row only says again that there are more.
             return rows.into_iter().try_for_each(|row| self.take(row, sorter).map(drop));
         }
-        let (machines, mut last) = (census.rows(members.scope(), query), String::new());
+        let (rows, columns, mut last) =
+            (census.rows(members.scope(), query), query.kind.columns(), String::new());
         drop(census);
-        for rows in machines {
+        rows.read(|cells| {
             if self.totals.machines.is_multiple_of(BATCH_ROWS as u64) {
                 self.check()?;
             }
-            if sorter.is_none() && !rows.is_empty() && self.is_full() {
-                (self.totals.truncated, self.totals.next) = (true, last);
-                break;
+            if sorter.is_none() && !cells.is_empty() && self.is_full() {
+                (self.totals.truncated, self.totals.next) = (true, std::mem::take(&mut last));
+                return Ok(ControlFlow::Break(()));
             }
-            for row in rows {
+            for row in cells.chunks(columns.len()) {
                 if let Some(sorter) = sorter {
-                    let cell = Cell::of_text(query.kind.columns()[sorter.column].kind, &row[sorter.column]);
-                    sorter.push_texts(&cell, &row, self.order.descending)?;
+                    let cell = Cell::of_text(columns[sorter.column].kind, row[sorter.column]);
+                    sorter.push_texts(&cell, row, self.order.descending)?;
                 } else {
-                    last.clone_from(&row[0]);
-                    self.send_row(row)?;
+                    row[0].clone_into(&mut last);
+                    self.send_row(row.iter().copied())?;
                 }
             }
             self.totals.machines += 1;
-        }
-        Ok(())
+            Ok(ControlFlow::Continue(()))
+        })
     }
 
     fn report_on_trail(
@@ -263,24 +268,32 @@ impl ReportSender {
         self.order.limit > 0 && self.totals.rows >= self.order.limit
     }
 
-    fn send_row(&mut self, cells: Vec<String>) -> Result<(), ReportError> {
+    fn send_row(
+        &mut self,
+        cells: impl IntoIterator<Item = impl AsRef<str> + Into<String>>,
+    ) -> Result<(), ReportError> {
         self.totals.rows += 1;
-        self.batch_bytes += cells.iter().map(|cell| cell.len() + 4).sum::<usize>();
-        self.batch.push(ReportRow { cells });
-        if self.batch.len() >= BATCH_ROWS || self.batch_bytes >= BATCH_BYTES {
+        if self.is_csv {
+            csv_line(&mut self.batch.csv, cells);
+            self.batch_bytes = self.batch.csv.len();
+        } else {
+            let cells: Vec<String> = cells.into_iter().map(Into::into).collect();
+            self.batch_bytes += cells.iter().map(|cell| cell.len() + 4).sum::<usize>();
+            self.batch.rows.push(ReportRow { cells });
+        }
+        if self.batch.rows.len() >= BATCH_ROWS || self.batch_bytes >= BATCH_BYTES {
             self.flush()?;
         }
         Ok(())
     }
 
     fn flush(&mut self) -> Result<(), ReportError> {
-        if self.batch.is_empty() {
+        if std::mem::take(&mut self.batch_bytes) == 0 {
             return Ok(());
         }
         self.check()?;
-        self.batch_bytes = 0;
-        let rows = std::mem::take(&mut self.batch);
-        self.send(Part::Rows(ReportRows { rows }))
+        let batch = std::mem::take(&mut self.batch);
+        self.send(Part::Rows(batch))
     }
 
     fn send(&self, part: Part) -> Result<(), ReportError> {
@@ -309,7 +322,12 @@ impl RowSorter {
     }
 
     /// Adds a row that has `cell` in the column.
-    fn push_texts(&mut self, cell: &Cell, row: &[String], descending: bool) -> Result<(), StoreError> {
+    fn push_texts(
+        &mut self,
+        cell: &Cell,
+        row: &[impl Serialize],
+        descending: bool,
+    ) -> Result<(), StoreError> {
         let mut key = cell.sort_key();
         if descending {
             key.iter_mut().for_each(|byte| *byte = !*byte);

@@ -16,7 +16,7 @@ use crate::service::ServiceError;
 use crate::service::chain::ChainState;
 use crate::web::oversight::audit::TrailAnswer;
 use crate::web::oversight::cluster::ClusterAnswer;
-use crate::web::oversight::fleet::FleetAnswer;
+use crate::web::oversight::fleet::{FleetAnswer, FleetFilter};
 use crate::web::oversight::machine::MachineAnswer;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
 use crate::web::oversight::words::Reader;
@@ -122,10 +122,12 @@ impl IntoParams for TrailFilters {
     ),
     responses((status = OK, description = "The fleet.", body = FleetAnswer)))]
 pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
-    let values = call.parameters::<9>(and(&fleet::FILTERS, &["sort", "after"]))?;
-    let [filters @ .., sort, after] = texts(&values);
+    let names = and::<9>(&fleet::FILTERS, &["sort", "after"]);
+    let values = call.parameters(names)?;
+    let value = by_name(names, &values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);
-    let answer = fleet::list(call.overseer(), filters, sort, after, COUNT_PATIENCE);
+    let answer =
+        fleet::list(call.overseer(), FleetFilter::read(value), value("sort"), value("after"), COUNT_PATIENCE);
     call.document(async {
         answer.await?.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))
     })
@@ -136,7 +138,8 @@ pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/fleet/export", params(FleetFilters),
     responses((status = OK, description = "A fresh `report enterprise --details`.", content_type = "text/csv", body = String)))]
 pub(super) async fn export_fleet(call: ApiCall) -> ApiResult {
-    call.caught_up(fleet::export(call.overseer(), texts(&call.parameters(fleet::FILTERS)?))).await
+    let values = call.parameters(fleet::FILTERS)?;
+    call.caught_up(fleet::export(call.overseer(), FleetFilter::read(by_name(fleet::FILTERS, &values)))).await
 }
 
 /// One machine with its volumes, keys and history

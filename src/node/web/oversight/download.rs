@@ -4,8 +4,7 @@ use axum::body::Body;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream::{BoxStream, StreamExt as _, TryStreamExt as _, iter, try_unfold};
-use strongroom_protocol::proto::ReportColumn;
-use strongroom_protocol::proto::csv::{csv_bytes, csv_writer};
+use strongroom_protocol::proto::csv::csv_line;
 
 use super::Overseer;
 use crate::service::ServiceError;
@@ -37,13 +36,9 @@ pub(super) fn csv_heading(names: Vec<String>) -> Vec<u8> {
     ["\u{feff}".as_bytes(), &csv_rows([names])].concat()
 }
 
-/// Rows in which no cell is a formula. Numbers and times are never negative, so they pass as texts.
+/// Rows in which no cell is a formula.
 pub(super) fn csv_rows(rows: impl IntoIterator<Item = Vec<String>>) -> Vec<u8> {
-    let (mut csv, text) =
-        (csv_writer(Vec::new()), ReportColumn { kind: "text".to_owned(), ..ReportColumn::default() });
-    for row in rows {
-        csv.write_record(row.iter().map(|cell| csv_bytes(&text, cell)))
-            .expect("rows of one length, and no I/O");
-    }
-    csv.into_inner().expect("no I/O")
+    let mut csv = Vec::new();
+    rows.into_iter().for_each(|row| csv_line(&mut csv, row));
+    csv
 }

@@ -19,17 +19,37 @@ use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 use utoipa::ToSchema;
 
-use super::download::{csv_heading, csv_rows, download};
+use super::download::{csv_heading, download};
 use super::words::Reader;
 use super::{Overseer, UtcTime, given, past};
 use crate::service::report::census::{FleetPart, FleetQuery};
 use crate::service::report::machine_filter;
 use crate::service::{ServiceError, now};
 
-/// The parameters that select computers, in the order in which they are passed.
+/// The parameters that select computers.
 pub const FILTERS: [&str; 7] = ["at", "name", "status", "finding", "user", "reason", "group"];
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
+
+/// The values of [`FILTERS`]. An empty one selects everything.
+#[derive(Clone, Copy, Default)]
+pub struct FleetFilter<'a> {
+    at: &'a str,
+    name: &'a str,
+    status: &'a str,
+    finding: &'a str,
+    user: &'a str,
+    reason: &'a str,
+    group: &'a str,
+}
+
+impl<'a> FleetFilter<'a> {
+    /// Asks `value` for each parameter.
+    pub fn read(value: impl Fn(&str) -> &'a str) -> Self {
+        let [at, name, status, finding, user, reason, group] = FILTERS.map(value);
+        Self { at, name, status, finding, user, reason, group }
+    }
+}
 
 #[derive(Serialize, ToSchema)]
 pub struct FleetAnswer {
@@ -139,14 +159,14 @@ impl MachineSummary {
 /// `None` if the node has not counted the fleet within `patience`. It goes on counting.
 pub async fn list(
     by: Overseer<'_>,
-    filters: [&str; FILTERS.len()],
+    filters: FleetFilter<'_>,
     sort: &str,
     after: &str,
     patience: Duration,
 ) -> Result<Option<FleetAnswer>, ServiceError> {
     let (filter, order) = (read_filter(filters)?, given(sort, str::parse)?.unwrap_or(LineOrder::Urgency));
     let query = FleetQuery {
-        past: past(filters[0])?,
+        past: past(filters.at)?,
         filter: machine_filter(&filter)?,
         group: filter.group,
         order,
@@ -190,8 +210,8 @@ pub async fn list(
 }
 
 /// A fresh `report enterprise --details` of the selected computers.
-pub async fn export(by: Overseer<'_>, filters: [&str; FILTERS.len()]) -> Result<Response, ServiceError> {
-    let name = format!("computers-{}.csv", UtcTime(past(filters[0])?.unwrap_or_else(now)).day());
+pub async fn export(by: Overseer<'_>, filters: FleetFilter<'_>) -> Result<Response, ServiceError> {
+    let name = format!("computers-{}.csv", UtcTime(past(filters.at)?.unwrap_or_else(now)).day());
     export_report(by, (ReportKind::EnterpriseDetails, &name), filters).await
 }
 
@@ -199,12 +219,13 @@ pub async fn export(by: Overseer<'_>, filters: [&str; FILTERS.len()]) -> Result<
 pub async fn export_report(
     by: Overseer<'_>,
     (kind, name): (ReportKind, &str),
-    filters: [&str; FILTERS.len()],
+    filters: FleetFilter<'_>,
 ) -> Result<Response, ServiceError> {
     let message = ReportRequest {
         report: kind.to_string(),
         filter: Some(read_filter(filters)?),
-        as_of_ms: past(filters[0])?.map(|at| at.0),
+        as_of_ms: past(filters.at)?.map(|at| at.0),
+        csv: true,
         ..ReportRequest::default()
     };
     let chunks = by.service().report(&by.caller(Operation::ReadCompliance), message).await?;
@@ -212,7 +233,7 @@ pub async fn export_report(
         Some(Part::Header(header)) => {
             (csv_heading(header.columns.into_iter().map(|column| column.name).collect()), false)
         }
-        Some(Part::Rows(batch)) => (csv_rows(batch.rows.into_iter().map(|row| row.cells)), false),
+        Some(Part::Rows(batch)) => (batch.csv, false),
         Some(Part::Totals(_)) => (Vec::new(), true),
         None => (Vec::new(), false),
     });
@@ -221,7 +242,7 @@ pub async fn export_report(
 
 /// A name without wildcards is looked for anywhere in the names of computers.
 fn read_filter(
-    [_, name, status, finding, user, reason, group]: [&str; FILTERS.len()],
+    FleetFilter { at: _, name, status, finding, user, reason, group }: FleetFilter<'_>,
 ) -> Result<ReportFilter, Invalid> {
     check_is_none("name", name)?;
     let list = |text: &str| text.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();

@@ -27,7 +27,14 @@ struct AccessPage<'a> {
     problem: Option<ServiceError>,
 }
 
-impl AccessPage<'_> {
+impl<'a> AccessPage<'a> {
+    async fn read(v: &'a PageRequest) -> Result<Self, ServiceError> {
+        let by = v.overseer()?;
+        let groups = v.service().policy()?.machine_groups().map(|(name, _)| name.clone()).collect();
+        let may_change = by.may(Operation::ManageAccess);
+        Ok(Self { v, list: invitations::list(by).await?, made: None, may_change, groups, problem: None })
+    }
+
     fn role_name(&self, role: &str) -> Text {
         self.v.word("actor_role", role)
     }
@@ -63,41 +70,37 @@ impl AccessPage<'_> {
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    show(v, Ok(None)).await
+    answer(&AccessPage::read(v).await?, None)
 }
 
 pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
     let by = v.overseer()?;
     let outcome = match v.field("change") {
-        "invite" => {
-            let roles = PROFILE_ROLES.iter().map(ToString::to_string).filter(|role| v.field(role) == "yes");
-            invitations::invite(by, v.field("name"), roles.collect(), chosen_groups(v), HOURS_DEFAULT)
-                .await
-                .map(Some)
-        }
-        "revoke" => invitations::revoke(by, v.field("person")).await.map(|()| None),
-        decision => invitations::decide(by, v.field("invitation"), decision).await.map(|_| None),
+        "invite" => return invite(v).await,
+        "revoke" => invitations::revoke(by, v.field("person")).await,
+        decision => invitations::decide(by, v.field("invitation"), decision).await.map(drop),
     };
-    match or_problem(outcome)? {
-        Ok(None) => Ok(redirect("/access")),
-        outcome => show(v, outcome).await,
+    let Err(problem) = or_problem(outcome)? else { return Ok(redirect("/access")) };
+    let page = AccessPage { problem: Some(problem), ..AccessPage::read(v).await? };
+    answer(&page, page.problem.as_ref())
+}
+
+async fn invite(v: &PageRequest) -> PageResult {
+    // The list comes first. The token is shown only once, so nothing may fail after it is made.
+    let (by, mut page) = (v.overseer()?, AccessPage::read(v).await?);
+    let roles = PROFILE_ROLES.iter().map(ToString::to_string).filter(|role| v.field(role) == "yes");
+    match or_problem(
+        invitations::invite(by, v.field("name"), roles.collect(), chosen_groups(v), HOURS_DEFAULT).await,
+    )? {
+        Ok(made) => {
+            page.list.invitations.push(made.0.clone());
+            page.made = Some(made);
+        }
+        Err(problem) => page.problem = Some(problem),
     }
+    answer(&page, page.problem.as_ref())
 }
 
 fn chosen_groups(v: &PageRequest) -> Vec<String> {
     v.fields.iter().filter(|(name, _)| name == "group").map(|(_, group)| group.clone()).collect()
-}
-
-async fn show(v: &PageRequest, outcome: Result<Option<(Invitation, String)>, ServiceError>) -> PageResult {
-    let by = v.overseer()?;
-    let (made, problem) = outcome.map_or_else(|problem| (None, Some(problem)), |made| (made, None));
-    let page = AccessPage {
-        v,
-        list: invitations::list(by).await?,
-        made,
-        groups: v.service().policy()?.machine_groups().map(|(name, _)| name.clone()).collect(),
-        may_change: by.may(Operation::ManageAccess),
-        problem,
-    };
-    answer(&page, page.problem.as_ref())
 }

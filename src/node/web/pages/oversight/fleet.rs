@@ -9,7 +9,7 @@ use strongroom_domain::reports::census::LineOrder;
 use super::pictures::FleetPictures;
 use super::{answer, or_problem};
 use crate::service::ServiceError;
-use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, GroupFigures, MachineSummary};
+use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, FleetFilter, GroupFigures, MachineSummary};
 use crate::web::oversight::words;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
@@ -29,7 +29,7 @@ struct FleetPage<'a> {
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    let (by, filters) = (v.overseer()?, FILTERS.map(|name| v.field(name)));
+    let (by, filters) = (v.overseer()?, FleetFilter::read(|name| v.field(name)));
     let (fleet, problem) =
         match or_problem(fleet::list(by, filters, v.field("sort"), v.field("after"), PATIENCE).await)? {
             Ok(fleet) => (fleet, None),
@@ -42,7 +42,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
 }
 
 pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
-    fleet::export(v.overseer()?, FILTERS.map(|name| v.field(name))).await
+    fleet::export(v.overseer()?, FleetFilter::read(|name| v.field(name))).await
 }
 
 /// An entry of "Needs attention".

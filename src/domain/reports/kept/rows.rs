@@ -1,0 +1,73 @@
+//! The reports that a census has: the enterprise report, its details, and the findings.
+
+use std::ops::ControlFlow;
+
+use super::KeptCensus;
+use super::entry::{RowJoiner, TextKind, who_cells};
+use super::segment::{Packed, Segment};
+use super::select::{admits, parsed};
+use crate::reports::{MachineQuery, ReportKind};
+use crate::scope::Scope;
+
+/// The rows of a report. They keep only what is still to be read, and not the census: a slow reader would soon be the only
+/// one who needs it.
+pub struct KeptRows {
+    query: MachineQuery,
+    /// Of each segment: whether each machine may pass, their names, and their other cells.
+    parts: Vec<(Vec<bool>, [Packed; 2])>,
+}
+
+impl KeptCensus {
+    /// Whether it has this report of the present: as an [overview](super::Selection::overview), or as [rows](Self::rows).
+    pub fn has_report(kind: ReportKind) -> bool {
+        matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails | ReportKind::Findings)
+    }
+
+    /// The rows of the details, or of the findings.
+    pub fn rows(&self, scope: &Scope, query: &MachineQuery) -> KeptRows {
+        let selection = self.select(None, scope, &query.filter);
+        let kind = if query.kind == ReportKind::Findings { TextKind::Findings } else { TextKind::Details };
+        let part = |(place, segment): (usize, &Segment)| {
+            let admitted: Vec<bool> = selection.admitted(place).collect();
+            admitted
+                .contains(&true)
+                .then(|| (admitted, [TextKind::Who, kind].map(|kind| segment.packed(kind).clone())))
+        };
+        KeptRows { query: query.clone(), parts: selection.segments().filter_map(part).collect() }
+    }
+}
+
+impl KeptRows {
+    /// Calls `take` with the cells of all rows of each machine that passes, in the order of ids, until it breaks.
+    ///
+    /// # Errors
+    /// The first error of `take`.
+    pub fn read<E>(self, mut take: impl FnMut(&[&str]) -> Result<ControlFlow<()>, E>) -> Result<(), E> {
+        let Self { query, parts } = self;
+        let (columns, wanted) = (query.kind.columns(), &query.filter.findings);
+        let (joiner, finding) =
+            (RowJoiner::new(columns), query.kind.column("finding").ok().filter(|_| !wanted.is_empty()));
+        for (admitted, packed) in parts {
+            let [who, others] = packed.map(|packed| packed.unpack());
+            for ((who, others), _) in
+                who.iter().zip(others.iter()).zip(admitted).filter(|(_, is_admitted)| *is_admitted)
+            {
+                let who @ [id, name, domain, users] = who_cells(who);
+                if !admits(&query.filter, who) {
+                    continue;
+                }
+                let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).into_text());
+                let mut cells = Vec::with_capacity(columns.len());
+                joiner.join([id, name, domain, named.as_deref().unwrap_or(users)], others, &mut cells);
+                if let Some(column) = finding {
+                    let is_wanted = |row: &&[&str]| wanted.iter().any(|kind| kind.as_str() == row[column]);
+                    cells = cells.chunks(columns.len()).filter(is_wanted).flatten().copied().collect();
+                }
+                if take(&cells)?.is_break() {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+}
