@@ -57,11 +57,12 @@ pub(super) fn apply<S: State>(
     // A clone replaces a key that was seen. If another clone has it too, that one brings it back.
     let is_kept =
         |key: &KeyRecord| is_elsewhere(key) || (key.state == KeyState::Active && on_clones.contains(&key.id));
-    let replaced =
-        retire_older(context, &confirmed, &machine, &volume, |key| is_own && holds(key) && !is_kept(key))?;
+    let may_go = |key: &KeyRecord| is_own && holds(key) && !is_kept(key);
+    let mut keys = keys_of(context.state, &machine)?;
+    let replaced = retire_older(context, &confirmed, (&machine, &mut keys), &volume, may_go)?;
     let is_new = was_unconfirmed || !replaced.is_empty();
     if is_new {
-        record(context, &mut machine, confirmed.key.id, replaced.clone())?;
+        record(context, (&mut machine, &keys), confirmed.key.id, replaced.clone());
     }
     let reply = Reply::KeyConfirmed(KeyConfirmed {
         key_id: confirmed.key.id,
@@ -98,16 +99,15 @@ fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
 /// Records a confirmation, and settles the debt of the machine as far as it goes.
 fn record<S: State>(
     context: &mut ApplyContext<'_, S>,
-    machine: &mut MachineRecord,
+    (machine, keys): (&mut MachineRecord, &[MachineKeyState]),
     key_id: KeyId,
     replaced: Vec<KeyId>,
-) -> Result<(), StateError> {
-    let rotation_owed_since = still_owed(context, machine)?;
+) {
+    let rotation_owed_since = owed_for(machine, keys);
     machine.rotation_owed_since = rotation_owed_since;
     let id = machine.id.clone();
     context.audit(AuditEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
     context.state.put(machine);
-    Ok(())
 }
 
 /// Frees a place for one more pending key of the volume and kind of `escrow`, whose machine has `keys`.
@@ -200,6 +200,10 @@ pub(super) fn settle_by_report<S: State>(
         return Ok(machine);
     }
     let volumes = reported_volumes(context, &machine)?;
+    if volumes.iter().all(|volume| volume.recovery_keys.as_ref().is_none_or(Vec::is_empty)) {
+        return Ok(machine);
+    }
+    let mut keys = keys_of(context.state, &machine)?;
     let all_listed = volumes.iter().all(|volume| volume.recovery_keys.is_some());
     let is_gone = |key: &KeyRecord| {
         key.state != KeyState::Pending
@@ -209,27 +213,27 @@ pub(super) fn settle_by_report<S: State>(
     };
     for VolumeReport { volume, recovery_keys, .. } in &volumes {
         let there = recovery_keys.as_deref().unwrap_or_default();
-        let known = keys_of(context.state, &machine)?.into_iter();
-        let there = known.filter(|known| {
+        let there = keys.iter().enumerate().filter(|(_, known)| {
             there.contains(&known.key.id)
                 && known.history.replaced_by.is_none()
                 && may_retire(edit, &known.key)
         });
-        let Some(mut newest) = there.max_by_key(|known| known.key.position) else { continue };
-        let was_unconfirmed = newest.is_unconfirmed();
-        let replaced = retire_older(context, &newest, &machine, volume, is_gone)?;
+        let Some((place, newest)) = there.max_by_key(|(_, known)| known.key.position) else { continue };
+        let newest = newest.clone();
+        let replaced = retire_older(context, &newest, (&machine, &mut keys), volume, is_gone)?;
         if replaced.is_empty() {
             continue;
         }
-        if was_unconfirmed {
-            bring_into_use(context, &mut newest);
+        if newest.is_unconfirmed() {
+            bring_into_use(context, &mut keys[place]);
         }
-        record(context, &mut machine, newest.key.id, replaced)?;
+        record(context, (&mut machine, &keys), newest.key.id, replaced);
     }
     Ok(machine)
 }
 
-/// Retires the keys that `confirmed` replaces on `volume`, as far as `may_go` allows, and returns their ids.
+/// Retires the keys that `confirmed` replaces on `volume`, as far as `may_go` allows, and returns their ids. `known` are
+/// the keys of `machine`, and are kept equal to the stored ones.
 ///
 /// A directory's name for a volume does not say which volume it is. A key under such a name counts as one of
 /// this volume if a rotation is owed for it, since that debt must end, or if there is nothing else that it
@@ -237,7 +241,7 @@ pub(super) fn settle_by_report<S: State>(
 fn retire_older<S: State>(
     context: &mut ApplyContext<'_, S>,
     confirmed: &MachineKeyState,
-    machine: &MachineRecord,
+    (machine, known): (&MachineRecord, &mut [MachineKeyState]),
     volume: &VolumeId,
     may_go: impl Fn(&KeyRecord) -> bool,
 ) -> Result<Vec<KeyId>, StateError> {
@@ -245,35 +249,29 @@ fn retire_older<S: State>(
     // The agent changes the prefix when a drive turns out to be its computer's.
     let guid =
         if legacy::TWO_NAMES_OF_DATA_VOLUMES.holds(context.state)? { None } else { volume.data_guid() };
-    let known = keys_of(context.state, machine)?;
     let older = || known.iter().filter(|other| confirmed.follows(other));
     let has_named = older().any(|other| other.key.volume.is_same(volume));
-    let is_only_one = |key: &KeyRecord| {
-        !has_named
-            && older()
-                .all(|other| !other.key.volume.is_of_directory() || other.key.volume.is_same(&key.volume))
-    };
-    let is_replaced = |other: &&MachineKeyState| {
+    let mut unnamed = older().map(|other| &other.key.volume).filter(|volume| volume.is_of_directory());
+    let is_only_one =
+        !has_named && unnamed.next().is_some_and(|first| unnamed.all(|other| other.is_same(first)));
+    let is_replaced = |other: &MachineKeyState| {
         let key = &other.key;
         if is_exact {
             return key.volume == *volume && may_go(key);
         }
         let is_of_volume = key.volume.is_same(volume)
             || (guid.is_some() && key.volume.data_guid() == guid)
-            || (key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one(key)));
+            || (key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one));
         is_of_volume && may_go(key)
     };
-    let replaced: Vec<MachineKeyState> = older().filter(is_replaced).cloned().collect();
     let mut retired = Vec::new();
-    for older in replaced {
+    for older in known.iter_mut().filter(|other| confirmed.follows(other) && is_replaced(other)) {
         let MachineKeyState { key, history } = older;
         retired.push(key.id);
-        context.state.put(&KeyHistory {
-            retired_at: history.retired_at.or(Some(context.at)),
-            replaced_by: Some(confirmed.key.id),
-            ..history
-        });
-        context.state.put(&KeyRecord { state: KeyState::Retired, ..key });
+        history.retired_at.get_or_insert(context.at);
+        (key.state, history.replaced_by) = (KeyState::Retired, Some(confirmed.key.id));
+        context.state.put(history);
+        context.state.put(key);
     }
     Ok(retired)
 }
@@ -283,6 +281,9 @@ pub(super) fn still_owed<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Option<Timestamp>, StateError> {
-    let keys = keys_of(context.state, machine)?;
-    Ok(keys.iter().filter_map(|known| known.owes_since(machine)).min())
+    Ok(owed_for(machine, &keys_of(context.state, machine)?))
+}
+
+fn owed_for(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {
+    keys.iter().filter_map(|known| known.owes_since(machine)).min()
 }

@@ -40,7 +40,10 @@ impl Requirements {
         at: Timestamp,
     ) -> Result<(Self, Option<String>), StateError> {
         let policy = lookup::compliance_policy(rows)?;
-        let targets = PatternTargets::read_without_reports(rows, machine)?;
+        let targets = match policy.groups.is_empty() {
+            true => PatternTargets::default(),
+            false => PatternTargets::read_without_reports(rows, machine)?,
+        };
         let mut requirements = Self::of(policy.for_machine(|| targets.clone()).into_owned());
         requirements.is_exempt =
             lookup::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());

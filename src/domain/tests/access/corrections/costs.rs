@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde_json::json;
 
 use super::*;
+use crate::compliance::{Requirements, VolumeReport};
 use crate::filing::REFILED_PER_ENTRY_MAX;
 use crate::memory::rows_read;
 use crate::policy::document::Policy;
@@ -188,6 +189,42 @@ fn a_report_does_not_read_every_key_that_its_machine_shares() {
         assert!(!fleet.access("PC-2").shared.is_empty());
         rows_read(|| fleet.report(&named("PC-2"), &[ADA], &[1_000]))
     });
+}
+
+#[test]
+fn a_report_that_ends_a_rotation_reads_the_keys_once_for_all_volumes() {
+    assert_flat(8, |count| {
+        let mut fleet = Fleet::with_keys(100);
+        fleet.run(&caller(Role::HelpdeskAdvanced, "lead"), reveal(0));
+        fleet.run(&named("PC-1"), Action::EscrowPending(fleet.key("PC-1", "", 100, None)));
+        let mut report = fleet.document("PC-1", &[BEN], &[100]);
+        for number in 1..count {
+            let (volume, recovery_keys) = (format!("data-{number}").parse().unwrap(), vec![key_id(number)]);
+            let system = report.volumes[0].clone();
+            report.volumes.push(VolumeReport { volume, recovery_keys: Some(recovery_keys), ..system });
+        }
+        let cost = rows_read(|| drop(fleet.run(&named("PC-1"), Action::ReportCompliance(vec![report]))));
+        let states = [0, 1, 99, 100].map(|key| fleet.state_of(key));
+        assert_eq!(states, [KeyState::Retired, KeyState::Active, KeyState::Retired, KeyState::Active]);
+        assert_eq!(
+            lookup::machine(&fleet.replica.state, &id("PC-1")).unwrap().unwrap().rotation_owed_since,
+            None
+        );
+        cost
+    });
+}
+
+#[test]
+fn requirements_without_groups_read_neither_the_policy_of_reveals_nor_the_names_of_the_machine() {
+    let mut fleet = Fleet::with_keys(1);
+    fleet.set_policy(&json!({"groups": {"board": patterns(10)}}).to_string());
+    let state = &fleet.replica.state;
+    let needed = rows_read(|| {
+        lookup::compliance_policy_record(state).unwrap();
+        lookup::exemption(state, &id("PC-1")).unwrap();
+        lookup::cluster(state).unwrap();
+    });
+    assert_eq!(rows_read(|| drop(Requirements::read(state, &id("PC-1"), fleet.now).unwrap())), needed);
 }
 
 fn patterns(count: u128) -> Vec<String> {
