@@ -176,7 +176,7 @@ pub fn assigned_since<R: Rows>(
     }
     let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
-    Ok(access.grants(&names, &key).map(|assignment| assignment.rights_from).min())
+    Ok(access.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
 }
 
 /// Decides about a reveal.

@@ -160,12 +160,24 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
 /// As [`keys_of`].
 pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
-    let older: Vec<OlderKey> = rows.rows(&OlderKey::prefix(&machine.id), None, FIND_ROWS_MAX)?;
-    for row in older {
-        keys.push(key_of(rows, row.key_id)?);
-    }
+    keys.extend(older_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
     keys.sort_by_key(|known| known.key.id);
     Ok(keys)
+}
+
+/// The last `limit` keys of `machine` that were set aside, in any state.
+pub(super) fn older_keys_of<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    limit: usize,
+) -> Result<Vec<MachineKeyState>, StateError> {
+    let index: Vec<OlderKey> = rows.rows(&OlderKey::prefix(machine), None, limit)?;
+    index.iter().map(|row| key_of(rows, row.key_id)).collect()
+}
+
+/// Whether `key` is among the [recent keys](recent_keys_of) of its machine. Otherwise it was set aside.
+pub(super) fn is_listed<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_some())
 }
 
 /// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.

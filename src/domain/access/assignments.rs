@@ -131,6 +131,11 @@ impl Assignment {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 
+    /// Since when its user has had the machine. An import says that by the dates of its keys.
+    pub(super) fn began(&self) -> Timestamp {
+        if self.source.is_import() { self.first } else { self.rights_from }
+    }
+
     /// When an officer ended it.
     pub(super) fn ended_by_officer(&self) -> Option<Timestamp> {
         self.end

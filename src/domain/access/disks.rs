@@ -17,8 +17,12 @@ use crate::lookup;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
-use crate::rotation::{MachineKeyState, keys_of};
+use crate::rotation::{MachineKeyState, keys_of, older_keys_of};
+use crate::rows::MachineKey;
 use crate::state::{Rows, StateError};
+
+/// Most keys that were set aside, and are read for a change of owner in an import.
+const OLDER_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
 
 /// The system volume in a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +77,21 @@ fn with_predecessors<'k>(
         next += 1;
     }
     found
+}
+
+/// The [keys of](keys_of) `machine`, and those of the `reported` ones that were set aside.
+fn keys_with_reported<'a, R: Rows>(
+    rows: &R,
+    machine: &MachineRecord,
+    reported: impl Iterator<Item = &'a KeyId>,
+) -> Result<Vec<MachineKeyState>, StateError> {
+    let mut keys = keys_of(rows, machine)?;
+    let mut known: BTreeSet<KeyId> = keys.iter().map(|known| known.key.id).collect();
+    for id in reported.filter(|id| known.insert(**id)) {
+        let key = lookup::key(rows, *id)?.filter(|key| key.machine == machine.id && !key.state.is_aside());
+        keys.extend(key.map(|key| MachineKeyState::of(rows, key)).transpose()?);
+    }
+    Ok(keys)
 }
 
 /// The users in the report of a device.
@@ -174,7 +193,9 @@ impl MachineAccess {
         if self.system_volume.as_ref().is_some_and(is_unchanged) {
             return Ok(());
         }
-        let (keys, before) = (keys_of(rows, machine)?, self.system_volume.take());
+        let before = self.system_volume.take();
+        let reported = before.iter().map(|before| &before.keys).chain(&system.recovery_keys).flatten();
+        let keys = keys_with_reported(rows, machine, reported)?;
         let had = |key: KeyId| before.as_ref().is_some_and(|before| before.keys.contains(&key));
         let is_on_it = |key: &KeyRecord| {
             // No device lists a key under an id that the cluster derived.
@@ -272,7 +293,10 @@ impl MachineAccess {
             return Ok(());
         }
         let (keys, mut dated) = (keys_of(rows, &rows.required(&self.machine.row_key())?)?, Vec::new());
-        for known in keys.iter().filter(|known| known.key.kind.opens_volume()) {
+        // These need no closing, but one of them may be the first key of an owner.
+        let older = older_keys_of(rows, &self.machine, OLDER_KEYS_READ_MAX)?;
+        let all = keys.iter().chain(older.iter().filter(|known| !known.key.state.is_aside()));
+        for known in all.filter(|known| known.key.kind.opens_volume()) {
             // A withheld key may be a stranger's, unless an import has dated it.
             if !self.withheld.contains(&known.key.id) || lookup::origin(rows, known.key.id)?.is_some() {
                 dated.push((&known.key, made_at(rows, &known.key)?));
@@ -288,19 +312,19 @@ impl MachineAccess {
                 newer.entry(new.volume.folded()).or_default().push((*made, listed.contains(&new.id)));
             }
         }
-        let closed = self.closed_ids();
-        for (old, made) in dated.iter().filter(|(old, _)| !closed.contains(&old.id)) {
-            let Some(newer) = newer.get(&old.volume.folded()) else { continue };
+        // If some keys were not read, any volume may have got a new one at each change.
+        let unread = if older.len() < OLDER_KEYS_READ_MAX { &[][..] } else { &changes };
+        let mut skipped = self.closed_ids();
+        skipped.extend(older.iter().map(|known| known.key.id));
+        for (old, made) in dated.iter().filter(|(old, _)| !skipped.contains(&old.id)) {
+            let newer = newer.get(&old.volume.folded()).map_or(&[][..], Vec::as_slice);
             let (newer, is_listed) =
                 (&newer[newer.partition_point(|(at, _)| at <= made)..], listed.contains(&old.id));
             let next = newer.iter().find(|(_, is_listed_too)| !(is_listed && *is_listed_too));
-            self.closed_keys.extend(next.map(|(at, _)| ClosedKey {
-                key_id: old.id,
-                at: *at,
-                by_import: true,
-            }));
+            let possible = unread.iter().map(|(_, until)| until).filter(|until| made < *until);
+            let at = next.map(|(at, _)| at).into_iter().chain(possible).min();
+            self.closed_keys.extend(at.map(|at| ClosedKey { key_id: old.id, at: *at, by_import: true }));
         }
-        self.bound_closed_keys();
         Ok(())
     }
 
@@ -338,11 +362,17 @@ impl MachineAccess {
             Some(old) => old.by_import &= new.by_import,
             None => self.closed_keys.push(new),
         }
-        self.bound_closed_keys();
     }
 
-    fn bound_closed_keys(&mut self) {
-        let excess = self.closed_keys.len().saturating_sub(KEYS_PER_MACHINE_MAX);
-        self.closed_keys.drain(..excess);
+    /// Beyond [`KEYS_PER_MACHINE_MAX`] closed keys, forgets those that have left the machine or were set aside. The
+    /// latter [stay closed](Self::holders_of_any) all the same.
+    pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
+            let index: Vec<MachineKey> =
+                rows.rows(&MachineKey::prefix(&self.machine), None, KEYS_PER_MACHINE_MAX)?;
+            let mut listed: BTreeSet<KeyId> = index.iter().map(|row| row.key_id).collect();
+            self.closed_keys.retain(|closed| listed.remove(&closed.key_id));
+        }
+        Ok(())
     }
 }

@@ -38,7 +38,7 @@ use super::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use super::lookup;
 use super::people::UserNames;
 use super::records::{KeyState, MachineRecord};
-use super::rotation::MachineKeyState;
+use super::rotation::{MachineKeyState, is_listed};
 use super::state::{Rows, StateError};
 use crate::mutation::Mutation;
 
@@ -146,25 +146,47 @@ impl MachineAccess {
     }
 
     /// The assignments that give `key` to the person with these `names`.
-    pub fn grants<'a>(
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn grants<'a, R: Rows>(
         &'a self,
-        names: &'a UserNames,
+        rows: &R,
+        names: &UserNames,
         key: &'a MachineKeyState,
-    ) -> impl Iterator<Item = &'a Assignment> {
-        self.holders(key).filter(|assignment| names.have(assignment))
+    ) -> Result<Vec<&'a Assignment>, StateError> {
+        let mut holders = self.holders_of_any(rows, key)?;
+        holders.retain(|assignment| names.have(assignment));
+        Ok(holders)
     }
 
-    /// The assignments that give `key` to their users.
+    /// As [`MachineAccess::holders`], for a key that may have been set aside. No change of owner looks at such a key, so
+    /// it goes only to those who had the machine when it was made.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn holders_of_any<'a, R: Rows>(
+        &'a self,
+        rows: &R,
+        known: &'a MachineKeyState,
+    ) -> Result<Vec<&'a Assignment>, StateError> {
+        let (mut holders, key): (Vec<_>, _) = (self.holders(known).collect(), &known.key);
+        if !holders.is_empty() && !is_listed(rows, key)? {
+            let made = disks::made_at(rows, key)?;
+            holders.retain(|assignment| assignment.began() <= made);
+        }
+        Ok(holders)
+    }
+
+    /// The assignments that give `key` to their users, if it is not set aside.
     pub fn holders<'a>(&'a self, key: &'a MachineKeyState) -> impl Iterator<Item = &'a Assignment> {
         // A key that was retired without a successor was never confirmed, and may be in use.
         let retired_at = key.history.replaced_by.and(key.history.retired_at);
         let retired_at = retired_at.filter(|_| !Mutation::GiveRetiredKeys.is_active());
         let closed_at = self.closed_at(key.key.id);
         self.current().filter(move |assignment| {
-            // An import says by the dates of its keys which disks its user had.
-            let began = if assignment.source.is_import() { assignment.first } else { assignment.rights_from };
             retired_at.is_none_or(|retired_at| assignment.rights_from < retired_at)
-                && closed_at.is_none_or(|closed_at| began < closed_at)
+                && closed_at.is_none_or(|closed_at| assignment.began() < closed_at)
                 && match key.key.state {
                     KeyState::Withdrawn => false,
                     // It may be the drive of a colleague, or of the last user.

@@ -156,6 +156,7 @@ impl AccessEdit {
         }
         let unshared = unshare(context, &mut access)?;
         access.bound_assignments();
+        access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
             for name in access.bound_names(&lookup::policy(context.state)?) {

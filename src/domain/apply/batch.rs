@@ -63,8 +63,8 @@ pub(super) fn keys_changed<S: State>(
     if postpone(context, id, MachineNews::Keys) { Ok(()) } else { work_out(context, id, MachineNews::Keys) }
 }
 
-/// Does the postponed work of a machine now. Call it before keys are set aside or the machine is merged: otherwise the
-/// keys of an earlier owner would stay open to the next one. No [`AccessEdit`] may be open.
+/// Does the postponed work of a machine now. Call it before keys are set aside or the machine is merged: the work needs
+/// the keys and users as they are. No [`AccessEdit`] may be open.
 pub(super) fn settle<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
     let news = context.batch.unsettled.as_mut().and_then(|unsettled| unsettled.remove(id));
     news.map_or(Ok(()), |news| work_out(context, id, news))

@@ -2,7 +2,7 @@
 //!
 //! An escrow looks at the keys of its machine that may still open something. Each rotation leaves a key
 //! behind, so from time to time the replaced keys are set aside. They are stored and found as before, but no
-//! escrow looks at them.
+//! escrow looks at them, and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
 //!
 //! A machine that never confirms its keys has none that is known to be replaced. Its oldest ones are set
 //! aside once it is full.

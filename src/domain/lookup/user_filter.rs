@@ -54,7 +54,10 @@ impl UserFilter {
             Some(access) => access,
             None => MachineAccess::read(rows, machine, at)?,
         };
-        let admits = self.people().all(|names| access.grants(names, key).next().is_some());
+        let mut admits = true;
+        for names in self.people() {
+            admits = admits && !access.grants(rows, names, key)?.is_empty();
+        }
         self.access = Some(access);
         Ok(admits)
     }

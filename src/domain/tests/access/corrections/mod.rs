@@ -6,6 +6,7 @@ mod erasing;
 mod imports;
 mod machines;
 mod property;
+mod set_aside;
 
 use super::*;
 use crate::command::{EscrowAnswer, Refusal};
