@@ -12,20 +12,10 @@
 //! Everything is in the directory for temporary files (`TMPDIR`), which must be on a disk. Compare only
 //! figures of one run.
 
-mod disk;
 mod echo;
-mod encrypted;
 mod etcd;
-mod figures;
-mod load;
-mod meter;
-mod ours;
 mod ours_alone;
-mod payload;
-mod postgres;
-mod process;
 mod systems;
-mod trust;
 mod visits;
 
 use std::path::PathBuf;
@@ -33,7 +23,10 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use figures::{Figures, Table};
-use strongroom_benches::{keys, machines, restart, running, snapshots, steady};
+use strongroom_benches::{
+    disk, figures, keys, load, machines, meter, ours, payload, postgres, process, restart, running,
+    snapshots, steady, trust,
+};
 use strongroom_testing as common;
 use systems::Systems;
 

@@ -6,7 +6,7 @@ use strongroom::domain::ids::NodeId;
 use strongroom_benches::restart::{Started, start};
 
 use crate::common::{ALL, TestCluster};
-use crate::load::documents;
+use crate::fill::documents;
 use crate::nodes::{data, mib_under};
 
 /// Machines that report before the node goes down, and again while it is down.

@@ -1,4 +1,4 @@
-//! Keys and compliance of many machines: `benches/run compliance [MACHINES] [backup]`.
+//! Keys and compliance of many machines: `benches/run fleet [MACHINES] [backup]`.
 //!
 //! A cluster of three real processes takes 20,000 machines (or as many as given), as a migration would bring
 //! them: first the inventory of a directory, then two recovery keys of each machine by bulk import, then a
@@ -29,7 +29,7 @@
 //! should be on a disk. Compare only figures of one run.
 
 mod backup;
-mod load;
+mod fill;
 mod nodes;
 mod restart;
 
@@ -63,9 +63,9 @@ async fn main() {
     let mut test = running::form(common::program(), tempfile::tempdir().expect("a directory"), CONFIG).await;
     running::takes_compliance(&test).await;
 
-    load::machines(&test, machines).await.show("machines imported");
-    load::keys(&test, machines).await.show("keys imported");
-    load::documents(&test, machines, beginning).await.show("documents taken");
+    fill::machines(&test, machines).await.show("machines imported");
+    fill::keys(&test, machines).await.show("keys imported");
+    fill::documents(&test, machines, beginning).await.show("documents taken");
     settled(&test, "after the load").await;
     nodes::compacted(&test).await;
     settled(&test, "written anew").await;
@@ -75,7 +75,7 @@ async fn main() {
     reports(&test, beginning).await;
     settled(&test, "after the reports").await;
     restart::show_both(&mut test, machines, beginning + 10_000).await;
-    load::documents(&test, machines, beginning + 60_000).await.show("documents, nothing new");
+    fill::documents(&test, machines, beginning + 60_000).await.show("documents, nothing new");
     settled(&test, "after nothing new").await;
     steady_escrows(&test, beginning + BEFORE_MS).await;
     settled(&test, "with new snapshots").await;
