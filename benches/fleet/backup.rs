@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
-use crate::MEASURED;
 use crate::common::TestCluster;
-use crate::steady::{Steady, Tally};
+use crate::nodes::Memory;
+use crate::reports::quiet;
+use crate::steady::Tally;
 
 /// Commands that node 1 works for.
 const AT_A_NODE: [(&str, &str); 3] = [
@@ -20,17 +21,15 @@ const OFFLINE: [(&str, &str); 4] = [
 ];
 
 /// Measures every command. The cluster is lost in the end, and restored.
-pub async fn show(test: &mut TestCluster) {
-    let (mut steady, mut quiet) = (Steady::new(test).await, Tally::new());
-    Tally::show_header();
-    steady.during(&mut quiet, tokio::time::sleep(MEASURED)).await;
-    quiet.show("on a quiet cluster", &quiet);
+pub async fn show(test: &mut TestCluster, memory: &mut Memory) {
+    let (mut steady, quiet) = quiet(test).await;
     for (what, words) in AT_A_NODE {
         let mut tally = Tally::new();
         let took = steady.during(&mut tally, timed(test, words)).await;
         tally.show(&format!("{what} ({took:.1} s)"), &quiet);
     }
-    crate::nodes::show(test, "after backups").await;
+    crate::nodes::show_disk(test).await;
+    memory.note(test, "backups");
     test.cluster.stop_all().await.expect("stopped");
     println!(
         "{:<36} {:>7} MiB",

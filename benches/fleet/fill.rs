@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 
 use crate::common::{ALL, TestCluster};
 use crate::keys::key;
-use crate::machines::{Flaw, document, flaw};
+use crate::machines::{account, hardware, id, name};
+use crate::sample::{VOLUMES, document, keys_in_escrow, sent_at};
 use crate::upload::upload;
 
 /// Machines of one call of the client.
@@ -59,7 +60,9 @@ pub async fn keys(test: &TestCluster, machines: u64) -> Loaded {
     let client = test.client("importer", &ALL);
     over_one_stream(machines, async |numbers| {
         let mut count = 0;
-        let all = stream::iter(numbers.flat_map(|n| deposits(n).map(move |deposit| (n, deposit))));
+        let all = stream::iter(
+            numbers.flat_map(|n| (0..keys_in_escrow(n)).map(move |place| (n, deposit(n, place)))),
+        );
         let answered = |n, answer| {
             assert!(matches!(answer, BulkAnswer::Kept(_)), "machine {n}: {answer:?}");
             count += 1;
@@ -87,7 +90,7 @@ async fn over_one_stream(
     Loaded { count, took: began.elapsed(), again }
 }
 
-/// Uploads a report of each machine with the time `at`.
+/// Uploads a report of each machine, from the days before `at`.
 pub async fn documents(test: &TestCluster, machines: u64, at: u64) -> Loaded {
     let began = Instant::now();
     let mut uploaders = JoinSet::new();
@@ -97,7 +100,7 @@ pub async fn documents(test: &TestCluster, machines: u64, at: u64) -> Loaded {
             let (mut first, mut again) = (uploader * ROUND, 0);
             while first < machines {
                 let last = machines.min(first + ROUND);
-                let documents: Vec<String> = (first..last).map(|n| document(n, at)).collect();
+                let documents: Vec<String> = (first..last).map(|n| document(n, sent_at(n, at))).collect();
                 again += upload(&client, &documents).await;
                 first += UPLOADERS * ROUND;
             }
@@ -110,13 +113,14 @@ pub async fn documents(test: &TestCluster, machines: u64, at: u64) -> Loaded {
 
 /// The inventory entry of machine `n`. Its device reports the same.
 fn imported(n: u64) -> ImportedMachine {
+    let (make, model) = hardware(n);
     ImportedMachine {
-        machine: format!("PC-{n:07}").parse().expect("a machine id"),
+        machine: id(n).parse().expect("a machine id"),
         description: Description {
             domain: "CORP".to_owned(),
-            name: format!("LAPTOP-{n:07}"),
-            make: format!("Maker {}", n % 7),
-            model: format!("Model {}", n % 113),
+            name: name(n),
+            make,
+            model,
             machine_type: MachineType::Portable,
             os: "Windows 11 24H2".to_owned(),
         },
@@ -124,25 +128,22 @@ fn imported(n: u64) -> ImportedMachine {
     }
 }
 
-/// The keys of machine `n` that are in escrow.
-fn deposits(n: u64) -> impl Iterator<Item = Deposit> {
-    let kept = if flaw(n) == Some(Flaw::NoKey) { 1 } else { 2 };
-    (0..).zip(["C:", "D:"]).take(kept).map(move |(place, volume)| {
-        let key_id = key(n, place);
-        let (digits, _) = key_id.0.as_u64_pair();
-        Deposit {
-            machine: format!("PC-{n:07}").parse().expect("a machine id"),
-            volume: volume.parse().expect("a volume id"),
-            kind: SecretKind::BitlockerPassword,
-            key_id: Some(key_id),
-            secret: bitlocker::from_halves(std::array::from_fn(|group| (digits >> (6 * group)) as u16)),
-            package: None,
-            user: Some(user(n)),
-            pending: false,
-        }
-    })
+/// The key of a volume of machine `n`.
+pub fn deposit(n: u64, place: u64) -> Deposit {
+    let key_id = key(n, place);
+    let (digits, _) = key_id.0.as_u64_pair();
+    Deposit {
+        machine: id(n).parse().expect("a machine id"),
+        volume: VOLUMES[place as usize].parse().expect("a volume id"),
+        kind: SecretKind::BitlockerPassword,
+        key_id: Some(key_id),
+        secret: bitlocker::from_halves(std::array::from_fn(|group| (digits >> (6 * group)) as u16)),
+        package: None,
+        user: Some(user(n)),
+        pending: false,
+    }
 }
 
 fn user(n: u64) -> UserName {
-    format!(r"CORP\user{n}").parse().expect("a user")
+    format!(r"CORP\{}", account(n)).parse().expect("a user")
 }

@@ -6,15 +6,13 @@ use std::time::{Duration, Instant};
 use strongroom::domain::ids::NodeId;
 
 use crate::common::{ALL, TestCluster};
+use crate::headline::{Headline, Unit};
 use crate::machines::{bytes_under, memory_mib};
+use crate::meter::Meter;
 use crate::metrics::metric;
 
 /// A node measures its usage every two seconds.
 const LOOK: Duration = Duration::from_secs(3);
-
-/// A node checks every half a minute whether to compact its database, and notices by the second check that
-/// little is written.
-const LOOKS_FOR_COMPACTION: Duration = Duration::from_secs(65);
 /// Pause between two checks for a compaction.
 const POLL: Duration = Duration::from_millis(500);
 /// Longest time of a compaction.
@@ -23,44 +21,60 @@ const COMPACTION_MAX: Duration = Duration::from_secs(1_800);
 /// Bytes of a MiB.
 const MIB: f64 = 1_048_576.0;
 
-/// Prints the usage of each node in MiB: the keys and values of its rows, the files of its log, database and
-/// snapshots, its data directory, its memory now, and its peak since the last call.
-pub async fn show(test: &TestCluster, when: &str) {
-    tokio::time::sleep(LOOK).await;
-    let columns = ["payload", "log", "base", "snaps", "disk", "times", "memory", "peak"];
-    println!("{:<24}{}", format!("MiB {when}"), columns.map(|column| format!("{column:>7}")).concat());
-    for node in ALL {
-        let payload = metric(test, node, "strongroom_state_bytes").await;
-        let data = data(test, node);
-        let [log, base, snapshots] = ["log", "base", "snapshots"].map(|part| mib_under(&data.join(part)));
-        let (payload, disk) = (payload / MIB, mib_under(&data));
-        let pid = test.cluster.pid(node).expect("it runs").to_string();
-        let (memory, peak) = memory_mib(&pid);
-        println!(
-            "{:<24}{payload:>7.1}{log:>7.1}{base:>7.1}{snapshots:>7.1}{disk:>7.1}{:>7.2}{memory:>7}{peak:>7}",
-            format!("  node {node}"),
-            disk / payload,
-        );
-        forget_peak(&pid);
+/// The peak of each node's resident memory in MiB, for each part of the run.
+#[derive(Default)]
+pub struct Memory(Vec<(&'static str, [u64; ALL.len()])>);
+
+impl Memory {
+    /// Counts the peaks since the last call for `part`. A node forgets its peak when it ends.
+    pub fn note(&mut self, test: &TestCluster, part: &'static str) {
+        let mut peaks = self.0.pop_if(|(last, _)| *last == part).map(|(_, peaks)| peaks).unwrap_or_default();
+        for (node, peak) in ALL.into_iter().zip(&mut peaks) {
+            let pid = test.cluster.pid(node).expect("it runs").to_string();
+            *peak = memory_mib(&pid).1.max(*peak);
+            forget_peak(&pid);
+        }
+        self.0.push((part, peaks));
+    }
+
+    /// Prints all peaks.
+    pub fn show(&self, headline: &mut Headline) {
+        println!("\n{:<36}{}", "peak of memory, in MiB", ALL.map(|node| format!(" node {node}")).concat());
+        for (part, peaks) in &self.0 {
+            println!("{part:<36}{}", peaks.map(|peak| format!("{peak:>7}")).concat());
+        }
+        let highest = self.0.iter().flat_map(|(_, peaks)| *peaks).max().unwrap_or(0);
+        headline.add("memory of a node at its peak", Unit::Mebibytes, highest as f64);
     }
 }
 
-/// Waits, while nothing is written, until all due compactions are done, and prints how long they took.
+/// Prints for each node the keys and values of its rows, the files of its log, database and snapshots, and its data
+/// directory, also as a multiple of the rows.
+pub async fn show_disk(test: &TestCluster) {
+    tokio::time::sleep(LOOK).await;
+    let columns = ["payload", "log", "base", "snaps", "disk", "times"];
+    println!("\n{:<12}{}", "MiB", columns.map(|column| format!("{column:>8}")).concat());
+    for node in ALL {
+        let (payload, data) = (metric(test, node, "strongroom_state_bytes").await / MIB, data(test, node));
+        let [log, base, snapshots] = ["log", "base", "snapshots"].map(|part| mib_under(&data.join(part)));
+        let disk = mib_under(&data);
+        let sizes = [payload, log, base, snapshots, disk].map(|mib| format!("{mib:>8.1}")).concat();
+        println!("node {node:<7}{sizes}{:>8.2}", disk / payload);
+    }
+}
+
+/// A meter of the nodes' processor time.
+pub fn meter(test: &TestCluster) -> Meter {
+    Meter::new(ALL.iter().filter_map(|node| test.cluster.pid(*node)).collect(), None)
+}
+
+/// Waits until no node is compacting its database.
 pub async fn compacted(test: &TestCluster) {
     let began = Instant::now();
-    let mut longest = Duration::ZERO;
-    loop {
-        let is_any = ALL.iter().any(|node| is_compacting(&data(test, *node)));
-        if !is_any && began.elapsed() >= LOOKS_FOR_COMPACTION {
-            break;
-        }
-        assert!(began.elapsed() < COMPACTION_MAX, "a base is written anew without an end");
-        if is_any {
-            longest += POLL;
-        }
+    while ALL.iter().any(|node| is_compacting(&data(test, *node))) {
+        assert!(began.elapsed() < COMPACTION_MAX, "a compaction does not end");
         tokio::time::sleep(POLL).await;
     }
-    println!("bases written anew {:>37.1} s", longest.as_secs_f64());
 }
 
 /// Whether there is a second database beside the one in use.

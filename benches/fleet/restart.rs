@@ -1,32 +1,43 @@
-//! Restarts of a follower: the time until it is ready, and until it has caught up.
+//! Restarts of a follower: the time until it is ready, has caught up, shows the fleet, and searches all of it.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use strongroom::domain::ids::NodeId;
 use strongroom_benches::restart::{Started, start};
 
+use crate::bed::Size;
 use crate::common::{ALL, TestCluster};
 use crate::fill::documents;
-use crate::nodes::{data, mib_under};
+use crate::headline::{Headline, Unit};
+use crate::nodes::{Memory, data, mib_under};
+use crate::visitor::Visitor;
 
 /// Machines that report before the node goes down, and again while it is down.
 const SPEAKING: u64 = 4_096;
 
 /// Restarts a follower after a kill, and again after a stop; prints both.
-pub async fn show_both(test: &mut TestCluster, machines: u64, at: u64) {
+pub async fn show_both(test: &mut TestCluster, size: Size, memory: &mut Memory, headline: &mut Headline) {
     let leader = test.leader().await;
     let node = *ALL.iter().find(|node| **node != leader).expect("there are three");
-    let speaking = machines.min(SPEAKING);
-    println!("{:<36} {:>9} {:>10} {:>10} {:>10}", "restart", "log MiB", "answers", "ready", "caught up");
-    for (turn, kills) in [true, false].into_iter().enumerate() {
-        let at = at + 2_000 * turn as u64;
+    let (speaking, mut filled) = (size.machines.min(SPEAKING), Duration::ZERO);
+    let columns = ["log MiB", "answers", "ready", "caught up", "fleet page", "search"];
+    println!("\n{:<36}{}", "restart, in seconds", columns.map(|column| format!("{column:>11}")).concat());
+    for (turn, kills) in (1..).zip([true, false]) {
+        let at = size.reported + 2_000 * turn;
         // The node has to apply again what was not on its disk yet.
         documents(test, speaking, at).await;
+        memory.note(test, "restarts");
         let what = if kills { kill(test, node).await } else { stop(test, node).await };
         documents(test, speaking, at + 1_000).await;
-        show(test, node, &what).await;
+        let (ready, page) = show(test, node, &what).await;
+        if kills {
+            headline.add("ready after `kill -9`", Unit::Milliseconds, ready.as_secs_f64() * 1_000.0);
+        }
+        filled = filled.max(page);
         test.cluster.wait_settled(&ALL).await.expect("settled");
     }
+    memory.note(test, "restarts");
+    headline.add("fleet page after the start of a node", Unit::Milliseconds, filled.as_secs_f64() * 1_000.0);
 }
 
 async fn kill(test: &mut TestCluster, node: NodeId) -> String {
@@ -40,10 +51,19 @@ async fn stop(test: &mut TestCluster, node: NodeId) -> String {
     format!("node {node} after {how} ({:.2} s)", began.elapsed().as_secs_f64())
 }
 
-/// Starts a node, and prints how long that took.
-async fn show(test: &mut TestCluster, node: NodeId, what: &str) {
+/// Starts a node while a visitor waits for it, and prints the times. Returns those until it is ready, and until the
+/// fleet page has its machines.
+async fn show(test: &mut TestCluster, node: NodeId, what: &str) -> (Duration, Duration) {
     let log = mib_under(&data(test, node).join("log"));
-    let Started { answers, ready, caught_up } = start(test, node).await;
-    let [answers, ready, caught_up] = [answers, ready, caught_up].map(|took| took.as_secs_f64());
-    println!("{what:<36} {log:>9.1} {answers:>8.2} s {ready:>8.2} s {caught_up:>8.2} s");
+    let (mut desk, began) = (Visitor::new(test, "helpdesk-advanced", node), Instant::now());
+    let (Started { answers, ready, caught_up }, page) =
+        tokio::join!(start(test, node), desk.get("/computers"));
+    assert!(
+        String::from_utf8_lossy(&page.body).contains("/computer?name=PC-"),
+        "the fleet page has no machines"
+    );
+    desk.wait_for_search().await;
+    let times = [answers, ready, caught_up, page.took, began.elapsed()];
+    println!("{what:<36}{log:>11.1}{}", times.map(|took| format!("{:>11.2}", took.as_secs_f64())).concat());
+    (ready, page.took)
 }

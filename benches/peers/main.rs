@@ -5,7 +5,7 @@
 //! loop: each client has its own connection, and sends its next write when the last one is answered. Two
 //! lower bounds stand beside them: one writer that appends the same bytes with `fdatasync`, and a gRPC server
 //! over mutual TLS that only echoes. Then visits of devices, lookups, reveals, bulk imports, restarts, failovers
-//! and snapshots under load are measured for ours alone. `README.md` beside this file has the details and results.
+//! and snapshots under load are measured for ours alone. `README.md` beside this file has the method.
 //! `STRONGROOM_PROGRAM` measures another binary than the one that is built with the bench. Systems that are
 //! not installed are skipped with a message.
 //!
@@ -14,21 +14,25 @@
 
 mod echo;
 mod etcd;
+mod inserts;
 mod ours_alone;
 mod systems;
+mod table;
 mod visits;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use figures::{Figures, Table};
+use figures::Figures;
+use headline::Headline;
 use strongroom_benches::{
-    disk, figures, keys, load, machines, meter, ours, payload, postgres, process, restart, running,
+    disk, figures, headline, keys, load, machines, meter, ours, payload, postgres, process, restart, running,
     snapshots, steady, trust,
 };
 use strongroom_testing as common;
 use systems::Systems;
+use table::Table;
 
 /// The allocator of the program, so that the load and the echo are not slower than necessary.
 #[global_allocator]
@@ -61,6 +65,9 @@ struct Arguments {
     /// Machines in the cluster whose snapshots are measured.
     #[arg(long, default_value_t = 100_000)]
     machines: u64,
+    /// Writes the headline figures to this file, for `benches/draw`.
+    #[arg(long, value_name = "FILE")]
+    figures: Option<PathBuf>,
     /// Passed by `cargo bench`.
     #[arg(long, hide = true)]
     bench: bool,
@@ -105,6 +112,8 @@ fn clients(text: &str) -> Result<usize, String> {
 async fn main() {
     let arguments = Arguments::parse();
     let disk = disk::Disk::of(&std::env::temp_dir());
+    let mut headline =
+        Headline::new(arguments.figures.clone(), "Durable writes to three nodes".to_owned(), disk.machine());
     println!("{}", disk.machine());
     println!("{} rounds of {} s; {}\n", arguments.rounds, arguments.seconds, payload::description());
 
@@ -113,12 +122,16 @@ async fn main() {
     if arguments.has(Part::Writes) {
         compare(&systems, &arguments, 0, &arguments.clients, &mut table).await;
     }
-    ours_alone::requests(&systems.ours(), &arguments).await;
+    if arguments.has(Part::Visits) || arguments.has(Part::Reads) {
+        ours_alone::requests(&systems.ours(), &arguments).await;
+    }
     for keys in arguments.keys.iter().filter(|_| arguments.has(Part::Filled)) {
         systems.fill(*keys).await;
         compare(&systems, &arguments, *keys, &[64, 256], &mut table).await;
     }
     table.show();
+    table.add_to(&mut headline);
+    headline.write();
     systems.stop_others().await;
 
     if arguments.has(Part::Operations) {

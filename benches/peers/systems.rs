@@ -6,10 +6,11 @@ use crate::disk::Disk;
 use crate::echo::Echo;
 use crate::etcd::{self, Etcd};
 use crate::figures::OURS;
+use crate::inserts::Inserts;
 use crate::load::{Run, closed_loop};
 use crate::meter::Meter;
 use crate::ours::Ours;
-use crate::postgres::{self, Postgres};
+use crate::postgres;
 use crate::process::installed;
 use crate::trust::Trust;
 use crate::{Arguments, Part};
@@ -19,7 +20,7 @@ pub enum System {
     Echo(Echo),
     Etcd(Etcd),
     Ours(Ours),
-    Postgres(Postgres),
+    Postgres(Inserts),
 }
 
 /// The installed systems, all running.
@@ -48,10 +49,10 @@ impl Systems {
             }
         }
         if arguments.has(Part::Postgres) {
-            match Postgres::start(&trust, disk.directory()).await {
-                Some(postgres) => {
-                    println!("{}", postgres.version());
-                    all.push(System::Postgres(postgres));
+            match Inserts::start(&trust, disk.directory()).await {
+                Some(inserts) => {
+                    println!("{}", inserts.postgres.version());
+                    all.push(System::Postgres(inserts));
                 }
                 None => println!("PostgreSQL: SKIPPED, it is not installed: {}", postgres::INSTALL),
             }
@@ -87,7 +88,7 @@ impl Systems {
                 System::Echo(_) => {}
                 System::Etcd(etcd) => etcd.fill(keys).await,
                 System::Ours(ours) => ours.fill(keys).await,
-                System::Postgres(postgres) => postgres.fill(keys).await,
+                System::Postgres(inserts) => inserts.fill(keys).await,
             }
         }
     }
@@ -99,14 +100,13 @@ impl Systems {
 
     /// Stops all systems but ours.
     pub async fn stop_others(&mut self) {
-        for system in &mut self.all {
+        for system in self.all.extract_if(.., |system| !matches!(system, System::Ours(_))) {
             match system {
-                System::Etcd(etcd) => etcd.stop().await,
-                System::Postgres(postgres) => postgres.stop().await,
+                System::Etcd(mut etcd) => etcd.stop().await,
+                System::Postgres(inserts) => drop(inserts.postgres.stop().await),
                 System::Echo(_) | System::Ours(_) => {}
             }
         }
-        self.all.retain(|system| matches!(system, System::Ours(_)));
     }
 
     /// Ours, and the disk.
@@ -140,7 +140,7 @@ impl System {
             Self::Echo(_) => Vec::new(),
             Self::Etcd(etcd) => etcd.pids(),
             Self::Ours(ours) => ours.pids(),
-            Self::Postgres(postgres) => postgres.pids(),
+            Self::Postgres(inserts) => inserts.postgres.pids(),
         }
     }
 
@@ -151,7 +151,7 @@ impl System {
             Self::Echo(echo) => closed_loop(echo.clients(clients).await, time, &meter).await,
             Self::Etcd(etcd) => closed_loop(etcd.clients(clients).await, time, &meter).await,
             Self::Ours(ours) => closed_loop(ours.clients(clients).await, time, &meter).await,
-            Self::Postgres(postgres) => closed_loop(postgres.clients(clients).await, time, &meter).await,
+            Self::Postgres(inserts) => closed_loop(inserts.clients(clients).await, time, &meter).await,
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The machine, and the disk of all systems.
 
-use std::fmt::Write as _;
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt;
@@ -26,7 +25,7 @@ pub struct Disk {
 impl Disk {
     /// The disk of `dir`, which must not be in memory.
     pub fn of(dir: &Path) -> Self {
-        let dir = dir.canonicalize().unwrap_or_else(|error| panic!("TMPDIR: {}: {error}", dir.display()));
+        let dir = dir.canonicalize().unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").expect("what is mounted");
         let (_, file_system, device) = mounts
             .lines()
@@ -36,7 +35,7 @@ impl Disk {
             .expect("something is mounted at /");
         if IN_MEMORY.contains(&file_system) {
             eprintln!(
-                "TMPDIR: {} is in memory ({file_system}), where an fsync means nothing; name a directory on a disk",
+                "{} is in memory ({file_system}), where an fsync means nothing; name a directory on a disk",
                 dir.display()
             );
             std::process::exit(2);
@@ -66,14 +65,14 @@ impl Disk {
             line.map_or_else(|| "unknown".to_owned(), |(_, value)| value.trim().to_owned())
         };
         let cores = std::thread::available_parallelism().map_or(0, usize::from);
-        let mut text = format!(
-            "{cores} cores ({}), {} of memory, Linux {}",
+        format!(
+            "{cores} cores ({}), {} of memory, Linux {}, {} on {}",
             field(&read("/proc/cpuinfo"), "model name"),
             field(&read("/proc/meminfo"), "MemTotal"),
             read("/proc/sys/kernel/osrelease").trim(),
-        );
-        let _ = write!(text, "; {} on {} ({})", self.dir.display(), self.device, self.file_system);
-        text
+            self.file_system,
+            self.device,
+        )
     }
 
     /// One writer that appends as many bytes as a write has, and waits until they are on disk.

@@ -1,4 +1,4 @@
-//! The figures of the runs, their medians, and the ratios of ours to the others.
+//! The figures of the runs of a closed loop, and their medians.
 
 use crate::load::Run;
 
@@ -62,53 +62,4 @@ pub fn median(mut of: Vec<f64>) -> Option<f64> {
     let middle = of.len() / 2;
     let upper = of.get(middle)?;
     Some(if of.len().is_multiple_of(2) { f64::midpoint(of[middle - 1], *upper) } else { *upper })
-}
-
-/// The keys that every system held at least, and the number of clients.
-type Setting = (u64, usize);
-
-/// All figures, by the setting and the system, in the order of the runs.
-#[derive(Default)]
-pub struct Table(Vec<(Setting, String, Vec<Figures>)>);
-
-impl Table {
-    pub fn note(&mut self, setting: Setting, name: &str, figures: Figures) {
-        match self.0.iter_mut().find(|(of, named, _)| *of == setting && named == name) {
-            Some((.., runs)) => runs.push(figures),
-            None => self.0.push((setting, name.to_owned(), vec![figures])),
-        }
-    }
-
-    fn median(&self, setting: Setting, name: &str) -> Option<Figures> {
-        let (.., runs) = self.0.iter().find(|(of, named, _)| *of == setting && named == name)?;
-        Figures::median(runs)
-    }
-
-    /// Prints the medians, and the ratios of ours to each.
-    pub fn show(&self) {
-        println!(
-            "\n| keys | clients | system | a second | p50 ms | p99 ms | CPU ms | load's | flushes | failed | \
-             ours to it: rate, p50, p99 |\n|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|---|"
-        );
-        for (setting @ (keys, clients), name, runs) in &self.0 {
-            let Some(Figures { rate, p50, p99, cpu, own_cpu, flushes, failed }) = Figures::median(runs)
-            else {
-                continue;
-            };
-            let ratios = self
-                .median(*setting, OURS)
-                .filter(|_| name != OURS)
-                .map(|ours| format!("{:.2}, {:.2}, {:.2}", ours.rate / rate, ours.p50 / p50, ours.p99 / p99));
-            println!(
-                "| {keys} | {clients} | {name} | {rate:.0} | {p50:.2} | {p99:.2} | {} | {own_cpu:.3} | {} | {failed} | {} |",
-                or_dash(cpu, 3),
-                or_dash(flushes, 2),
-                ratios.unwrap_or_default(),
-            );
-        }
-    }
-}
-
-fn or_dash(value: Option<f64>, digits: usize) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| format!("{value:.digits$}"))
 }

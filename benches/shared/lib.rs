@@ -4,6 +4,7 @@
 pub mod disk;
 mod encrypted;
 pub mod figures;
+pub mod headline;
 pub mod keys;
 pub mod load;
 pub mod machines;

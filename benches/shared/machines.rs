@@ -7,9 +7,17 @@ use strongroom::domain::ids::Timestamp;
 use crate::keys::key;
 
 /// One machine in this many has each [`Flaw`].
-const ONE_IN: u64 = 50;
+pub const ONE_IN: u64 = 50;
 /// The additional age of a stale report: 60 days. The policy accepts 30.
-const STALE_MS: u64 = 60 * 24 * 60 * 60 * 1_000;
+pub const STALE_MS: u64 = 60 * 24 * 60 * 60 * 1_000;
+/// The parts of names. Digits alone would give an index of trigrams nothing to tell machines apart by.
+const SITES: [&str; 8] = ["BER", "LON", "MAD", "NYC", "PAR", "SYD", "TOK", "ZRH"];
+const FIRST_NAMES: [&str; 16] = [
+    "anna", "ben", "carla", "dmitri", "emma", "farid", "grace", "hiroshi", "ines", "jonas", "keiko", "luis",
+    "maya", "noah", "olga", "pavel",
+];
+const SYLLABLES: [&str; 16] =
+    ["ka", "mi", "schm", "idt", "son", "ber", "lo", "ne", "ta", "ric", "wa", "gu", "el", "dor", "an", "sen"];
 
 /// A problem that some of the machines have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,18 +40,46 @@ pub fn flaw(n: u64) -> Option<Flaw> {
     }
 }
 
+/// The id of machine `n`.
+pub fn id(n: u64) -> String {
+    format!("PC-{n:07}")
+}
+
+/// Its name, such as `LON-LT-0000001`.
+pub fn name(n: u64) -> String {
+    format!("{}-LT-{n:07}", SITES[n as usize % SITES.len()])
+}
+
+/// The account of its user in the domain `CORP`, such as `anna.kamisonne`.
+pub fn account(n: u64) -> String {
+    // An odd factor, so that a million machines have different users.
+    let spread = n.wrapping_mul(0x9_e377) as usize;
+    let surname = [16, 12, 8, 4].map(|shift| SYLLABLES[(spread >> shift) % SYLLABLES.len()]).concat();
+    format!("{}.{surname}", FIRST_NAMES[spread % FIRST_NAMES.len()])
+}
+
+/// Its manufacturer and model.
+pub fn hardware(n: u64) -> (String, String) {
+    (format!("Maker {}", n % 7), format!("Model {}", n % 113))
+}
+
+/// Whether its second volume is encrypted. That of one machine in ten is not.
+pub fn is_encrypted(n: u64) -> bool {
+    !n.is_multiple_of(10)
+}
+
 /// The report of machine `n` with the time `at`, or a much older one if it is stale: a laptop with two
-/// volumes. One in ten machines has a volume that is not encrypted.
+/// volumes.
 pub fn document(n: u64, at: u64) -> String {
-    let (make, model) = (n % 7, n % 113);
+    let (id, name, account, (make, model)) = (id(n), name(n), account(n), hardware(n));
     let flaw = flaw(n);
     let at = Timestamp(if flaw == Some(Flaw::Stale) { at - STALE_MS } else { at });
-    let fixed = if n.is_multiple_of(10) { "decrypted" } else { "encrypted" };
+    let fixed = if is_encrypted(n) { "encrypted" } else { "decrypted" };
     let os_key = key(n, if flaw == Some(Flaw::OtherProtector) { 2 } else { 0 });
     let fixed_key = key(n, 1);
     format!(
-        r#"{{"machine":"PC-{n:07}","at":"{at}","domain":"CORP","name":"LAPTOP-{n:07}","make":"Maker {make}",
-        "model":"Model {model}","type":"portable","os":"Windows 11 24H2","agent":"1.0","users":["CORP\\user{n}"],
+        r#"{{"machine":"{id}","at":"{at}","domain":"CORP","name":"{name}","make":"{make}",
+        "model":"{model}","type":"portable","os":"Windows 11 24H2","agent":"1.0","users":["CORP\\{account}"],
         "policy":{{"enforcement":"enforced","cipher":"xts-aes-256","os":"required","fixed":"required"}},
         "volumes":[{{"volume":"C:","kind":"os","label":"System","protection":"on","conversion":"encrypted","percent":100,
         "method":"xts-aes-256","protectors":["tpm","recovery-password"],"recovery_keys":["{os_key}"]}},

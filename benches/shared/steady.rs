@@ -2,6 +2,7 @@
 //! delays those behind it.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -17,10 +18,12 @@ const EVERY: Duration = Duration::from_millis(10);
 const DIGITS: u8 = 3;
 const LONGEST_US: u64 = 60_000_000;
 
+/// The number of the next key. It counts for the whole process, since a repeated escrow costs less than a new one.
+static NEXT: AtomicU64 = AtomicU64::new(0);
+
 /// Escrows at that rate, by a client at each node in turn.
 pub struct Steady {
     clients: Vec<Client>,
-    next: u64,
 }
 
 /// Durations of escrows, in microseconds.
@@ -47,10 +50,14 @@ impl Tally {
         println!("{every:<36} {:>7} {:>6} {:>7} {:>7} {:>11}", "count", "failed", "p50", "p99", "p99/quiet");
     }
 
+    /// The duration at a quantile, in milliseconds.
+    pub fn ms(&self, quantile: f64) -> f64 {
+        self.times.value_at_quantile(quantile) as f64 / 1_000.0
+    }
+
     pub fn show(&self, what: &str, quiet: &Self) {
-        let ms = |tally: &Self, quantile| tally.times.value_at_quantile(quantile) as f64 / 1_000.0;
-        let (count, failed, p50, p99) = (self.times.len(), self.failed, ms(self, 0.5), ms(self, 0.99));
-        let ratio = p99 / ms(quiet, 0.99);
+        let (count, failed, p50, p99) = (self.times.len(), self.failed, self.ms(0.5), self.ms(0.99));
+        let ratio = p99 / quiet.ms(0.99);
         println!("{what:<36} {count:>7} {failed:>6} {p50:>7.2} {p99:>7.2} {ratio:>11.2}");
     }
 }
@@ -63,7 +70,7 @@ impl Steady {
             nodes.rotate_left(turn);
             test.client("importer", &nodes)
         });
-        let mut steady = Self { clients: clients.collect(), next: 0 };
+        let steady = Self { clients: clients.collect() };
         for _ in ALL {
             let (client, deposit) = steady.turn();
             client.escrow(&deposit).await.expect("kept");
@@ -94,9 +101,8 @@ impl Steady {
     }
 
     /// The next client, and the key of a new machine.
-    fn turn(&mut self) -> (Client, Deposit) {
-        let number = self.next;
-        self.next += 1;
+    fn turn(&self) -> (Client, Deposit) {
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let client = self.clients[number as usize % self.clients.len()].clone();
         let machine = format!("STEADY-{number}").parse().expect("a machine id");
         (client, Deposit { machine, ..deposit(number) })

@@ -8,7 +8,11 @@ pub async fn upload(client: &Client, documents: &[String]) -> u64 {
     loop {
         match client.put_compliance_many(documents).await {
             Ok(outcomes) => {
-                assert!(outcomes.iter().all(|outcome| ["newest", "repeated"].contains(&&*outcome.outcome)));
+                assert!(
+                    outcomes
+                        .iter()
+                        .all(|outcome| ["newest", "repeated", "superseded"].contains(&&*outcome.outcome))
+                );
                 return again;
             }
             Err(ClientError::Unavailable { .. }) => again += 1,
