@@ -20,6 +20,8 @@ use crate::visitor::Visitor;
 /// More reveals than the lists of requests read, and more exemptions than a page has. Every second one is granted.
 const REVEALS: u64 = 2_100;
 const EXEMPTIONS: u64 = 240;
+/// The roles that request them in turn: one person may request 100 an hour.
+const REQUESTERS: [&str; 3] = ["helpdesk", "helpdesk-advanced", "operator"];
 /// Requests in flight while those are made.
 const AT_ONCE: usize = 16;
 /// After the first visit, a page is visited until the time is used or the maximum is reached, but at least once.
@@ -69,9 +71,11 @@ async fn fill_lists(test: &TestCluster, node: NodeId, machines: u64) {
         desk.recover(key(turn * machines / REVEALS, 0), "forgotten PIN", None).await.expect("revealed");
     };
     stream::iter(0..REVEALS).for_each_concurrent(AT_ONCE, reveal).await;
+    let requesters = REQUESTERS.map(|role| test.client(role, &[node]));
     let exempt = async |turn: u64| {
         let machine = id(turn * machines / EXEMPTIONS).parse().expect("a machine id");
-        let request = desk.request_exemption(&machine, "a kiosk", None).await.expect("requested");
+        let requester = &requesters[turn as usize % requesters.len()];
+        let request = requester.request_exemption(&machine, "a kiosk", None).await.expect("requested");
         if turn.is_multiple_of(2) {
             let request = request.parse().expect("an id");
             officer

@@ -87,10 +87,17 @@ pub async fn closed_loop<C: Client>(clients: Vec<C>, time: Duration, meter: &Met
 
 async fn connected<C: Client>(clients: Vec<C>) -> Vec<C> {
     let connecting = stream::iter(clients).map(async |mut client| {
-        client.request().await.expect("a first request is answered");
-        client
+        let failure = client.request().await.err();
+        (client, failure)
     });
-    connecting.buffered(CONNECTING_MAX).collect().await
+    let (clients, failures): (Vec<C>, Vec<_>) = connecting.buffered(CONNECTING_MAX).unzip().await;
+    let failures: Vec<String> = failures.into_iter().flatten().collect();
+    // An overloaded system is measured like any other: such a client connects during the run, or fails there.
+    if let Some(first) = failures.first() {
+        assert!(failures.len() < clients.len(), "no first request is answered: {first}");
+        eprintln!("{} first requests failed; the first: {first}", failures.len());
+    }
+    clients
 }
 
 async fn one<C: Client>(mut client: C, time: Duration, start: Arc<Barrier>) -> Run {

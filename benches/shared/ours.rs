@@ -15,8 +15,9 @@ use crate::common::{ALL, TestCluster};
 use crate::load::Client;
 use crate::{payload, running};
 
-/// Clients with one certificate: a node takes 512 connections of an identity.
-const CLIENTS_PER_IDENTITY: usize = 1_500;
+/// Clients with one certificate: a node takes 512 connections of an identity, and a client whose node is slow also
+/// connects to the next one.
+const CLIENTS_PER_IDENTITY: usize = 510;
 /// Keys of one call of an import.
 pub const STREAM: u64 = 16_384;
 

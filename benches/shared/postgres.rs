@@ -54,6 +54,8 @@ impl Postgres {
 
         let [port] = free_ports();
         let tls = trust.tls(FileNames::CLIENT);
+        // A database of an earlier run has the files of another CA.
+        let _ = fs::remove_dir_all(installation.path("tls"));
         trust.write(&installation.path("tls"));
         installation.hand_over().await;
         let mut primary = installation.start_primary(port, settings).await;
