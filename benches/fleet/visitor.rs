@@ -7,7 +7,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{COOKIE, HOST, REFRESH, SET_COOKIE};
+use http::header::{COOKIE, HOST, LOCATION, REFRESH, SET_COOKIE};
+use http::response::Parts;
 use http::{Request, StatusCode};
 use hyper::body::Body as _;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -106,6 +107,21 @@ impl Visitor {
     }
 
     async fn try_get(&mut self, path: &str) -> Result<Vec<u8>, String> {
+        let (mut head, mut body) = self.request(path).await?;
+        // A search with one match leads to its key.
+        if let Some(next) = head.headers.get(LOCATION).and_then(|next| next.to_str().ok()).map(str::to_owned)
+        {
+            (head, body) = self.request(&next).await?;
+        }
+        match head.status {
+            StatusCode::OK if head.headers.contains_key(REFRESH) => Err("the page reloads".to_owned()),
+            StatusCode::OK => Ok(body),
+            StatusCode::SERVICE_UNAVAILABLE => Err(String::from_utf8_lossy(&body).into_owned()),
+            status => panic!("{path}: {status}: {}", String::from_utf8_lossy(&body)),
+        }
+    }
+
+    async fn request(&mut self, path: &str) -> Result<(Parts, Vec<u8>), String> {
         let mut connection = match self.connection.take().filter(|kept| !kept.is_closed()) {
             Some(kept) => kept,
             None => self.connect().await?,
@@ -128,12 +144,7 @@ impl Visitor {
         if let Some(cookie) = head.headers.get(SET_COOKIE).and_then(|cookie| cookie.to_str().ok()) {
             self.session = cookie.split(';').next().map(str::to_owned);
         }
-        match head.status {
-            StatusCode::OK if head.headers.contains_key(REFRESH) => Err("the page reloads".to_owned()),
-            StatusCode::OK => Ok(body),
-            StatusCode::SERVICE_UNAVAILABLE => Err(String::from_utf8_lossy(&body).into_owned()),
-            status => panic!("{path}: {status}: {}", String::from_utf8_lossy(&body)),
-        }
+        Ok((head, body))
     }
 
     async fn connect(&self) -> Result<SendRequest<String>, String> {

@@ -15,9 +15,8 @@ use crate::common::{ALL, TestCluster};
 use crate::load::Client;
 use crate::{payload, running};
 
-/// Clients with one certificate: a node takes 512 connections of an identity, and a client whose node is slow also
-/// connects to the next one.
-const CLIENTS_PER_IDENTITY: usize = 510;
+/// Clients with one certificate: a node takes 512 connections of an identity.
+const CLIENTS_PER_IDENTITY: usize = 1_200;
 /// Keys of one call of an import.
 pub const STREAM: u64 = 16_384;
 
@@ -92,17 +91,13 @@ impl Ours {
     }
 
     /// Clients with the credentials of `profile`: the first at the leader, the next ones at the other nodes
-    /// in turn.
+    /// in turn. Each knows one node, since an escrow would connect to all that it knows, and a node takes 1,024
+    /// connections.
     pub async fn connections(&self, profile: &str, count: usize) -> Vec<strongroom::client::Client> {
         let leader = self.test.leader().await;
         let others = ALL.into_iter().filter(|node| *node != leader);
         let order: Vec<NodeId> = std::iter::once(leader).chain(others).collect();
-        let at = |number: usize| {
-            let mut nodes = order.clone();
-            nodes.rotate_left(number % order.len());
-            self.test.client(profile, &nodes)
-        };
-        (0..count).map(at).collect()
+        order.iter().cycle().take(count).map(|node| self.test.client(profile, &[*node])).collect()
     }
 }
 
