@@ -29,6 +29,8 @@ use crate::trust::tcp;
 const POLL: Duration = Duration::from_millis(20);
 /// Longest wait for a node to answer in full.
 const WAIT_MAX: Duration = Duration::from_secs(600);
+/// This page reloads to show new requests. Any other page reloads only while it is not filled.
+const ALWAYS_RELOADS: &str = "/approvals";
 
 /// A visitor with one role, at one node.
 pub struct Visitor {
@@ -114,7 +116,9 @@ impl Visitor {
             (head, body) = self.request(&next).await?;
         }
         match head.status {
-            StatusCode::OK if head.headers.contains_key(REFRESH) => Err("the page reloads".to_owned()),
+            StatusCode::OK if head.headers.contains_key(REFRESH) && path != ALWAYS_RELOADS => {
+                Err("the page reloads".to_owned())
+            }
             StatusCode::OK => Ok(body),
             StatusCode::SERVICE_UNAVAILABLE => Err(String::from_utf8_lossy(&body).into_owned()),
             status => panic!("{path}: {status}: {}", String::from_utf8_lossy(&body)),
