@@ -16,7 +16,7 @@ use crate::load::Client;
 use crate::{payload, running};
 
 /// Clients with one certificate: a node takes 512 connections of an identity.
-const CLIENTS_PER_IDENTITY: usize = 1_500;
+const CLIENTS_PER_IDENTITY: usize = 1_200;
 /// Keys of one call of an import.
 pub const STREAM: u64 = 16_384;
 
@@ -91,17 +91,13 @@ impl Ours {
     }
 
     /// Clients with the credentials of `profile`: the first at the leader, the next ones at the other nodes
-    /// in turn.
+    /// in turn. Each knows one node, since an escrow would connect to all that it knows, and a node takes 1,024
+    /// connections.
     pub async fn connections(&self, profile: &str, count: usize) -> Vec<strongroom::client::Client> {
         let leader = self.test.leader().await;
         let others = ALL.into_iter().filter(|node| *node != leader);
         let order: Vec<NodeId> = std::iter::once(leader).chain(others).collect();
-        let at = |number: usize| {
-            let mut nodes = order.clone();
-            nodes.rotate_left(number % order.len());
-            self.test.client(profile, &nodes)
-        };
-        (0..count).map(at).collect()
+        order.iter().cycle().take(count).map(|node| self.test.client(profile, &[*node])).collect()
     }
 }
 
