@@ -163,6 +163,11 @@ impl Assignment {
         matches!(self.source, AssignedBy::Import { is_dated: true, .. })
     }
 
+    /// Whether its first time is the date of an imported key. A later row without a date does not change that.
+    pub(super) fn began_by_date(&self) -> bool {
+        self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
+    }
+
     fn extend_to(&mut self, seen: Timestamp) {
         (self.first, self.last) = (self.first.min(seen), self.last.max(seen));
     }

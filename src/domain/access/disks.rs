@@ -336,7 +336,7 @@ impl MachineAccess {
                 self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());
             Some((others.filter(|other| other.user != new.user).map(|other| other.first).min()?, new.first))
         };
-        self.assignments.iter().filter(|own| own.is_dated()).filter_map(period).collect()
+        self.assignments.iter().filter(|own| own.began_by_date()).filter_map(period).collect()
     }
 
     /// Ends the assignments of those who were last seen in the time of the `old` disk.

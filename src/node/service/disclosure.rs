@@ -93,8 +93,9 @@ impl Service {
             let shown = MachineKeyState { history: lookup::history(&view, shown.id)?, key: shown };
             let access = has_assignments.then(|| MachineAccess::read(&view, &machine, now())).transpose()?;
             // The help desk checks its caller against these.
+            let holders = access.as_ref().map(|access| access.holders_of_any(&view, &shown)).transpose()?;
             let gets_it = |user: &UserName| {
-                access.as_ref().is_none_or(|access| access.holders(&shown).any(|one| one.user == *user))
+                holders.as_ref().is_none_or(|holders| holders.iter().any(|one| one.user == *user))
             };
             let users = machine
                 .users
