@@ -105,7 +105,9 @@ impl<'a> StatusReport<'a> {
             leader: status.leader,
             term: status.term,
             answered_by: status.answered_by,
-            failure_tolerance: tolerated.checked_sub(voters_away(&nodes)),
+            failure_tolerance: tolerated
+                .checked_sub(voters_away(&nodes))
+                .filter(|_| status.health != "no-quorum"),
             health: known(&status.health),
             warnings: &status.warnings,
             advice: Vec::from_iter(NodeStatus::advice(&status.nodes)),

@@ -103,14 +103,13 @@ impl Storage {
             // newer release stays unchanged.
             Snapshots::refuse_newer(&snapshots_dir)?;
             let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
-            // Side by side: in a large cluster, each of the three reads hundreds of megabytes.
-            let (log, state_store) = thread::scope(|scope| {
+            let log = Log::open(&log_dir, &options.log)?;
+            refuse_newer_entries(&log, &log_dir)?;
+            // Side by side: in a large cluster, each of the two reads a gigabyte.
+            let state_store = thread::scope(|scope| {
                 let opening = scope.spawn(|| Snapshots::open(&snapshots_dir));
-                let log = Log::open(&log_dir, &options.log)?;
-                refuse_newer_entries(&log, &log_dir)?;
                 let snapshots = || opening.join().unwrap_or_else(|panic| resume_unwind(panic));
                 StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)
-                    .map(|state| (log, state))
             })?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
             let was_member = state_store.applied().position.is_some() || members.exists();
