@@ -24,25 +24,32 @@ use super::{StoreError, format};
 pub struct CensusFile(pub PathBuf);
 
 impl CensusFile {
-    /// Replaces the file. Blocks.
+    /// Replaces the file. If that fails, the old one is removed: it may name machines and people that were erased. Blocks.
     ///
     /// # Errors
     /// [`StoreError::SpoolFull`] if the log needs the disk more; [`StoreError::Io`].
     pub fn save(&self, cluster: ClusterId, census: &KeptCensus) -> Result<(), StoreError> {
-        let (path, unfinished) = (&self.0, self.0.with_extension("tmp"));
-        if free_bytes(path.parent().unwrap_or(path))? < SpoolLimits::default().free_min_bytes {
-            return Err(StoreError::SpoolFull("the disk is nearly full".to_owned()));
-        }
-        write(&unfinished, cluster, census)
-            .and_then(|()| fs::rename(&unfinished, path).map_err(StoreError::io("replacing", path)))
-            .inspect_err(|_| drop(fs::remove_file(&unfinished)))
+        let (path, unfinished) = (&self.0, self.unfinished());
+        let save = || {
+            if free_bytes(path.parent().unwrap_or(path))? < SpoolLimits::default().free_min_bytes {
+                return Err(StoreError::SpoolFull("the disk is nearly full".to_owned()));
+            }
+            write(&unfinished, cluster, census)?;
+            fs::rename(&unfinished, path).map_err(StoreError::io("replacing", path))
+        };
+        save().inspect_err(|_| drop([path, &unfinished].map(fs::remove_file)))
     }
 
-    /// The saved census of `cluster`. Blocks.
+    fn unfinished(&self) -> PathBuf {
+        self.0.with_extension("tmp")
+    }
+
+    /// The saved census of `cluster`. Also removes what a crash has left of the next one. Blocks.
     ///
     /// # Errors
     /// If there is none that this release can read.
     pub fn load(&self, cluster: ClusterId) -> io::Result<KeptCensus> {
+        drop(fs::remove_file(self.unfinished()));
         let mut records = Records { file: BufReader::new(File::open(&self.0)?), hash: Context::new(&SHA256) };
         if records.next()? != Some(writer(cluster)) {
             return Err(io::Error::other("another release or cluster wrote it"));

@@ -49,10 +49,10 @@ impl Service {
         self.node.wait_applied(request.min_index).await?;
         // Before the census and the rows are read, so that they are at least as fresh.
         let freshness = self.fresh(request.consistency).await?;
-        let (node, censuses, source) = (self.node.clone(), self.censuses.clone(), caller.source.clone());
+        let (service, source) = (self.clone(), caller.source.clone());
         let found = on_own_thread(move || {
-            let census = censuses.caught_up(&node, Effort::Visit)?;
-            let view = node.view()?;
+            let census = service.caught_up(Effort::Visit);
+            let view = service.node.view()?;
             query.domains = lookup::policy(&view)?.domains;
             Ok(search(&Members::of(&view, &source)?.over(&view), &census, &term, &query, now())?)
         })

@@ -18,6 +18,8 @@ use crate::state::{Rows, StateError};
 
 /// Most machines that one step reads for each purpose: some milliseconds.
 pub const STEP_MACHINES: usize = 128;
+/// A step reads no further machine once it has this many keys. A script may have given one machine thousands.
+const STEP_KEYS: usize = 4_096;
 /// Most machines and keys that wait. Beyond that, all machines are counted again.
 const WAITING_MAX: usize = 131_072;
 /// If the clock goes back by more than this, all machines are counted again. A smaller step is waited out.
@@ -36,6 +38,7 @@ pub struct CensusKeeper {
     counted_to: Vec<u8>,
     /// The latest time at which a machine was judged.
     now: Timestamp,
+    noted: u64,
     changes: u64,
 }
 
@@ -75,8 +78,13 @@ impl CensusKeeper {
         self.changes
     }
 
-    /// Takes the changes since the last call. Returns how many more machines wait.
-    pub fn note(&mut self, changed: &ChangedRows) -> usize {
+    /// How often a machine has begun to wait so far. Changes that were too many to list count as many.
+    pub fn noted(&self) -> u64 {
+        self.noted
+    }
+
+    /// Takes the changes since the last call.
+    pub fn note(&mut self, changed: &ChangedRows) {
         let before = self.machines.len();
         for id in changed.machines() {
             if !self.machines.contains(id) {
@@ -84,14 +92,13 @@ impl CensusKeeper {
             }
         }
         self.keys.extend(changed.keys());
-        let more = self.machines.len() - before;
+        self.noted += if changed.is_listed { self.machines.len() - before } else { WAITING_MAX } as u64;
         if !changed.is_listed || self.machines.len() + self.keys.len() > WAITING_MAX {
             self.count_again();
         }
         if self.census.is_current && !self.is_done() {
             Arc::make_mut(&mut self.census).is_current = false;
         }
-        more
     }
 
     /// Takes a step. `rows` are the state at `position`, and have exactly the changes that were noted.
@@ -126,7 +133,7 @@ impl CensusKeeper {
     /// Takes the next [`STEP_MACHINES`] machines of the pass, or fewer at its end. Returns whether it should go on.
     pub fn take_from_pass(&mut self, bundles: &[Bundle]) -> bool {
         if self.recount == Recount::ByPass {
-            self.count_next(bundles);
+            self.count_next(bundles, bundles.len() < STEP_MACHINES);
         }
         self.recount == Recount::ByPass
     }
@@ -159,12 +166,9 @@ impl CensusKeeper {
         self.read_changed(rows)?;
         if self.recount != Recount::Done {
             let next: Vec<MachineRecord> = rows.rows(&[], Some(&self.counted_to), STEP_MACHINES)?;
-            self.count_next(
-                &next
-                    .into_iter()
-                    .map(|machine| Bundle::read(rows, machine))
-                    .collect::<Result<Vec<_>, _>>()?,
-            );
+            let (count, mut next) = (next.len(), next.into_iter());
+            let bundles = read_bundles(rows, || Ok(next.next()))?;
+            self.count_next(&bundles, count < STEP_MACHINES && bundles.len() == count);
         }
         // Only when all else is done, or each step would find the same machines again.
         if self.is_done() {
@@ -194,19 +198,24 @@ impl CensusKeeper {
             self.machines.extend(rows.row::<KeyRecord>(&id)?.map(|key| key.machine.row_key()));
         }
         // With all keys known first, a machine is read only once.
-        let count = if self.keys.is_empty() { STEP_MACHINES } else { 0 };
-        let ids: Vec<_> = std::iter::from_fn(|| self.machines.pop_first()).take(count).collect();
-        let mut bundles = Vec::new();
-        for id in &ids {
-            bundles.extend(rows.row(id)?.map(|machine| Bundle::read(rows, machine)).transpose()?);
-        }
+        let (count, mut ids) = (if self.keys.is_empty() { STEP_MACHINES } else { 0 }, Vec::new());
+        let bundles = read_bundles(rows, || {
+            while let Some(id) = (ids.len() < count).then(|| self.machines.pop_first()).flatten() {
+                let machine = rows.row(&id)?;
+                ids.push(id);
+                if machine.is_some() {
+                    return Ok(machine);
+                }
+            }
+            Ok(None)
+        })?;
         self.replace(ids, &bundles);
         Ok(())
     }
 
     /// Counts the next machines of the state, and removes those between them that only the census has.
-    fn count_next(&mut self, bundles: &[Bundle]) {
-        let last = bundles.get(STEP_MACHINES - 1).map(|last| last.machine.id.row_key());
+    fn count_next(&mut self, bundles: &[Bundle], are_last: bool) {
+        let last = bundles.last().filter(|_| !are_last).map(|last| last.machine.id.row_key());
         let end = last.as_deref().map_or(Bound::Unbounded, Bound::Included);
         self.replace(self.census.ids(&self.counted_to, end), bundles);
         match last {
@@ -225,4 +234,20 @@ impl CensusKeeper {
         self.changes += entries.len() as u64;
         Arc::make_mut(&mut self.census).replace(entries);
     }
+}
+
+/// Reads the `next` machines, until there is none or they have [`STEP_KEYS`].
+fn read_bundles<S: Rows>(
+    rows: &S,
+    mut next: impl FnMut() -> Result<Option<MachineRecord>, StateError>,
+) -> Result<Vec<Bundle>, StateError> {
+    let (mut bundles, mut keys) = (Vec::new(), 0);
+    while keys < STEP_KEYS
+        && let Some(machine) = next()?
+    {
+        let bundle = Bundle::read(rows, machine)?;
+        keys += bundle.keys.len();
+        bundles.push(bundle);
+    }
+    Ok(bundles)
 }

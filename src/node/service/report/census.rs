@@ -20,14 +20,15 @@ use strongroom_domain::state::StateError;
 use strongroom_store::StoreError;
 use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use super::upkeep::Censuses;
-use super::upkeep::Effort;
+use super::upkeep::{Effort, PASS_FROM_MACHINES};
 use super::{ReportSource, SourceData, names_users};
 use crate::raft::{NodeError, on_own_thread};
-use crate::service::authz::Caller;
+use crate::service::authz::{Caller, stopping};
+use crate::service::serving::spawn;
 use crate::service::{Service, ServiceError, now};
 
 /// How often a visitor looks whether the first count is done.
@@ -47,7 +48,7 @@ pub struct FleetQuery {
     pub after: Vec<u8>,
     /// Most lines.
     pub limit: usize,
-    /// Longest wait if the node has not counted the fleet yet.
+    /// Longest wait for a count of the fleet.
     pub patience: Duration,
 }
 
@@ -80,7 +81,7 @@ impl FleetPart {
 }
 
 impl Service {
-    /// The figures and a page of the list; `None` while the fleet is being counted for the first time.
+    /// The figures and a page of the list; `None` while the fleet is being counted.
     ///
     /// # Errors
     /// As [`Service::authorize`]; `RESOURCE_EXHAUSTED` if the node has no disk or no slot for it.
@@ -97,16 +98,25 @@ impl Service {
         let Some(kept) = self.whole_census(patience).await? else { return Ok(None) };
         let is_by_report = matches!(order, LineOrder::OldestReport | LineOrder::NewestReport);
         let (census, day) = match past {
-            Some(past) if is_by_report || !kept.has_past(past) => (self.count(Some(past)).await?, None),
+            Some(past) if is_by_report || !kept.has_past(past) => {
+                let Ok(counted) = timeout(patience, self.count_once(past, kept)).await else {
+                    return Ok(None);
+                };
+                (counted?, None)
+            }
             _ => (kept, past),
         };
         let slot = self.streams.lists.take()?;
         let list = move || {
             let (selection, _slot) = (census.select(day, &scope, &filter), slot);
-            let page = selection.page(order, &after, limit);
+            let mut page = selection.page(order, &after, limit);
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
             lines.retain(|line| line.matches(&filter));
+            if members.is_limited() && lines.len() < page.machines.len() {
+                // A sort key has the id of its machine.
+                page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
+            }
             lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
             let (at, figures, course) = (selection.at(), selection.figures(), selection.course());
             let groups = selection.by_group(members.scope());
@@ -157,8 +167,8 @@ impl Service {
 
     /// The node's census, as current as `effort` makes it.
     pub(in crate::service) async fn census(&self, effort: Effort) -> Result<Arc<KeptCensus>, NodeError> {
-        let (censuses, node) = (self.censuses.clone(), self.node.clone());
-        on_own_thread(move || censuses.caught_up(&node, effort)).await
+        let service = self.clone();
+        on_own_thread(move || Ok(service.caught_up(effort))).await
     }
 
     /// The node's census, unless it still lacks machines after `patience`.
@@ -171,6 +181,31 @@ impl Service {
             }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// The count of the time `past`. It goes on if the caller leaves, and serves the next pages too. A small fleet is counted
+    /// again if it has changed.
+    async fn count_once(
+        &self,
+        past: Timestamp,
+        kept: Arc<KeptCensus>,
+    ) -> Result<Arc<KeptCensus>, ServiceError> {
+        let mut last = self.censuses.past.clone().lock_owned().await;
+        if let Some((_, census)) = last.as_ref()
+            && (census.at, census.policy()) == (past, kept.policy())
+            && (census.position >= kept.position || kept.machines() > PASS_FROM_MACHINES)
+        {
+            return Ok(census.clone());
+        }
+        let service = self.clone();
+        let count = spawn(async move {
+            *last = None;
+            let count = service.draining.run_until_cancelled(service.count(Some(past))).await;
+            let census = count.unwrap_or_else(|| Err(stopping()))?;
+            *last = Some((Instant::now(), census.clone()));
+            Ok(census)
+        });
+        count.await.map_err(|panic| ServiceError::internal(panic.to_string()))?
     }
 
     /// Counts the fleet in one pass, as it was at the time `past`, or else as it is. That takes the slot of a report.

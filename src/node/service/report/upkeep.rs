@@ -9,7 +9,6 @@ use std::time::Duration;
 use strongroom_domain::ids::{ClusterId, Timestamp};
 use strongroom_domain::lookup;
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
-use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
@@ -26,10 +25,14 @@ const BURST_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// Most machines that a visitor waits for.
 const VISIT_MACHINES_MAX: usize = 2_048;
+/// The pause between two steps of a visitor, in which others get the lock.
+const TURN_OF_OTHERS: Duration = Duration::from_micros(200);
+/// How long the count of a past time is kept.
+const PAST_KEPT_FOR: Duration = Duration::from_secs(300);
 /// A report waits for one in this many machines, which takes no longer than a pass over all.
 const REPORT_SHARE: usize = 16;
 /// A fleet of more machines is counted in a pass. Steps would take seconds, and empty the cache of the database.
-const PASS_FROM_MACHINES: usize = 16_384;
+pub(super) const PASS_FROM_MACHINES: usize = 16_384;
 /// With a saved census to show, the count waits this long after a start, while the node catches up.
 const START_PAUSE: Duration = Duration::from_secs(10);
 /// The census is saved when one in this many machines has changed, and not for fewer than a visitor waits for.
@@ -37,9 +40,16 @@ const SAVE_SHARE: usize = 4;
 /// Longest time for which a change is not saved. So the name of a purged machine leaves the file.
 const SAVE_EVERY: Duration = Duration::from_secs(3_600);
 
-/// The census of a node. Clones share it.
+/// The censuses of a node. Clones share them.
 #[derive(Clone, Default)]
-pub struct Censuses(Arc<Mutex<CensusKeeper>>);
+pub struct Censuses {
+    /// Held from taking the changes to the end of a step, so that older rows never replace newer ones.
+    keeper: Arc<Mutex<CensusKeeper>>,
+    /// The last count of a past time that the keeper does not have, and when it ended. Held during such a count.
+    pub(super) past: Arc<tokio::sync::Mutex<Option<PastCount>>>,
+}
+
+pub(super) type PastCount = (Instant, Arc<KeptCensus>);
 
 /// How long a reader waits for the census to catch up.
 #[derive(Clone, Copy)]
@@ -50,41 +60,36 @@ pub(in crate::service) enum Effort {
     Report,
 }
 
-impl Censuses {
-    /// The census, with every change that is applied by now if that takes no more than `effort`. Blocks.
-    pub(in crate::service) fn caught_up(
-        &self,
-        node: &Consensus,
-        effort: Effort,
-    ) -> Result<Arc<KeptCensus>, NodeError> {
-        // Held from the changes to the step, so that older rows never replace newer ones.
-        let mut keeper = lock(&self.0);
-        let most = match effort {
-            Effort::Visit => VISIT_MACHINES_MAX,
-            Effort::Report => VISIT_MACHINES_MAX.max(keeper.census().machines() / REPORT_SHARE),
-        };
-        // Keys take steps of their own, and writes go on meanwhile.
-        for _ in 0..3 * most / STEP_MACHINES {
-            let (changed, view) = node.take_changes()?;
-            keeper.note(&changed);
-            if keeper.backlog() > most || step(&mut keeper, &view)? {
-                break;
-            }
-        }
-        Ok(keeper.census().clone())
-    }
-}
-
-/// Returns whether the census is current.
-fn step(keeper: &mut CensusKeeper, view: &View) -> Result<bool, NodeError> {
-    keeper.step(view, view.position().unwrap_or_default(), now())?;
-    Ok(keeper.census().is_current)
-}
-
 impl Service {
+    /// The census, with every change that is applied by now if that takes no more than `effort`. Blocks.
+    pub(in crate::service) fn caught_up(&self, effort: Effort) -> Arc<KeptCensus> {
+        let mut steps = 0;
+        loop {
+            let mut keeper = lock(&self.censuses.keeper);
+            let most = match effort {
+                Effort::Visit => VISIT_MACHINES_MAX,
+                Effort::Report => VISIT_MACHINES_MAX.max(keeper.census().machines() / REPORT_SHARE),
+            };
+            // The upkeep logs failures. A search by key id must not depend on the rows of other machines.
+            let goes_on = follow(&mut keeper, &self.node, most).unwrap_or(false);
+            steps += 1;
+            // Keys take steps of their own, and writes go on meanwhile.
+            if !goes_on || steps > 3 * most / STEP_MACHINES || self.draining.is_cancelled() {
+                return keeper.census().clone();
+            }
+            drop(keeper);
+            std::thread::sleep(TURN_OF_OTHERS);
+        }
+    }
+
     /// Counts the fleet, and keeps the count up to date.
     pub async fn keep_census(self) {
-        let mut upkeep = Upkeep { service: self, counted: (Instant::now(), 0), saved: (Instant::now(), 0) };
+        let mut upkeep = Upkeep {
+            service: self,
+            counted: (Instant::now(), 0),
+            saved: (Instant::now(), 0),
+            has_old_file: false,
+        };
         if upkeep.resume().await.is_ok_and(|is_large| is_large) {
             sleep(START_PAUSE).await;
         }
@@ -103,46 +108,54 @@ impl Service {
         work: impl FnOnce(&mut CensusKeeper, &Node) -> Result<T, NodeError> + Send + 'static,
     ) -> Result<T, NodeError> {
         let (censuses, node) = (self.censuses.clone(), self.node.clone());
-        on_own_thread(move || work(&mut lock(&censuses.0), &node)).await
+        on_own_thread(move || work(&mut lock(&censuses.keeper), &node)).await
     }
 }
 
 /// The task that keeps the census.
 struct Upkeep {
     service: Service,
-    /// Since when changed machines are counted to tell a burst, and their number.
-    counted: (Instant, usize),
+    /// When it was last decided whether there is a burst, and the [noted](CensusKeeper::noted) machines then.
+    counted: (Instant, u64),
     /// When the census was last saved, and its [changes](CensusKeeper::changes) then.
     saved: (Instant, u64),
+    /// The file is from before the start, and nobody knows how old.
+    has_old_file: bool,
 }
 
 impl Upkeep {
     /// Begins with the saved census, if there is one. Returns whether counting again will take a pass.
-    async fn resume(&self) -> Result<bool, NodeError> {
+    async fn resume(&mut self) -> Result<bool, NodeError> {
         let resume = |keeper: &mut CensusKeeper, node: &Node| {
-            match node.maintenance.reports.census.load(cluster_of(node)?) {
+            let saved = node.maintenance.reports.census.load(cluster_of(node)?);
+            let has_file = !saved.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            match saved {
                 Ok(saved) if !keeper.census().is_whole => *keeper = CensusKeeper::resume(saved),
-                Err(error) if error.kind() != ErrorKind::NotFound => {
-                    tracing::info!(%error, "the saved census is not used")
-                }
+                Err(error) if has_file => tracing::info!(%error, "the saved census is not used"),
                 _ => {}
             }
             // The saved one lacks the policy.
-            follow(keeper, node)?;
-            Ok(keeper.census().machines() > PASS_FROM_MACHINES)
+            follow(keeper, node, usize::MAX)?;
+            Ok((has_file, keeper.census().machines(), keeper.noted()))
         };
-        self.service.with_keeper(resume).await
+        let machines;
+        (self.has_old_file, machines, self.counted.1) = self.service.with_keeper(resume).await?;
+        Ok(machines > PASS_FROM_MACHINES)
     }
 
     /// Takes one step, and returns the pause before the next.
     async fn turn(&mut self) -> Result<Duration, NodeError> {
+        if let Ok(mut past) = self.service.censuses.past.try_lock() {
+            past.take_if(|(ended, _)| ended.elapsed() > PAST_KEPT_FOR);
+        }
         let began = Instant::now();
         let step = |keeper: &mut CensusKeeper, node: &Node| {
-            Ok((follow(keeper, node)?, keeper.census().clone(), keeper.changes()))
+            follow(keeper, node, usize::MAX)?;
+            Ok((keeper.noted(), keeper.census().clone(), keeper.changes()))
         };
-        let (more, census, changes) = self.service.with_keeper(step).await?;
+        let (noted, census, changes) = self.service.with_keeper(step).await?;
         let pause = rest_after(began.elapsed());
-        if self.is_burst(more) {
+        if self.is_burst(noted) {
             return Ok(BURST_PAUSE);
         }
         if census.is_current {
@@ -157,9 +170,11 @@ impl Upkeep {
             }
             let end = |keeper: &mut CensusKeeper, _: &Node| {
                 keeper.end_pass();
-                Ok(())
+                Ok(keeper.noted())
             };
-            self.service.with_keeper(end).await?;
+            self.counted = (Instant::now(), self.service.with_keeper(end).await?);
+            // A burst may have ended it. That shows only after a pause.
+            return Ok(BURST_PAUSE);
         }
         Ok(pause)
     }
@@ -167,13 +182,14 @@ impl Upkeep {
     async fn pass(&self) -> Result<(), NodeError> {
         let reports = &self.service.node.maintenance.reports;
         let (sink, _) = reports.take_course(reports.spool(), Timestamp(0)).await?;
+        // This cannot be interrupted, so it must not keep a stopping node open.
+        let mut bundles = on_own_thread(move || Ok(sink.bundles()?)).await?;
         let Service { censuses, node, draining, .. } = self.service.clone();
         let feed = move || {
-            let mut bundles = sink.bundles()?;
             while !draining.is_cancelled() {
                 let (began, next) =
                     (Instant::now(), bundles.by_ref().take(STEP_MACHINES).collect::<Result<Vec<_>, _>>()?);
-                let mut keeper = lock(&censuses.0);
+                let mut keeper = lock(&censuses.keeper);
                 keeper.note(&node.take_changes()?.0);
                 if !keeper.take_from_pass(&next) {
                     break;
@@ -186,20 +202,19 @@ impl Upkeep {
         on_own_thread(feed).await
     }
 
-    fn is_burst(&mut self, more: usize) -> bool {
-        self.counted.1 += more;
-        let (elapsed, machines) = (self.counted.0.elapsed(), self.counted.1);
+    fn is_burst(&mut self, noted: u64) -> bool {
+        let (elapsed, machines) = (self.counted.0.elapsed(), noted - self.counted.1);
         if elapsed < FOLLOW_EVERY {
             return false;
         }
-        self.counted = (Instant::now(), 0);
+        self.counted = (Instant::now(), noted);
         machines as f64 > BURST_MACHINES * elapsed.as_secs_f64()
     }
 
     async fn save_if_due(&mut self, census: Arc<KeptCensus>, changes: u64) {
         let is_recent = self.saved.0.elapsed() < SAVE_EVERY;
         let enough = if is_recent { VISIT_MACHINES_MAX.max(census.machines() / SAVE_SHARE) } else { 1 };
-        if changes - self.saved.1 < enough as u64 {
+        if !std::mem::take(&mut self.has_old_file) && changes - self.saved.1 < enough as u64 {
             return;
         }
         let node = self.service.node.clone();
@@ -210,15 +225,19 @@ impl Upkeep {
             tracing::warn!(%error, "the census is not saved");
         }
         // After a failure one change is left, so that it is tried again within the hour.
-        self.saved = (Instant::now(), changes - u64::from(saved.is_err()));
+        self.saved = (Instant::now(), changes.saturating_sub(saved.is_err().into()));
     }
 }
 
-/// Notes the changes and takes a step. Returns how many more machines had to wait.
-fn follow(keeper: &mut CensusKeeper, node: &Consensus) -> Result<usize, NodeError> {
+/// Notes the changes, and takes a step if at most `most` machines wait. Returns whether another step would help.
+fn follow(keeper: &mut CensusKeeper, node: &Consensus, most: usize) -> Result<bool, NodeError> {
     let (changed, view) = node.take_changes()?;
-    let more = keeper.note(&changed);
-    step(keeper, &view).map(|_| more)
+    keeper.note(&changed);
+    if keeper.backlog() > most {
+        return Ok(false);
+    }
+    keeper.step(&view, view.position().unwrap_or_default(), now())?;
+    Ok(!keeper.census().is_current)
 }
 
 /// The count takes at most two thirds of a core, and visitors get the lock meanwhile.
