@@ -99,12 +99,12 @@ impl Service {
         let is_by_report = matches!(order, LineOrder::OldestReport | LineOrder::NewestReport);
         let (census, day) = match past {
             Some(past) if is_by_report || !kept.has_past(past) => {
-                let Ok(counted) = timeout(patience, self.count_once(past, kept)).await else {
+                let Ok(counted) = timeout(patience, self.count_once(past, &kept)).await else {
                     return Ok(None);
                 };
                 (counted?, None)
             }
-            _ => (kept, past),
+            _ => (kept.clone(), past),
         };
         let slot = self.streams.lists.take()?;
         let list = move || {
@@ -113,8 +113,9 @@ impl Service {
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
             lines.retain(|line| line.matches(&filter));
-            if members.is_limited() && lines.len() < page.machines.len() {
-                // A sort key has the id of its machine.
+            if members.is_limited() && !(kept.is_current && census.position >= kept.position) {
+                // A sort key has the id of its machine, which may have left the caller's groups.
+                page.previous.iter_mut().for_each(Vec::clear);
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
             }
             lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.users.clear());
@@ -185,11 +186,7 @@ impl Service {
 
     /// The count of the time `past`. It goes on if the caller leaves, and serves the next pages too. A small fleet is counted
     /// again if it has changed.
-    async fn count_once(
-        &self,
-        past: Timestamp,
-        kept: Arc<KeptCensus>,
-    ) -> Result<Arc<KeptCensus>, ServiceError> {
+    async fn count_once(&self, past: Timestamp, kept: &KeptCensus) -> Result<Arc<KeptCensus>, ServiceError> {
         let mut last = self.censuses.past.clone().lock_owned().await;
         if let Some((_, census)) = last.as_ref()
             && (census.at, census.policy()) == (past, kept.policy())
