@@ -94,7 +94,7 @@ impl Visitor {
     pub async fn wait_for_search(&mut self) {
         let began = Instant::now();
         while self.get("/api/v1/search?text=nobody").await.json()["indexing"] == true {
-            assert!(began.elapsed() < WAIT_MAX, "the index of the search is not built");
+            assert!(began.elapsed() < WAIT_MAX, "the node has not counted the fleet");
             tokio::time::sleep(10 * POLL).await;
         }
     }

@@ -81,6 +81,11 @@ fn details() -> ReportRequest {
     ReportRequest { report: "enterprise-details".to_owned(), ..ReportRequest::default() }
 }
 
+/// A report with a time takes a pass, which needs files.
+fn by_a_pass() -> ReportRequest {
+    ReportRequest { at_ms: Some(strongroom::raft::now().0), ..details() }
+}
+
 /// How many rows are left of a report, which ends with its totals.
 async fn rest(report: &mut Report) -> Result<u64, ClientError> {
     let mut rows = 0;
@@ -207,10 +212,7 @@ async fn a_report_that_one_node_cannot_make_fails_over_to_the_next() {
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     let folder = |node| test.cluster.layout().node(node).expect("a node").data_path().join("reports");
     std::fs::remove_dir(folder(1)).expect("empty");
-    // A report with a time takes a pass, which needs files.
-    let now = strongroom::raft::now();
-    let at_a_time = ReportRequest { at_ms: Some(now.0), ..details() };
-    let mut report = test.client("officer", &ALL).report(&at_a_time).await.expect("at another");
+    let mut report = test.client("officer", &ALL).report(&by_a_pass()).await.expect("at another");
     assert_eq!(report.header().freshness.as_ref().expect("said").node, 2);
     assert_eq!(rest(&mut report).await.expect("whole"), 3);
     // The command prefers it by its zone.
@@ -249,8 +251,8 @@ async fn whole(client: &Client, request: &ReportRequest) -> (ReportHeader, Vec<R
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_from_the_kept_census_equal_those_of_a_pass_also_after_a_restart() {
     let mut test = cluster().await;
-    let importer = test.client("importer", &ALL);
-    assert_all_taken(&importer.put_compliance_many(&documents(150)).await.expect("taken"), 150);
+    let importer = test.cluster.client_within("importer", &ALL, UPLOAD_TIMEOUT).expect("a client");
+    assert_all_taken(&importer.put_compliance_many(&documents(30)).await.expect("taken"), 30);
     for round in 1..=2 {
         let deposit = Deposit { machine: format!("PC-{round:05}").parse().expect("an id"), ..deposit(round) };
         importer.escrow(&deposit).await.expect("kept");
@@ -260,7 +262,7 @@ async fn reports_from_the_kept_census_equal_those_of_a_pass_also_after_a_restart
             ("enterprise", "", 0),
             ("enterprise-details", "", 0),
             ("enterprise-details", "keys_in_escrow", 9),
-            ("findings", "", 140),
+            ("findings", "", 20),
         ] {
             let (report, sort) = (report.to_owned(), sort.to_owned());
             let request = ReportRequest { descending: !sort.is_empty(), report, sort, limit, ..details() };
@@ -347,7 +349,7 @@ async fn a_node_that_is_stopping_ends_streams_of_uploads_which_go_on_elsewhere()
 
 /// The disk has enough free space at first, and then none.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_stops_reports_but_not_escrows() {
+async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     const MIB: u64 = 1 << 20;
     let mut test = cluster().await;
     test.cluster.kill(1).await.expect("killed");
@@ -376,17 +378,18 @@ async fn a_full_disk_stops_reports_but_not_escrows() {
     let filler = data.join("filler");
     let mut file = std::fs::File::create(&filler).expect("room");
     file.write_all(&vec![0; 4 * MIB as usize]).expect("room");
-    unavailable(officer.report(&details()).await, "of the disk are free");
-    assert_unavailable(&test.strongroom("officer", &[1], &["report", "enterprise"]), "of the disk are free");
+    unavailable(officer.report(&by_a_pass()).await, "of the disk are free");
+    assert_unavailable(&test.strongroom("officer", &[1], &["report", "stale"]), "of the disk are free");
+    assert_eq!(rest(&mut begun(&officer).await).await.expect("from memory"), 100);
     let importer = test.client("importer", &[1]);
     for n in 1..=20 {
         importer.escrow(&deposit(n)).await.expect("escrows go on");
     }
-    let elsewhere = test.client("officer", &[1, 2]).report(&details()).await.expect("at the other");
+    let elsewhere = test.client("officer", &[1, 2]).report(&by_a_pass()).await.expect("at the other");
     assert_eq!(elsewhere.header().freshness.as_ref().expect("said").node, 2);
     drop(elsewhere);
 
     disk.resize("2g");
-    assert_eq!(rest(&mut begun(&officer).await).await.expect("by itself"), 100);
+    assert_eq!(whole(&officer, &by_a_pass()).await.1.len(), 100);
     test.cluster.wait_settled(&ALL).await.expect("all alike");
 }

@@ -120,6 +120,9 @@ impl<'a> ReportedUsers<'a> {
     }
 }
 
+/// A period in which a machine went to another user. Its beginning is not part of it.
+pub(crate) type OwnerChange = (Timestamp, Timestamp);
+
 impl MachineAccess {
     /// Those of `keys` that should open a volume of the machine now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
@@ -287,8 +290,11 @@ impl MachineAccess {
 
     /// Closes older keys to the user whom an import names for a newer key of the same volume, if somebody else had the
     /// machine before that key. The name may have gone to another computer. A report that lists them opens them again.
-    pub(crate) fn close_keys_before_owners<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        let changes = self.changes_of_owner();
+    pub(crate) fn close_keys_at<R: Rows>(
+        &mut self,
+        rows: &R,
+        changes: &[OwnerChange],
+    ) -> Result<(), StateError> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -313,7 +319,7 @@ impl MachineAccess {
             }
         }
         // If some keys were not read, any volume may have got a new one at each change.
-        let unread = if older.len() < OLDER_KEYS_READ_MAX { &[][..] } else { &changes };
+        let unread = if older.len() < OLDER_KEYS_READ_MAX { &[][..] } else { changes };
         let mut skipped = self.closed_ids();
         skipped.extend(older.iter().map(|known| known.key.id));
         for (old, made) in dated.iter().filter(|(old, _)| !skipped.contains(&old.id)) {
@@ -330,7 +336,7 @@ impl MachineAccess {
 
     /// The periods in which the machine went to a user whom an import has dated: from the first time of anybody else,
     /// which is not part of the period, to the first time of that user.
-    pub(crate) fn changes_of_owner(&self) -> Vec<(Timestamp, Timestamp)> {
+    pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
         let period = |new: &Assignment| {
             let others =
                 self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());

@@ -3,10 +3,11 @@
 //! A machine may have a thousand keys, and an import or an undo names hundreds at once. So such a command only notes
 //! which machines need that work, and settles them at its end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::AccessEdit;
 use super::{ApplyContext, rotation};
+use crate::access::disks::OwnerChange;
 use crate::ids::MachineId;
 use crate::records::MachineRecord;
 use crate::state::{State, StateError};
@@ -20,13 +21,13 @@ pub(super) struct BatchNotes {
     unsettled: Option<BTreeMap<MachineId, MachineNews>>,
 }
 
-/// What has changed about a machine. The work for a later variant includes that for an earlier one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum MachineNews {
-    /// An import has named a key or a user, and the machine has changed hands.
-    Owners,
+/// What has changed about a machine.
+#[derive(Default)]
+struct MachineNews {
     /// A key has another place or state.
-    Keys,
+    has_other_keys: bool,
+    /// Each change of owner that a row has shown since. A later row may move or hide one, which must not open a key.
+    owners: BTreeSet<OwnerChange>,
 }
 
 /// Runs `work`, and then settles each machine that it has changed. That happens after an error too: the steps before it
@@ -43,16 +44,19 @@ pub(super) fn run<'a, S: State, T, E: From<StateError>>(
     result
 }
 
-/// Notes `news` for the end of the command. Returns `false` if the caller must do the work now.
-pub(super) fn postpone<S: State>(
+/// Closes keys at the machine's changes of owner, now or at the end of the command.
+pub(super) fn owners_changed<S: State>(
     context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-    news: MachineNews,
-) -> bool {
-    let Some(unsettled) = &mut context.batch.unsettled else { return false };
-    let known = unsettled.entry(id.clone()).or_insert(news);
-    *known = news.max(*known);
-    true
+    edit: &mut AccessEdit,
+) -> Result<(), StateError> {
+    let changes = edit.access.changes_of_owner();
+    match &mut context.batch.unsettled {
+        Some(unsettled) if !changes.is_empty() => {
+            unsettled.entry(edit.access.machine.clone()).or_default().owners.extend(changes);
+            Ok(())
+        }
+        _ => edit.access.close_keys_at(context.state, &changes),
+    }
 }
 
 /// Works out again what depends on all keys of a machine, now or at the end of the command.
@@ -60,7 +64,10 @@ pub(super) fn keys_changed<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<(), StateError> {
-    if postpone(context, id, MachineNews::Keys) { Ok(()) } else { work_out(context, id, MachineNews::Keys) }
+    let news = MachineNews { has_other_keys: true, owners: BTreeSet::new() };
+    let Some(unsettled) = &mut context.batch.unsettled else { return work_out(context, id, news) };
+    unsettled.insert(id.clone(), news);
+    Ok(())
 }
 
 /// Does the postponed work of a machine now. Call it before keys are set aside or the machine is merged: the work needs
@@ -77,7 +84,7 @@ fn work_out<S: State>(
 ) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&id.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    if news == MachineNews::Keys {
+    if news.has_other_keys {
         let rotation_owed_since = rotation::still_owed(context, &machine)?;
         if rotation_owed_since != machine.rotation_owed_since {
             context.state.put(&MachineRecord { rotation_owed_since, ..machine });
@@ -85,6 +92,8 @@ fn work_out<S: State>(
         edit.access.check_volume_again();
         edit.access.closed_keys.retain(|closed| !closed.by_import);
     }
-    edit.access.close_keys_before_owners(context.state)?;
+    let mut owners = news.owners;
+    owners.extend(edit.access.changes_of_owner());
+    edit.access.close_keys_at(context.state, &Vec::from_iter(owners))?;
     edit.finish(context)
 }

@@ -1,11 +1,10 @@
 //! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
 
 use super::access::AccessEdit;
-use super::batch::{self, MachineNews};
+use super::batch;
 use super::escrow::Offer;
 use super::refile::{self, Verdict};
 use super::{ApplyContext, ApplyError, copies, disputes, life};
-use crate::access::assignments::ASSIGNMENTS_MAX;
 use crate::access::imports::ImportStatement;
 use crate::filing::{KeyPlace, RowNotes};
 use crate::ids::{KeyId, MachineId, Timestamp, UserName};
@@ -88,14 +87,7 @@ pub(super) fn state_users<S: State>(
     life::note_source(context, edit, notes.is_retired)?;
     let (users, overrules) = (users.to_vec(), notes.overrules);
     edit.access.take_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
-    // An owner who is about to be forgotten cannot wait for the end of the command.
-    let may_wait = edit.access.assignments.len() <= ASSIGNMENTS_MAX;
-    if edit.access.changes_of_owner().is_empty()
-        || (may_wait && batch::postpone(context, &id, MachineNews::Owners))
-    {
-        return Ok(());
-    }
-    edit.access.close_keys_before_owners(context.state)
+    batch::owners_changed(context, edit)
 }
 
 /// Notes that the import of `offer` has named `key`, and what it knows of it.
