@@ -15,11 +15,10 @@ use super::snapshot::{SnapshotFile, Snapshots};
 /// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;
 
-/// Takes the `current` database, or rebuilds it from the newest snapshot if the node cannot go on from it. An old
+/// Opens the database, or rebuilds it from the newest snapshot if the node cannot go on from it. An old
 /// database that is damaged, or has keys that the new one lacks, is kept.
 pub(super) fn open_database(
     dir: &mut DatabaseDir,
-    current: Result<Option<(Database, Applied)>, StoreError>,
     snapshots: &Snapshots,
     log: &Log,
 ) -> Result<OpenDatabase, StoreError> {
@@ -27,6 +26,7 @@ pub(super) fn open_database(
     let durable = snapshot.as_ref().map_or_else(Applied::default, |file| file.applied().clone());
     let purged = index(log.state().map_err(StoreError::Log)?.purged);
     let (mut is_damaged, mut old) = (false, None);
+    let current = dir.open_current();
     match current.and_then(|current| {
         current.map(|(database, applied)| OpenDatabase::new(database, applied)).transpose()
     }) {

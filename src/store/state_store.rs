@@ -134,24 +134,8 @@ impl StateStore {
         snapshots: Snapshots,
         log: &Log,
     ) -> Result<Self, StoreError> {
-        Self::open_beside(dir, options, || Ok(snapshots), log)
-    }
-
-    /// As [`StateStore::open`], while another thread opens the snapshots. `snapshots` waits for them, and is called
-    /// once the database is open.
-    ///
-    /// # Errors
-    /// As [`StateStore::open`], and those of `snapshots`.
-    pub fn open_beside(
-        dir: &Path,
-        options: &StateStoreOptions,
-        snapshots: impl FnOnce() -> Result<Snapshots, StoreError>,
-        log: &Log,
-    ) -> Result<Self, StoreError> {
         let mut database_dir = DatabaseDir::open(dir, options.cache_bytes)?;
-        let current = database_dir.open_current();
-        let snapshots = snapshots()?;
-        let opened = open_database(&mut database_dir, current, &snapshots, log)?;
+        let opened = open_database(&mut database_dir, &snapshots, log)?;
         let database = opened.database.clone();
         let shared =
             Arc::new(SharedState::new(opened, options.overlay_max_bytes, options.generation_max_bytes));

@@ -6,11 +6,9 @@ pub mod state_machine;
 
 use std::fmt;
 use std::io;
-use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread;
 
 use strongroom_domain::records::LogPosition;
 use strongroom_store::StoreError;
@@ -105,12 +103,8 @@ impl Storage {
             let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
-            // Side by side: in a large cluster, each of the two reads a gigabyte.
-            let state_store = thread::scope(|scope| {
-                let opening = scope.spawn(|| Snapshots::open(&snapshots_dir));
-                let snapshots = || opening.join().unwrap_or_else(|panic| resume_unwind(panic));
-                StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)
-            })?;
+            let snapshots = Snapshots::open(&snapshots_dir)?;
+            let state_store = StateStore::open(&database_dir, &options.machine, snapshots, &log)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
             let was_member = state_store.applied().position.is_some() || members.exists();
             check_for_losses(&log, &watermark_file, &recovering, was_member)?;
