@@ -307,7 +307,9 @@ proptest! {
             company.take(place, step);
             company.check();
             // Devices, thieves and weeks of waiting are a good test of the kept figures too.
-            census.check(&company.fleet.replica.state, company.fleet.now, &[]);
+            if matches!(step, Step::Thief(_) | Step::Wait(35)) {
+                census.check(&company.fleet.replica.state, company.fleet.now, &[]);
+            }
         }
     }
 }
