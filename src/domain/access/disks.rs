@@ -21,7 +21,7 @@ use crate::rotation::{MachineKeyState, keys_of, older_keys_of};
 use crate::rows::MachineKey;
 use crate::state::{Rows, StateError};
 
-/// Most keys that were set aside, and are read for a change of owner in an import.
+/// Most keys that were set aside, and are read for a first report, or for a change of owner in an import.
 const OLDER_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
 
 /// The system volume in a report.
@@ -79,13 +79,19 @@ fn with_predecessors<'k>(
     found
 }
 
-/// The [keys of](keys_of) `machine`, and those of the `reported` ones that were set aside.
+/// The [keys of](keys_of) `machine`, and those of the `reported` ones that were set aside. At the first report, any key
+/// that was set aside may be the only sign of an earlier disk.
 fn keys_with_reported<'a, R: Rows>(
     rows: &R,
     machine: &MachineRecord,
     reported: impl Iterator<Item = &'a KeyId>,
+    is_first: bool,
 ) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = keys_of(rows, machine)?;
+    if is_first {
+        let older = older_keys_of(rows, &machine.id, OLDER_KEYS_READ_MAX)?;
+        keys.extend(older.into_iter().filter(|known| !known.key.state.is_aside()));
+    }
     let mut known: BTreeSet<KeyId> = keys.iter().map(|known| known.key.id).collect();
     for id in reported.filter(|id| known.insert(**id)) {
         let key = lookup::key(rows, *id)?.filter(|key| key.machine == machine.id && !key.state.is_aside());
@@ -198,7 +204,7 @@ impl MachineAccess {
         }
         let before = self.system_volume.take();
         let reported = before.iter().map(|before| &before.keys).chain(&system.recovery_keys).flatten();
-        let keys = keys_with_reported(rows, machine, reported)?;
+        let keys = keys_with_reported(rows, machine, reported, before.is_none())?;
         let had = |key: KeyId| before.as_ref().is_some_and(|before| before.keys.contains(&key));
         let is_on_it = |key: &KeyRecord| {
             // No device lists a key under an id that the cluster derived.
@@ -320,8 +326,8 @@ impl MachineAccess {
         }
         // If some keys were not read, any volume may have got a new one at each change.
         let unread = if older.len() < OLDER_KEYS_READ_MAX { &[][..] } else { changes };
-        let mut skipped = self.closed_ids();
-        skipped.extend(older.iter().map(|known| known.key.id));
+        let skipped: BTreeSet<KeyId> = older.iter().map(|known| known.key.id).collect();
+        let mut closings = BTreeMap::new();
         for (old, made) in dated.iter().filter(|(old, _)| !skipped.contains(&old.id)) {
             let newer = newer.get(&old.volume.folded()).map_or(&[][..], Vec::as_slice);
             let (newer, is_listed) =
@@ -329,9 +335,25 @@ impl MachineAccess {
             let next = newer.iter().find(|(_, is_listed_too)| !(is_listed && *is_listed_too));
             let possible = unread.iter().map(|(_, until)| until).filter(|until| made < *until);
             let at = next.map(|(at, _)| at).into_iter().chain(possible).min();
-            self.closed_keys.extend(at.map(|at| ClosedKey { key_id: old.id, at: *at, by_import: true }));
+            closings.extend(at.map(|at| (old.id, *at)));
         }
+        // A later row may show that the owner began earlier. The old time would then open the key to them.
+        for closed in &mut self.closed_keys {
+            let at = closings.remove(&closed.key_id).filter(|_| closed.by_import);
+            closed.at = at.map_or(closed.at, |at| at.min(closed.at));
+        }
+        let new = closings.into_iter().map(|(key_id, at)| ClosedKey { key_id, at, by_import: true });
+        self.closed_keys.extend(new);
         Ok(())
+    }
+
+    /// Works out again which keys the imports close, after a correction.
+    pub(crate) fn close_keys_again<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        self.closed_keys.retain(|closed| !closed.by_import);
+        let mut changes = BTreeSet::from_iter(self.changes_of_owner());
+        // A later row may have moved or hidden a change.
+        self.replayed(|so_far| changes.extend(so_far.changes_of_owner()));
+        self.close_keys_at(rows, &Vec::from_iter(changes))
     }
 
     /// The periods in which the machine went to a user whom an import has dated: from the first time of anybody else,

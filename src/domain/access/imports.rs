@@ -95,23 +95,31 @@ impl MachineAccess {
         }
     }
 
-    /// Forgets what `import` has said.
+    /// Forgets what `import` has said. The keys must then be [closed again](Self::close_keys_again).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
         self.imports.retain(|old| old.import != import);
         if had_users {
             self.replay_imports(now);
         }
-        self.closed_keys.retain(|closed| !closed.by_import);
     }
 
-    /// Makes the imported assignments again from the statements. What something else has ended stays ended.
-    fn replay_imports(&mut self, now: Timestamp) {
+    /// The assignments that the statements alone make. `look` sees them after each statement.
+    pub(super) fn replayed(&self, mut look: impl FnMut(&Self)) -> Self {
         let overruling = self.imports.iter().rfind(|own| own.overrules && !own.users.is_empty());
         let counted =
             self.imports.iter().skip_while(|own| overruling.is_some_and(|last| last.import != own.import));
         let mut replayed = Self { new_volume_at: self.new_volume_at, ..Self::none(self.machine.clone()) };
-        counted.for_each(|own| replayed.imported(own.row(), own.at));
+        for own in counted {
+            replayed.imported(own.row(), own.at);
+            look(&replayed);
+        }
+        replayed
+    }
+
+    /// Makes the imported assignments again from the statements. What something else has ended stays ended.
+    fn replay_imports(&mut self, now: Timestamp) {
+        let mut replayed = self.replayed(|_| ());
         for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
             new.end = self.lasting_end(new);
         }

@@ -90,10 +90,12 @@ fn work_out<S: State>(
             context.state.put(&MachineRecord { rotation_owed_since, ..machine });
         }
         edit.access.check_volume_again();
-        edit.access.closed_keys.retain(|closed| !closed.by_import);
+        edit.access.close_keys_again(context.state)?;
     }
     let mut owners = news.owners;
-    owners.extend(edit.access.changes_of_owner());
+    if !news.has_other_keys || !owners.is_empty() {
+        owners.extend(edit.access.changes_of_owner());
+    }
     edit.access.close_keys_at(context.state, &Vec::from_iter(owners))?;
     edit.finish(context)
 }

@@ -208,7 +208,7 @@ fn undo_machine<S: State>(
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.access.undo_import(import, context.at);
-    edit.access.close_keys_at(context.state, &edit.access.changes_of_owner())?;
+    edit.access.close_keys_again(context.state)?;
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });

@@ -13,11 +13,15 @@ use crate::records::KEYS_PER_MACHINE_MAX;
 use crate::rows::{MachineKey, OlderKey};
 use crate::state::{Row, State, Table};
 
-const IMPORT: RequestId = RequestId(Uuid::from_u128(1 << 100));
+pub(super) const IMPORT: RequestId = RequestId(Uuid::from_u128(1 << 100));
 
 impl Fleet {
     /// Imports `lines` in one entry.
-    fn entry(&mut self, import: RequestId, lines: impl IntoIterator<Item = Line>) -> Vec<EscrowAnswer> {
+    pub(super) fn entry(
+        &mut self,
+        import: RequestId,
+        lines: impl IntoIterator<Item = Line>,
+    ) -> Vec<EscrowAnswer> {
         let key = |line: Line| {
             let key = ImportedKey {
                 request: RequestId(Uuid::from_u128(u128::from(self.replica.index) << 64 | line.id)),
@@ -49,7 +53,7 @@ impl Fleet {
 }
 
 /// A key for each day. Ben has the machine from the key `handover` on.
-fn history(keys: Range<u128>, handover: u128) -> impl Iterator<Item = Line> {
+pub(super) fn history(keys: Range<u128>, handover: u128) -> impl Iterator<Item = Line> {
     keys.map(move |key| Line {
         days_old: Some(1_500 - key as u64),
         ..line("PC-1", key, Some(if key < handover { ADA } else { BEN }))
@@ -283,31 +287,4 @@ fn a_policy_is_checked_without_comparing_each_domain_with_every_other() {
         let policy = json!({"domains": domains}).to_string();
         allocations(|| drop(Policy::from_json(&policy).unwrap()))
     });
-}
-
-#[test]
-fn a_row_without_a_date_does_not_open_the_keys_of_the_owner_before() {
-    let mut fleet = Fleet::new();
-    fleet.entry(IMPORT, history(0..2, 1).chain([line("PC-1", 2, Some(BEN))]));
-    assert_eq!(fleet.keys_for(BEN, 0..3), [1, 2]);
-}
-
-proptest::proptest! {
-    #[test]
-    fn rows_in_one_entry_give_nobody_a_key_that_single_rows_keep_from_them(
-        rows in proptest::collection::vec((proptest::option::weighted(0.7, 1..6_u64), 0..3_usize), 2..7),
-    ) {
-        let people = [ADA, BEN, THIEF];
-        let row = |(key, (days, owner)): (u128, &(Option<u64>, usize))| Line {
-            days_old: days.map(|days| days * 100 + key as u64),
-            ..line("PC-1", key, Some(people[*owner]))
-        };
-        let (mut together, mut singly) = (Fleet::new(), Fleet::new());
-        together.entry(IMPORT, (0..).zip(&rows).map(row));
-        (0..).zip(&rows).for_each(|one| drop(singly.entry(IMPORT, [row(one)])));
-        for person in people {
-            let [together, singly] = [&together, &singly].map(|fleet| fleet.keys_for(person, 0..rows.len() as u128));
-            proptest::prop_assert!(together.iter().all(|key| singly.contains(key)), "{person}: {together:?}, {singly:?}");
-        }
-    }
 }

@@ -6,6 +6,7 @@ mod erasing;
 mod imports;
 mod machines;
 mod property;
+mod row_order;
 mod set_aside;
 
 use super::*;

@@ -94,6 +94,17 @@ fn a_new_disk_is_noticed_although_the_key_of_the_old_one_was_set_aside() {
 }
 
 #[test]
+fn a_first_report_notices_a_new_disk_although_every_key_of_the_old_one_was_set_aside() {
+    let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
+    fleet.escrow(&laptop, 1, Some(ADA));
+    fleet.fill(1);
+    fleet.escrow(&laptop, 2, Some(BEN));
+    fleet.report(&laptop, &[BEN], &[2]);
+    fleet.assert_set_aside(1);
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+}
+
+#[test]
 fn a_long_history_of_closed_keys_opens_none() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     for (key, owner) in [(1, ADA), (2, BEN)] {
