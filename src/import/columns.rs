@@ -195,8 +195,13 @@ impl ColumnMapping {
         self.column == "machine"
     }
 
-    /// Whether the file calls the column `name`, which is without case and punctuation.
+    /// Whether the file calls the column `name`. Case and punctuation do not count.
     pub fn is_called(&self, name: &str) -> bool {
+        self.is_called_folded(&letters(name))
+    }
+
+    /// As [`Self::is_called`], for a name that is already without case and punctuation.
+    pub(crate) fn is_called_folded(&self, name: &str) -> bool {
         self.name == name
     }
 
@@ -205,7 +210,7 @@ impl ColumnMapping {
     /// # Errors
     /// [`Invalid`] if it has not.
     pub fn check_is_in(&self, names: &[&str]) -> Result<(), Invalid> {
-        if names.iter().any(|name| self.is_called(&letters(name))) {
+        if names.iter().any(|name| self.is_called(name)) {
             return Ok(());
         }
         Err(Invalid::new("header", format!("the column that --map names for {}", self.column)))
@@ -281,7 +286,7 @@ impl TableHeader {
             let name = letters(name);
             mappings
                 .iter()
-                .find(|mapping| mapping.is_called(&name))
+                .find(|mapping| mapping.is_called_folded(&name))
                 .map_or(name, |mapping| letters(mapping.column))
         };
         let own: Vec<String> = names.iter().map(own_name).collect();
@@ -373,6 +378,13 @@ mod tests {
     fn read(header: &str) -> TableHeader {
         let names: Vec<&str> = header.split(',').collect();
         TableHeader::read(&names, &[]).unwrap()
+    }
+
+    #[test]
+    fn a_mapped_column_is_known_by_its_name_as_it_is_written() {
+        let mapping: ColumnMapping = "machine=Asset tag".parse().unwrap();
+        let known = ["Asset tag", "ASSET_TAG", "assettag", "Asset"].map(|name| mapping.is_called(name));
+        assert_eq!(known, [true, true, true, false]);
     }
 
     #[test]

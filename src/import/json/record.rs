@@ -240,7 +240,7 @@ impl JsonRecord {
 
     /// Whether a field has the name that `mapping` gives.
     pub(super) fn has_field_of(&self, mapping: &ColumnMapping) -> bool {
-        self.fields.iter().any(|field| mapping.is_called(&field.folded))
+        self.fields.iter().any(|field| mapping.is_called_folded(&field.folded))
     }
 
     /// The names of the fields, as the file has them.
