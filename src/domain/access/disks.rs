@@ -90,7 +90,7 @@ fn keys_with_reported<'a, R: Rows>(
     let mut keys = keys_of(rows, machine)?;
     if is_first {
         let older = older_keys_of(rows, &machine.id, OLDER_KEYS_READ_MAX)?;
-        keys.extend(older.into_iter().filter(|known| !known.key.state.is_aside()));
+        keys.extend(older.into_iter().filter(|known| is_in_use(&known.key)));
     }
     let mut known: BTreeSet<KeyId> = keys.iter().map(|known| known.key.id).collect();
     for id in reported.filter(|id| known.insert(**id)) {
@@ -339,8 +339,7 @@ impl MachineAccess {
         }
         // A later row may show that the owner began earlier. The old time would then open the key to them.
         for closed in &mut self.closed_keys {
-            let at = closings.remove(&closed.key_id).filter(|_| closed.by_import);
-            closed.at = at.map_or(closed.at, |at| at.min(closed.at));
+            closed.at = closings.remove(&closed.key_id).map_or(closed.at, |at| at.min(closed.at));
         }
         let new = closings.into_iter().map(|(key_id, at)| ClosedKey { key_id, at, by_import: true });
         self.closed_keys.extend(new);
@@ -349,11 +348,13 @@ impl MachineAccess {
 
     /// Works out again which keys the imports close, after a correction.
     pub(crate) fn close_keys_again<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
-        let mut changes = BTreeSet::from_iter(self.changes_of_owner());
-        // A later row may have moved or hidden a change.
-        self.replayed(|so_far| changes.extend(so_far.changes_of_owner()));
-        self.close_keys_at(rows, &Vec::from_iter(changes))
+        // A change that a later row has moved or hidden keeps keys closed, but closes none that a report has opened.
+        self.replayed(|so_far| shown.extend(so_far.changes_of_owner()));
+        self.close_keys_at(rows, &Vec::from_iter(shown))?;
+        self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
+        self.close_keys_at(rows, &self.changes_of_owner())
     }
 
     /// The periods in which the machine went to a user whom an import has dated: from the first time of anybody else,
@@ -387,7 +388,7 @@ impl MachineAccess {
 
     pub(super) fn close_as(&mut self, new: ClosedKey) {
         match self.closed_keys.iter_mut().find(|old| old.key_id == new.key_id) {
-            Some(old) => old.by_import &= new.by_import,
+            Some(old) => (old.at, old.by_import) = (old.at.min(new.at), old.by_import && new.by_import),
             None => self.closed_keys.push(new),
         }
     }

@@ -40,6 +40,19 @@ impl ImportStatement {
     fn says_the_same(&self, other: &Self) -> bool {
         self.users == other.users && (self.users.is_empty() || self.made_at == other.made_at)
     }
+
+    /// Whether its import names the same users for an older key and for a newer one.
+    fn is_within(&self, all: &[Self]) -> bool {
+        let same = all.iter().filter(|other| other.import == self.import && other.users == self.users);
+        let mut dates = same.filter_map(|other| other.made_at);
+        self.made_at.is_some_and(|own| dates.clone().any(|at| at < own) && dates.any(|at| at > own))
+    }
+}
+
+/// The statements since the last import that overrules.
+fn counted(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> {
+    let overruling = all.iter().rfind(|own| own.overrules && !own.users.is_empty());
+    all.iter().skip_while(move |own| overruling.is_some_and(|last| last.import != own.import))
 }
 
 impl MachineAccess {
@@ -79,19 +92,45 @@ impl MachineAccess {
         if !replays {
             self.imported(new.row(), new.at);
         }
-        if is_known {
-            return;
+        if !is_known {
+            let now = new.at;
+            self.keep_statement(new);
+            if replays {
+                self.replay_imports(now);
+                self.closed_keys.retain(|closed| !closed.by_import);
+            }
         }
+        self.begin_after_other_owners();
+    }
+
+    fn keep_statement(&mut self, new: ImportStatement) {
         let same: Vec<usize> =
             (0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(&new)).collect();
         if same.len() >= REPETITIONS_MAX {
             self.imports.remove(same[1]);
         }
-        let now = new.at;
         self.imports.push(new);
-        self.imports.drain(..self.imports.len().saturating_sub(STATEMENTS_MAX));
-        if replays {
-            self.replay_imports(now);
+        while self.imports.len() > STATEMENTS_MAX {
+            // A long row of keys must not push out the only sign of the owner before.
+            let needless = self.imports.iter().position(|own| own.is_within(&self.imports));
+            self.imports.remove(needless.unwrap_or(0));
+        }
+    }
+
+    /// Lets a user who has got the machine back begin after the owner in between, whose keys are not theirs.
+    fn begin_after_other_owners(&mut self) {
+        let dated = counted(&self.imports).filter(|own| !own.users.is_empty());
+        let dated: Vec<_> = dated.filter_map(|own| Some((own.made_at?, &own.users))).collect();
+        for own in self.assignments.iter_mut().filter(|own| own.end.is_none() && own.began_by_date()) {
+            let user = &own.user;
+            let times = |is_named: bool| {
+                let rows = dated.iter().filter(move |(_, users)| users.contains(user) == is_named);
+                rows.map(|(at, _)| *at)
+            };
+            let Some(last) = times(true).max() else { continue };
+            let between = times(false).filter(|at| own.first < *at && *at < last).max();
+            let back = between.and_then(|between| times(true).filter(|at| *at > between).min());
+            own.first = back.unwrap_or(own.first);
         }
     }
 
@@ -101,16 +140,14 @@ impl MachineAccess {
         self.imports.retain(|old| old.import != import);
         if had_users {
             self.replay_imports(now);
+            self.begin_after_other_owners();
         }
     }
 
     /// The assignments that the statements alone make. `look` sees them after each statement.
     pub(super) fn replayed(&self, mut look: impl FnMut(&Self)) -> Self {
-        let overruling = self.imports.iter().rfind(|own| own.overrules && !own.users.is_empty());
-        let counted =
-            self.imports.iter().skip_while(|own| overruling.is_some_and(|last| last.import != own.import));
         let mut replayed = Self { new_volume_at: self.new_volume_at, ..Self::none(self.machine.clone()) };
-        for own in counted {
+        for own in counted(&self.imports) {
             replayed.imported(own.row(), own.at);
             look(&replayed);
         }
@@ -135,7 +172,6 @@ impl MachineAccess {
                 (AssignedBy::Import { run: UNRECORDED, is_dated: false }, false);
         }
         self.assignments.extend(replayed.assignments);
-        self.closed_keys.retain(|closed| !closed.by_import);
     }
 
     /// The end that a replayed assignment inherits from those of its user.

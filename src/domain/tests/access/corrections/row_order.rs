@@ -3,6 +3,12 @@
 use super::costs::{IMPORT, history};
 use super::*;
 
+const CLEO: &str = r"CORP\cleo";
+
+fn other_import(number: u128) -> RequestId {
+    RequestId(Uuid::from_u128(number << 100))
+}
+
 fn dated(key: u128, owner: &'static str, days_old: u64) -> Line {
     Line { days_old: Some(days_old), ..line("PC-1", key, Some(owner)) }
 }
@@ -24,31 +30,73 @@ fn a_row_that_dates_an_owner_back_does_not_open_the_keys_of_the_owner_before() {
 }
 
 #[test]
+fn nor_does_such_a_row_open_a_key_that_a_report_has_closed_too() {
+    let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
+    for (key, owner, days_old) in [(0, ADA, 100), (2, BEN, 10)] {
+        fleet.entry(IMPORT, [dated(key, owner, days_old)]);
+        fleet.report(&laptop, &[owner], &[key]);
+    }
+    fleet.entry(IMPORT, [dated(1, BEN, 50)]);
+    assert_eq!(fleet.keys_for(BEN, [0, 2]), [2]);
+}
+
+#[test]
+fn a_user_who_gets_the_machine_back_does_not_get_the_key_of_the_owner_in_between() {
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let row = |key: usize| dated(key as u128, [ADA, BEN, ADA][key], [100, 50, 10][key]);
+        let mut fleet = Fleet::new();
+        fleet.entry(IMPORT, order.map(row));
+        assert_eq!((fleet.keys_for(ADA, 1..3), fleet.keys_for(BEN, 0..3)), (vec![2], vec![]), "{order:?}");
+    }
+}
+
+#[test]
+fn an_undo_remembers_the_owner_before_a_long_row_of_keys() {
+    let mut fleet = Fleet::new();
+    fleet.entry(IMPORT, history(0..40, 2));
+    fleet.entry(other_import(2), [line("PC-1", 40, Some(BEN))]);
+    let (keys, machines) = (vec![key_id(40)], vec![id("PC-1")]);
+    fleet.correct(Correction::UndoImport { import: other_import(2), keys, machines });
+    assert_eq!(fleet.keys_for(BEN, [0, 1, 2, 39, 40]), [2, 39]);
+}
+
+#[test]
+fn a_correction_does_not_close_a_key_that_only_a_passing_change_of_owner_had_closed() {
+    let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
+    fleet.entry(IMPORT, [dated(0, ADA, 100), dated(2, BEN, 10), dated(1, BEN, 50)]);
+    fleet.escrow(&laptop, 1, Some(CLEO));
+    fleet.report(&laptop, &[CLEO], &[1]);
+    assert_eq!(fleet.keys_for(CLEO, [1]), [1]);
+    let notes = RowNotes { is_invalid: true, ..RowNotes::default() };
+    fleet.entry(other_import(2), [Line { notes, ..line("PC-1", 3, None) }]);
+    assert_eq!(fleet.keys_for(CLEO, [1]), [1]);
+}
+
+#[test]
 fn a_correction_keeps_a_change_of_owner_that_a_later_row_has_moved() {
     let mut fleet = Fleet::new();
     fleet.entry(IMPORT, [dated(0, ADA, 100), dated(2, BEN, 10), dated(1, BEN, 50)]);
-    fleet.entry(RequestId(Uuid::from_u128(2 << 100)), [line("PC-1", 2, Some(THIEF))]);
-    assert_eq!(fleet.keys_for(THIEF, 0..3), [2]);
+    fleet.entry(other_import(2), [line("PC-1", 2, Some(CLEO))]);
+    assert_eq!(fleet.keys_for(CLEO, 0..3), [2]);
     let notes = RowNotes { is_invalid: true, ..RowNotes::default() };
-    fleet.entry(RequestId(Uuid::from_u128(3 << 100)), [Line { notes, ..line("PC-1", 3, None) }]);
-    assert_eq!(fleet.keys_for(THIEF, 0..3), [2]);
+    fleet.entry(other_import(3), [Line { notes, ..line("PC-1", 3, None) }]);
+    assert_eq!(fleet.keys_for(CLEO, 0..3), [2]);
 }
 
 proptest::proptest! {
     #[test]
-    fn dated_rows_in_any_order_give_nobody_a_key_that_the_order_of_their_dates_keeps_from_them(
+    fn dated_rows_in_any_order_give_the_last_owner_the_newest_key_and_nobody_that_of_another(
         rows in proptest::collection::vec((1..6_u64, 0..3_usize), 2..7),
     ) {
-        let people = [ADA, BEN, THIEF];
-        let rows = || (0..).zip(&rows).map(|(key, (days, owner))| dated(key, people[*owner], days * 100 + key as u64));
-        let mut sorted: Vec<Line> = rows().collect();
-        sorted.sort_by_key(|row| std::cmp::Reverse(row.days_old));
-        let (mut mixed, mut by_date, keys) = (Fleet::new(), Fleet::new(), 0..sorted.len() as u128);
-        rows().for_each(|row| drop(mixed.entry(IMPORT, [row])));
-        sorted.into_iter().for_each(|row| drop(by_date.entry(IMPORT, [row])));
-        for person in people {
-            let [mixed, by_date] = [&mixed, &by_date].map(|fleet| fleet.keys_for(person, keys.clone()));
-            proptest::prop_assert!(mixed.iter().all(|key| by_date.contains(key)), "{person}: {mixed:?}, {by_date:?}");
+        let people = [ADA, BEN, CLEO];
+        let row = |(key, (days, owner)): (u128, &(u64, usize))| dated(key, people[*owner], days * 100 + key as u64);
+        let mut fleet = Fleet::new();
+        (0..).zip(&rows).for_each(|one| drop(fleet.entry(IMPORT, [row(one)])));
+        let newest = (0..).zip(&rows).map(row).min_by_key(|row| row.days_old).unwrap();
+        for (owner, person) in people.into_iter().enumerate() {
+            let got = fleet.keys_for(person, 0..rows.len() as u128);
+            proptest::prop_assert!(got.iter().all(|key| rows[*key as usize].1 == owner), "{person}: {got:?}");
+            proptest::prop_assert_eq!(got.contains(&newest.id), newest.user == Some(person));
         }
     }
 
@@ -56,7 +104,7 @@ proptest::proptest! {
     fn rows_in_one_entry_give_nobody_a_key_that_single_rows_keep_from_them(
         rows in proptest::collection::vec((proptest::option::weighted(0.7, 1..6_u64), 0..3_usize), 2..7),
     ) {
-        let people = [ADA, BEN, THIEF];
+        let people = [ADA, BEN, CLEO];
         let row = |(key, (days, owner)): (u128, &(Option<u64>, usize))| Line {
             days_old: days.map(|days| days * 100 + key as u64),
             ..line("PC-1", key, Some(people[*owner]))
