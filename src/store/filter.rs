@@ -1,5 +1,5 @@
 //! A Bloom filter over the database, for rows that are often missing when they are looked up: a new key and
-//! its secret and origin, its machine, and the access, report and other names of that machine. Each such lookup
+//! its secret, origin and sources, its machine, and the access, report and other names of that machine. Each such lookup
 //! would read a random page of sled.
 //!
 //! The filter is in memory only. A new database adds every row that it writes. After a restart the
@@ -14,8 +14,15 @@ use strongroom_domain::state::Table;
 /// Bits set for each row. All are in one word, so that a lookup misses the processor's cache at most once.
 const BITS_PER_ROW: u32 = 4;
 /// The tables whose rows are filtered by their whole key.
-const WHOLE_KEYS: [Table; 6] =
-    [Table::Key, Table::Secret, Table::KeyOrigin, Table::Machine, Table::Access, Table::Compliance];
+const WHOLE_KEYS: [Table; 7] = [
+    Table::Key,
+    Table::Secret,
+    Table::KeyOrigin,
+    Table::KeySources,
+    Table::Machine,
+    Table::Access,
+    Table::Compliance,
+];
 
 /// Tells of some rows that the database does not have them.
 pub(super) struct RowFilter {

@@ -388,6 +388,7 @@ impl Server {
         drop((feeding, service.backups));
         release(service.node).await;
         drop(quiet);
+        tracing::info!("stopped");
         failed.map_or(Ok(()), |error| Err(error.into()))
     }
 }

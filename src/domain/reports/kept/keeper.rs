@@ -78,22 +78,23 @@ impl CensusKeeper {
         self.changes
     }
 
-    /// How often a machine has begun to wait so far. Changes that were too many to list count as many.
+    /// How often a machine or a key has begun to wait so far. Changes that were too many to list count as many.
     pub fn noted(&self) -> u64 {
         self.noted
     }
 
     /// Takes the changes since the last call.
     pub fn note(&mut self, changed: &ChangedRows) {
-        let before = self.machines.len();
+        let before = self.machines.len() + self.keys.len();
         for id in changed.machines() {
             if !self.machines.contains(id) {
                 self.machines.insert(id.to_vec());
             }
         }
         self.keys.extend(changed.keys());
-        self.noted += if changed.is_listed { self.machines.len() - before } else { WAITING_MAX } as u64;
-        if !changed.is_listed || self.machines.len() + self.keys.len() > WAITING_MAX {
+        let waiting = self.machines.len() + self.keys.len();
+        self.noted += if changed.is_listed { waiting - before } else { WAITING_MAX } as u64;
+        if !changed.is_listed || waiting > WAITING_MAX {
             self.count_again();
         }
         if self.census.is_current && !self.is_done() {

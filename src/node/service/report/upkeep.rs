@@ -17,8 +17,8 @@ use crate::service::{Service, now};
 
 /// How often the census follows the changes. A visitor does that too, and should find little left to do.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
-/// More changed machines a second than this are a burst. A million agents make 200.
-const BURST_MACHINES: f64 = 1_000.0;
+/// More changed machines and keys a second than this are a burst. A million agents make 200.
+const BURST_CHANGES: f64 = 1_000.0;
 /// The pause between two steps in a burst.
 const BURST_PAUSE: Duration = Duration::from_secs(1);
 /// The wait after the state could not be read.
@@ -33,8 +33,9 @@ const PAST_KEPT_FOR: Duration = Duration::from_secs(300);
 const REPORT_SHARE: usize = 16;
 /// A fleet of more machines is counted in a pass. Steps would take seconds, and empty the cache of the database.
 pub(super) const PASS_FROM_MACHINES: usize = 16_384;
-/// With a saved census to show, the count waits this long after a start, while the node catches up.
-const START_PAUSE: Duration = Duration::from_secs(10);
+/// A long count waits this long after a start, while the node catches up, and after a burst: an import stands still while
+/// the database is written, and would then make the count useless.
+const CALM_BEFORE_COUNT: Duration = Duration::from_secs(10);
 /// The census is saved when one in this many machines has changed, and not for fewer than a visitor waits for.
 const SAVE_SHARE: usize = 4;
 /// Longest time for which a change is not saved. So the name of a purged machine leaves the file.
@@ -89,9 +90,10 @@ impl Service {
             counted: (Instant::now(), 0),
             saved: (Instant::now(), 0),
             has_old_file: false,
+            busy_at: None,
         };
-        if upkeep.resume().await.is_ok_and(|is_large| is_large) {
-            sleep(START_PAUSE).await;
+        if let Err(error) = upkeep.resume().await {
+            tracing::warn!(%error, "the fleet cannot be counted");
         }
         loop {
             let pause = upkeep.turn().await.unwrap_or_else(|error| {
@@ -121,11 +123,13 @@ struct Upkeep {
     saved: (Instant, u64),
     /// The file is from before the start, and nobody knows how old.
     has_old_file: bool,
+    /// When the last burst was seen, or the node started with a large census.
+    busy_at: Option<Instant>,
 }
 
 impl Upkeep {
-    /// Begins with the saved census, if there is one. Returns whether counting again will take a pass.
-    async fn resume(&mut self) -> Result<bool, NodeError> {
+    /// Begins with the saved census, if there is one.
+    async fn resume(&mut self) -> Result<(), NodeError> {
         let resume = |keeper: &mut CensusKeeper, node: &Node| {
             let saved = node.maintenance.reports.census.load(cluster_of(node)?);
             let has_file = !saved.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
@@ -140,7 +144,8 @@ impl Upkeep {
         };
         let machines;
         (self.has_old_file, machines, self.counted.1) = self.service.with_keeper(resume).await?;
-        Ok(machines > PASS_FROM_MACHINES)
+        self.busy_at = (machines > PASS_FROM_MACHINES).then(Instant::now);
+        Ok(())
     }
 
     /// Takes one step, and returns the pause before the next.
@@ -151,11 +156,15 @@ impl Upkeep {
         let began = Instant::now();
         let step = |keeper: &mut CensusKeeper, node: &Node| {
             follow(keeper, node, usize::MAX)?;
-            Ok((keeper.noted(), keeper.census().clone(), keeper.changes()))
+            Ok((keeper.noted(), keeper.census().clone(), keeper.changes(), keeper.backlog()))
         };
-        let (noted, census, changes) = self.service.with_keeper(step).await?;
+        let (noted, census, changes, backlog) = self.service.with_keeper(step).await?;
         let pause = rest_after(began.elapsed());
         if self.is_burst(noted) {
+            self.busy_at = Some(Instant::now());
+            return Ok(BURST_PAUSE);
+        }
+        if backlog > PASS_FROM_MACHINES && self.busy_at.is_some_and(|at| at.elapsed() < CALM_BEFORE_COUNT) {
             return Ok(BURST_PAUSE);
         }
         if census.is_current {
@@ -203,12 +212,12 @@ impl Upkeep {
     }
 
     fn is_burst(&mut self, noted: u64) -> bool {
-        let (elapsed, machines) = (self.counted.0.elapsed(), noted - self.counted.1);
+        let (elapsed, changes) = (self.counted.0.elapsed(), noted - self.counted.1);
         if elapsed < FOLLOW_EVERY {
             return false;
         }
         self.counted = (Instant::now(), noted);
-        machines as f64 > BURST_MACHINES * elapsed.as_secs_f64()
+        changes as f64 > BURST_CHANGES * elapsed.as_secs_f64()
     }
 
     async fn save_if_due(&mut self, census: Arc<KeptCensus>, changes: u64) {
