@@ -110,14 +110,14 @@ impl<'a> Beside<'a> {
             }
             add("search by part of a name", mean("searches", &all));
         }
-        // Last, because they change the machines.
-        if arguments.has(Part::Summary) {
-            self.in_turns("summary after writes", Ask::Summary(&summary), true).await;
-        }
+        // Last, because they change the machines. Only the first writes reach the first page.
         if arguments.has(Part::Pages) {
             let Question { what, path, statement } = questions::first_page();
             let statement = self.prepare(&statement).await;
             self.in_turns(&format!("page after writes, {what}"), Ask::Page(&path, &statement), true).await;
+        }
+        if arguments.has(Part::Summary) {
+            self.in_turns("summary after writes", Ask::Summary(&summary), true).await;
         }
     }
 
@@ -134,7 +134,7 @@ impl<'a> Beside<'a> {
         }
         let nodes = ALL.iter().filter_map(|node| self.test.cluster.pid(*node));
         Meter::new(nodes.chain(self.postgres.pids()).collect(), None).rest().await;
-        let (began, mut times, mut lines, mut behind) = (Instant::now(), [Vec::new(), Vec::new()], 0, 0);
+        let (began, mut times, mut lines) = (Instant::now(), [Vec::new(), Vec::new()], 0);
         while times[0].len() < TURNS_MIN || (times[0].len() < TURNS_MAX && began.elapsed() < TURNS_TIME) {
             if writes {
                 self.write_ours().await;
@@ -144,12 +144,7 @@ impl<'a> Beside<'a> {
                 self.write_theirs().await;
             }
             let (theirs, their_answer) = self.theirs(ask).await;
-            // A page names the time that it describes, which may be before the last writes.
-            if writes && matches!(ask, Ask::Page(..)) {
-                behind += usize::from(our_answer != their_answer);
-            } else {
-                assert_eq!(our_answer, their_answer, "{what}: Strongroom is left, PostgreSQL right");
-            }
+            assert_eq!(our_answer, their_answer, "{what}: Strongroom is left, PostgreSQL right");
             lines = their_answer.len();
             times[0].push(ours.as_secs_f64() * 1_000.0);
             times[1].push(theirs.as_secs_f64() * 1_000.0);
@@ -157,7 +152,6 @@ impl<'a> Beside<'a> {
         let turns = times[0].len();
         let medians = times.map(|times| median(times).expect("some turns"));
         let answer = match ask {
-            _ if behind > 0 => format!("ours is BEHIND in {behind} turns"),
             Ask::Export => "same cells".to_owned(),
             _ => format!("same, {lines} lines"),
         };

@@ -108,6 +108,7 @@ fn pages(size: Size) -> [(&'static str, Vec<String>); 5] {
                  /computers?status=non-compliant&sort=oldest-report /computers?finding=recovery-key-mismatch
                  /computers?finding=key-disputed /computers?name={name} /computers?name=LON-*&sort=newest-report
                  /computers?name=nobody /computers?user={user} /computers?at={day} /computers?at={day}&sort=name
+                 /computers?at={day}&sort=oldest-report
                  /computer?name={id} /computer?name={id}&at={day} /person?name=CORP%5C{user}
                  /audit /audit?to=100 /audit?event=keys-shown /audit?event=backups /audit?machine={id}
                  /audit?user={user} /audit?key={short_key} /audit?actor=nobody /audit?until={day} /audit/100 /evidence"

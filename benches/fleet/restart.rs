@@ -1,4 +1,4 @@
-//! Restarts of a follower: the time until it is ready, has caught up, shows the fleet, and searches all of it.
+//! Restarts of a follower: the time until it is ready, has caught up, shows the fleet, and has counted it again.
 
 use std::time::{Duration, Instant};
 
@@ -19,8 +19,8 @@ const SPEAKING: u64 = 4_096;
 pub async fn show_both(test: &mut TestCluster, size: Size, memory: &mut Memory, headline: &mut Headline) {
     let leader = test.leader().await;
     let node = *ALL.iter().find(|node| **node != leader).expect("there are three");
-    let (speaking, mut filled) = (size.machines.min(SPEAKING), Duration::ZERO);
-    let columns = ["log MiB", "answers", "ready", "caught up", "fleet page", "search"];
+    let (speaking, mut slowest) = (size.machines.min(SPEAKING), [Duration::ZERO; 2]);
+    let columns = ["log MiB", "answers", "ready", "caught up", "fleet page", "counted"];
     println!("\n{:<36}{}", "restart, in seconds", columns.map(|column| format!("{column:>11}")).concat());
     for (turn, kills) in (1..).zip([true, false]) {
         let at = size.reported + 2_000 * turn;
@@ -29,15 +29,19 @@ pub async fn show_both(test: &mut TestCluster, size: Size, memory: &mut Memory, 
         memory.note(test, "restarts");
         let what = if kills { kill(test, node).await } else { stop(test, node).await };
         documents(test, speaking, at + 1_000).await;
-        let (ready, page) = show(test, node, &what).await;
+        let [ready, page, counted] = show(test, node, &what).await;
         if kills {
             headline.add("ready after `kill -9`", Unit::Milliseconds, ready.as_secs_f64() * 1_000.0);
         }
-        filled = filled.max(page);
+        slowest = [slowest[0].max(page), slowest[1].max(counted)];
         test.cluster.wait_settled(&ALL).await.expect("settled");
     }
     memory.note(test, "restarts");
-    headline.add("fleet page after the start of a node", Unit::Milliseconds, filled.as_secs_f64() * 1_000.0);
+    let rows =
+        ["fleet page after a start, with the saved figures", "all machines counted again after a start"];
+    for (what, took) in rows.into_iter().zip(slowest) {
+        headline.add(what, Unit::Milliseconds, took.as_secs_f64() * 1_000.0);
+    }
 }
 
 async fn kill(test: &mut TestCluster, node: NodeId) -> String {
@@ -51,9 +55,9 @@ async fn stop(test: &mut TestCluster, node: NodeId) -> String {
     format!("node {node} after {how} ({:.2} s)", began.elapsed().as_secs_f64())
 }
 
-/// Starts a node while a visitor waits for it, and prints the times. Returns those until it is ready, and until the
-/// fleet page has its machines.
-async fn show(test: &mut TestCluster, node: NodeId, what: &str) -> (Duration, Duration) {
+/// Starts a node while a visitor waits for it, and prints the times. Returns those until it is ready, until the
+/// fleet page has machines, and until all are counted again.
+async fn show(test: &mut TestCluster, node: NodeId, what: &str) -> [Duration; 3] {
     let log = mib_under(&data(test, node).join("log"));
     let (mut desk, began) = (Visitor::new(test, "helpdesk-advanced", node), Instant::now());
     let (Started { answers, ready, caught_up }, page) =
@@ -65,5 +69,5 @@ async fn show(test: &mut TestCluster, node: NodeId, what: &str) -> (Duration, Du
     desk.wait_for_search().await;
     let times = [answers, ready, caught_up, page.took, began.elapsed()];
     println!("{what:<36}{log:>11.1}{}", times.map(|took| format!("{:>11.2}", took.as_secs_f64())).concat());
-    (ready, page.took)
+    [ready, page.took, times[4]]
 }

@@ -37,11 +37,14 @@ impl Tally {
         Self { times: Histogram::new_with_max(LONGEST_US, DIGITS).expect("fixed bounds"), failed: 0 }
     }
 
-    /// Counts a finished escrow: `None` if it failed.
+    /// Counts a finished escrow: `None` if it failed, which counts as the longest time.
     fn count(&mut self, ended: Result<Option<Duration>, JoinError>) {
         match ended.expect("no escrow panics") {
             Some(took) => self.times.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX)),
-            None => self.failed += 1,
+            None => {
+                self.failed += 1;
+                self.times.saturating_record(LONGEST_US);
+            }
         }
     }
 
