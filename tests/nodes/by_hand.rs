@@ -1,23 +1,32 @@
-//! Runs every block of commands in the operators' pages unchanged, in the order of [`PAGES`], in one shell session. A
-//! block that cannot run here gives the reason in a comment right before it: `<!-- not run: reason -->`.
+//! Runs the `sh` blocks of the manual unchanged, in the order of [`STEPS`], in one shell session beside three nodes.
+//!
+//! Comments in a page, each on a line of its own, tell this test what a reader need not see:
+//!
+//! | comment | meaning |
+//! |---|---|
+//! | `<!-- as: NAME -->` | the reader has logged in with the profile of that name, until the next such comment |
+//! | `<!-- test: SHELL -->` | this line runs here, for example to find an id that the page calls `$KEY` |
+//! | `<!-- exit: CODE -->` | the next block ends with this exit code |
+//! | `<!-- not run: REASON -->` | the next block cannot run here |
 
 use std::fmt::Write;
+use std::fs;
 use std::process::Stdio;
 
 use crate::common::{program, without_settings};
 
-/// Pages under `docs/`, in the order in which their commands are run: later ones use the nodes and files of earlier ones.
-const PAGES: [&str; 26] = [
-    "install",
-    "identity",
+/// Each step is a script in `manual/`, a page under `docs/`, or both; then the script prepares the page. Later steps
+/// use the nodes and files of earlier ones.
+const STEPS: [&str; 21] = [
+    "cluster",
     "settings",
-    "access",
-    "people",
+    "policy",
     "import",
+    "helpdesk",
+    "officers",
     "assignments",
     "corrections",
     "leaving",
-    "mbam",
     "keys",
     // Before a node is removed: the resealing after that adds records at any moment, which `--against` would miss.
     "audit",
@@ -31,101 +40,116 @@ const PAGES: [&str; 26] = [
     "disks",
     "backup",
     "troubleshooting",
-    "kubernetes",
-    "containers",
-    "hosts",
-    "own-ca",
 ];
+const REPOSITORY: &str = env!("CARGO_MANIFEST_DIR");
 /// What a block of commands may be fenced as.
 const SHELLS: [&str; 4] = ["sh", "bash", "shell", "console"];
-const NOT_RUN: &str = "<!-- not run: ";
 
 /// A fenced block.
 struct Block<'a> {
     line: usize,
     language: &'a str,
     content: String,
-    /// Why it is not run, if the page says so.
-    not_run: Option<&'a str>,
+    /// The comments since the block before it.
+    comments: Vec<(&'a str, &'a str)>,
+}
+
+impl Block<'_> {
+    fn comment(&self, kind: &str) -> Option<&str> {
+        self.comments.iter().find(|(name, _)| *name == kind).map(|(_, text)| *text)
+    }
+
+    /// Whether this test runs it. The blocks of the tour are run by `readme.rs`.
+    fn runs_here(&self) -> bool {
+        self.language == "sh" && self.comment("not run").or(self.comment("tour")).is_none()
+    }
 }
 
 /// The fenced blocks of a page.
 fn blocks(page: &str) -> Vec<Block<'_>> {
     let mut blocks = Vec::new();
-    let (mut open, mut before): (Option<Block<'_>>, &str) = (None, "");
-    for (number, line) in (1..).zip(page.lines()) {
+    let (mut open, mut comments): (Option<Block<'_>>, _) = (None, Vec::new());
+    for (line, text) in (1..).zip(page.lines()) {
         // In a list a block stands further in.
-        match (line.trim_start().strip_prefix("```"), &mut open) {
+        match (text.trim_start().strip_prefix("```"), &mut open) {
             (Some(language), None) => {
-                let not_run = before.strip_prefix(NOT_RUN).and_then(|rest| rest.strip_suffix(" -->"));
-                open =
-                    Some(Block { line: number, language: language.trim(), content: String::new(), not_run });
+                let comments = std::mem::take(&mut comments);
+                open = Some(Block { line, language: language.trim(), content: String::new(), comments });
             }
             (Some(_), Some(_)) => blocks.extend(open.take()),
             (None, Some(block)) => {
-                block.content.push_str(line);
+                block.content.push_str(text);
                 block.content.push('\n');
             }
-            (None, None) if !line.trim().is_empty() => before = line.trim(),
-            (None, None) => {}
+            (None, None) => {
+                let comment = text.trim().strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->"));
+                comments.extend(comment.and_then(|comment| comment.split_once(": ")));
+            }
         }
     }
     assert!(open.is_none(), "a block of the page is never closed");
+    assert!(comments.iter().all(|(kind, _)| *kind != "test"), "no block follows {comments:?}");
     blocks
 }
 
-/// The text of a page, with a newline at its end.
-fn read(page: &str) -> String {
-    let path = format!("{}/docs/{page}.md", env!("CARGO_MANIFEST_DIR"));
-    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
+/// The commands of a step. Each part says where it stands, so that a failure names its file and line.
+fn commands(step: &str) -> String {
+    let mut script = String::from("unset STRONGROOM_PROFILE\n");
+    let mut add = |line: &str| writeln!(script, "{line}").expect("a text takes everything");
+    let (own, page) = (format!("tests/nodes/manual/{step}.sh"), format!("docs/{step}.md"));
+    let [own_text, page_text] = [&own, &page].map(|path| fs::read_to_string(format!("{REPOSITORY}/{path}")).ok());
+    assert!(own_text.is_some() || page_text.is_some(), "there is neither {own} nor {page}");
+    if let Some(text) = own_text {
+        add(&format!("echo '=== {own}' | tee /dev/stderr\n{text}"));
+    }
+    for block in blocks(&page_text.unwrap_or_default()) {
+        for (kind, text) in &block.comments {
+            match *kind {
+                "as" => add(&format!("export STRONGROOM_PROFILE=$workdir/profiles/{text}")),
+                "test" => add(text),
+                _ => {}
+            }
+        }
+        if block.runs_here() {
+            add(&format!("echo '=== {page}, line {}' | tee /dev/stderr", block.line));
+            match block.comment("exit") {
+                Some(code) => add(&format!("code=0\n{{\n{}}} || code=$?\ntest $code = {code}", block.content)),
+                None => add(&block.content),
+            }
+        }
+    }
+    script
 }
 
 #[test]
 fn every_command_of_the_pages_is_run_or_says_why_not() {
-    for name in PAGES {
-        let page = read(name);
-        for block in blocks(&page) {
-            let Block { line, language, not_run, .. } = block;
-            assert!(
-                !language.is_empty(),
-                "{name}, line {line}: a block without a language may hide commands"
-            );
-            let is_shell = SHELLS.contains(&language);
-            assert!(
-                !is_shell || language == "sh" || not_run.is_some(),
-                "{name}, line {line}: only `sh` is run"
-            );
-            assert!(is_shell || not_run.is_none(), "{name}, line {line}: {language} is never run");
-            assert!(
-                not_run.is_none_or(|reason| reason.len() > 10),
-                "{name}, line {line}: say why it is not run"
-            );
+    for path in crate::pages::pages() {
+        let name = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
+        let page = fs::read_to_string(&path).expect("a page");
+        let blocks = blocks(&page);
+        for block in &blocks {
+            let (place, language) = (format!("{name}, line {}", block.line), block.language);
+            assert!(!language.is_empty(), "{place}: a block without a language may hide commands");
+            match block.comment("not run") {
+                Some(reason) => {
+                    assert!(SHELLS.contains(&language), "{place}: {language} is never run");
+                    assert!(reason.len() > 10, "{place}: say why it is not run");
+                }
+                None => assert!(language == "sh" || !SHELLS.contains(&language), "{place}: only `sh` is run"),
+            }
+            assert!(!block.runs_here() || STEPS.contains(&name), "{place}: the page is no step of this test");
         }
         // Commands of this program belong into blocks: a line of prose is not run.
-        let outside =
-            page.lines().filter(|line| line.starts_with("    strongroom ") || line.starts_with("$ "));
-        let mut in_blocks = blocks(&page).into_iter().map(|block| block.content).collect::<String>();
-        in_blocks.retain(|letter| letter != '\r');
-        let is_run = |line: &str| in_blocks.contains(line);
-        assert!(outside.clone().all(is_run), "{name}: {:?}", outside.collect::<Vec<_>>());
+        let commands = page.lines().filter(|line| line.starts_with("    strongroom ") || line.starts_with("$ "));
+        let is_fenced = |line: &&str| blocks.iter().any(|block| block.content.contains(line));
+        let outside: Vec<_> = commands.filter(|line| !is_fenced(line)).collect();
+        assert!(outside.is_empty(), "{name}: {outside:?}");
     }
 }
 
 #[test]
 fn the_commands_of_the_pages_run_unchanged() {
-    let repository = env!("CARGO_MANIFEST_DIR");
-    let mut script = String::new();
-    for name in PAGES {
-        let page = read(name);
-        for block in blocks(&page) {
-            if block.language == "sh" && block.not_run.is_none() {
-                // Each block says where it stands, so that a failure names its page and line.
-                let Block { line, content, .. } = block;
-                writeln!(script, "echo '=== docs/{name}.md, line {line}' | tee /dev/stderr\n{content}")
-                    .expect("a text takes everything");
-            }
-        }
-    }
+    let script = STEPS.map(commands).concat();
     let dir = tempfile::tempdir().expect("a directory");
     let program = program();
     let folder = program.parent().expect("a folder");
@@ -138,7 +162,7 @@ fn the_commands_of_the_pages_run_unchanged() {
     let output = command
         .arg("-c")
         .arg(script)
-        .current_dir(repository)
+        .current_dir(REPOSITORY)
         .env("PATH", path)
         .env("workdir", dir.path())
         .stdin(Stdio::null())
@@ -148,7 +172,7 @@ fn the_commands_of_the_pages_run_unchanged() {
     assert!(output.status.success(), "{stdout}\n{stderr}");
     let secret = "000000-000011-000022-000033-000044-000055-000066-000077";
     assert!(stdout.contains(secret), "the key comes back: {stdout}");
-    let first = stdout.split("=== docs/").nth(1).expect("its output");
+    let first = stdout.split("=== ").nth(1).expect("its output");
     let nodes = first.lines().filter(|line| line.contains("zone-")).count();
     assert_eq!(nodes, 3, "status shows three nodes: {first}");
     assert!(stdout.lines().any(|line| line.starts_with("ready")), "nodes come back: {stdout}");
@@ -156,7 +180,7 @@ fn the_commands_of_the_pages_run_unchanged() {
     assert!(stderr.contains("is revoked"), "who was revoked is refused, and told why: {stderr}");
     assert!(!stderr.contains("warning: tls.crl"), "every node has a revocation list: {stderr}");
     for node in [1, 2, 4] {
-        let log = std::fs::read_to_string(dir.path().join(format!("node-{node}/log"))).expect("its log");
+        let log = fs::read_to_string(dir.path().join(format!("node-{node}/log"))).expect("its log");
         // The lists come before the CA they are of, and are said to be not used until then; never the other way round.
         let complaint = log.lines().find(|line| {
             line.contains("revocation list of") && !line.contains("that is no CA that is trusted here")

@@ -19,7 +19,7 @@ fn read(path: &Path) -> String {
 }
 
 /// The pages under `docs/`.
-fn pages() -> Vec<PathBuf> {
+pub fn pages() -> Vec<PathBuf> {
     let entries = fs::read_dir(root().join("docs")).expect("the folder of the pages");
     let paths = entries.map(|entry| entry.expect("an entry").path());
     let pages: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "md")).collect();
@@ -52,7 +52,8 @@ fn anchors(page: &str) -> BTreeSet<String> {
 fn no_page_is_too_long() {
     let readme = read(&root().join("README.md")).lines().count();
     assert!(readme <= README_LINES_MAX, "README.md has {readme} lines");
-    for path in pages() {
+    // The reference of commands is as long as `--help` makes it.
+    for path in pages().into_iter().filter(|path| !path.ends_with("commands.md")) {
         let lines = read(&path).lines().count();
         assert!(lines <= PAGE_LINES_MAX, "{} has {lines} lines", path.display());
     }
