@@ -1,4 +1,4 @@
-//! Runs the commands of the README's first key and of the tour, unchanged.
+//! Runs the commands of the tour and of the JSON API's example, unchanged.
 
 use std::fs::File;
 use std::path::Path;
@@ -71,7 +71,7 @@ impl Tour {
         let paths = pages.iter().map(|page| Path::new(env!("CARGO_MANIFEST_DIR")).join(page));
         let text: String = paths.map(|path| std::fs::read_to_string(path).expect("the page")).collect();
         let (first, second) = (commands(&text, "first terminal"), commands(&text, "second terminal"));
-        assert!(first.contains("strongroom dev") && second.contains("strongroom recover"), "it is marked");
+        assert!(first.contains("strongroom dev") && second.contains("strongroom reveal"), "it is marked");
         let dir = tempfile::tempdir().expect("a directory");
         let deadline = Instant::now() + PATIENCE;
 
@@ -111,27 +111,18 @@ fn succeeds(terminal: &mut Terminal, dir: &TempDir, deadline: Instant) -> bool {
 }
 
 #[test]
-fn the_first_key_of_the_readme_comes_back() {
-    let tour = Tour::run(&["README.md", "docs/api.md"], "first-key");
-    let text = shown(&tour.dir, "second.txt");
-    let shown = text.matches("000000-000011-000022-000033-000044-000055-000066-000077").count();
-    assert_eq!(shown, 2, "on the command line and by the JSON API: {text}");
-    tour.stop();
-}
-
-#[test]
 fn the_tour_runs_unchanged() {
-    let tour = Tour::run(&["docs/tour.md"], "tour");
+    let tour = Tour::run(&["docs/tour.md", "docs/api.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
     for expected in ["the receipt holds", "exit code 4", "1 of 3 voters away", "tolerates 1 failure"] {
         assert!(text.contains(expected), "{expected} is missing: {text}");
     }
     let count = |wanted: &str| text.lines().filter(|line| line.contains(wanted)).count();
-    assert_eq!(count("000000-000011-000022"), 2, "the key came back before and after the loss: {text}");
+    assert_eq!(count("000000-000011-000022"), 3, "before and after the loss, and by the JSON API: {text}");
     assert_eq!(count("proven"), 3, "{text}");
 
-    let last: Vec<&str> = text.lines().rev().take(3).collect();
-    let digests: Vec<_> = last.iter().filter_map(|line| line.split_whitespace().nth(5)).collect();
+    let last = text.lines().rev().filter(|line| line.contains("zone-")).take(3);
+    let digests: Vec<_> = last.filter_map(|line| line.split_whitespace().nth(5)).collect();
     assert!(digests.len() == 3 && digests.iter().all(|digest| digest == &digests[0]), "{text}");
     let first = shown(&tour.dir, "first.txt");
     assert!(first.contains("start it again: strongroom server --config"), "{first}");
