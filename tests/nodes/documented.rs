@@ -1,26 +1,47 @@
-//! Checks that the tests named in `tests/README.md` exist.
+//! Checks that the tests named in `tests/README.md` and `docs/SECURITY.md` exist, and that each threat names one.
 
 use std::fs;
 use std::path::Path;
 
-/// Every test that is named is there.
+const SECURITY: &str = "docs/SECURITY.md";
+
+fn read(path: &str) -> String {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+/// The tests that `text` names, as `PATH.rs::NAME` between backquotes. Each is a path without `.rs`, and a name.
+fn named_tests(text: &str) -> Vec<(&str, &str)> {
+    text.split('`').skip(1).step_by(2).filter_map(|code| code.split_once(".rs::")).collect()
+}
+
 #[test]
 fn every_test_that_is_named_exists() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let text = fs::read_to_string(root.join("tests/README.md")).expect("the documentation");
-    // Between backquotes: a path, two colons and a name.
-    let named = text.split('`').skip(1).step_by(2).filter_map(|code| code.split_once(".rs::"));
-    let named: Vec<_> = named.collect();
-    assert!(named.len() > 20, "{named:?}");
-    for (file, name) in named {
-        let file = format!("{file}.rs");
-        let source = fs::read_to_string(root.join(&file)).unwrap_or_else(|error| panic!("{file}: {error}"));
-        let mut functions = source.split_inclusive("fn ").zip(source.split("fn ").skip(1));
-        let is_test = |(before, after): (&str, &str)| {
-            // Its attribute stands right before it, or a word or two of proptest's.
-            let attributes = before.rsplit("\n\n").next().unwrap_or_default();
-            after.starts_with(&format!("{name}(")) && attributes.contains("test")
-        };
-        assert!(functions.any(is_test), "{file} has no test {name}");
+    for page in ["tests/README.md", SECURITY] {
+        let text = read(page);
+        let named = named_tests(&text);
+        assert!(named.len() > 20, "{page}: {named:?}");
+        for (file, name) in named {
+            let source = read(&format!("{file}.rs"));
+            let mut functions = source.split_inclusive("fn ").zip(source.split("fn ").skip(1));
+            let is_test = |(before, after): (&str, &str)| {
+                // Its attribute stands right before it, or a word or two of proptest's.
+                let attributes = before.rsplit("\n\n").next().unwrap_or_default();
+                after.starts_with(&format!("{name}(")) && attributes.contains("test")
+            };
+            assert!(functions.any(is_test), "{page}: {file}.rs has no test {name}");
+        }
+    }
+}
+
+#[test]
+fn every_threat_names_a_test() {
+    let page = read(SECURITY);
+    let threats = page.split("\n## ").find(|section| section.starts_with("Threats\n")).expect("the threats");
+    let is_threat = |line: &&str| line.starts_with("| ") && !line.ends_with("| test |");
+    let rows: Vec<_> = threats.lines().filter(is_threat).collect();
+    assert!(rows.len() > 10, "{rows:?}");
+    for row in rows {
+        assert!(!named_tests(row).is_empty(), "this row names no test: {row}");
     }
 }
