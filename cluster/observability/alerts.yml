@@ -207,7 +207,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "strongroom cert renew; the new files are taken over without a restart."
+          description: "With a CA of your own, renew it and restart the node (docs/certificates.md). Otherwise read the node's log."
 
       - alert: StrongroomCertificateExpiringNow
         expr: >-
@@ -360,7 +360,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} keys cannot be sealed under the current data key"
-          description: "The leader cannot open them; its log names them. Older data keys are kept meanwhile (docs/keys.md)."
+          description: "The leader cannot open them; its log names them. Older data keys are kept meanwhile (docs/troubleshooting.md)."
 
       - alert: StrongroomKeysNotOpened
         expr: strongroom_keys_not_opened{job="strongroom"} > 0
