@@ -10,4 +10,3 @@ CSV
 strongroom import csv officers.csv --profile profiles/migration
 strongroom compliance exempt request LT-0302 --reason "a test bench" --profile profiles/desk
 rm officers.csv
-cp profiles/siem/ca.crt ca.crt
