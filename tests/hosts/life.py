@@ -13,7 +13,12 @@ PROFILE = ".config/strongroom/profile"
 CONFIG = "/etc/strongroom/node.toml"
 CURL = "curl --silent --show-error --max-time 20"
 AS_PERSON = f"{CURL} --cacert {PROFILE}/ca.crt --cert {PROFILE}/client.crt --key {PROFILE}/client.key"
+# For the cluster with a CA of one's own, whose profiles know no endpoints.
+AS_OPERATOR = f"--endpoints host-1.{DOMAIN}:7420 --profile profiles/ops"
 JOURNAL_LINES = 25
+# A key that the survivor of a lost quorum has never seen.
+LATE_KEY_ID = "3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11"
+LATE_KEY = "000000-000011-000022-000033-000044-000055-000066-000077"
 
 
 def ask(host, command):
@@ -54,6 +59,30 @@ class Life:
 
         wait_for("three voters are healthy", is_healthy)
 
+    def open_the_safe(self, shown):
+        """Answers the questions for the offline identity and the fingerprint."""
+        if shown.endswith("Offline identity (it is not shown): "):
+            return self.offline_identity
+        if shown.endswith("Type yes: "):
+            expect(self.fingerprint in shown, f"setup printed another fingerprint of the CA: {shown}")
+            return "yes"
+
+    def certificate_of(self, node, part):
+        fetch = f"{{ openssl s_client -connect {node.dns_name}:7420 </dev/null 2>/dev/null || true; }}"
+        return self.desk.run(f"{fetch} | openssl x509 -noout {part}")
+
+    def next_key_id(self, after=None):
+        """Waits until the laptop uses a key that nobody has seen, other than `after`."""
+
+        def look():
+            keys = ask(self.desk, "find --machine laptop")["keys"]
+            return [key["key_id"] for key in keys if key["state"] == "active" and key["key_id"] != after]
+
+        return wait_for("the laptop has a new key", look)[0]
+
+    def opens_laptop(self, key):
+        return self.laptop.attempt(f"printf %s {key} | cryptsetup open --test-passphrase --key-file - disk.img")[0] == 0
+
     def reveal(self, at):
         """Asks one host for the laptop's key, as the person at the desk. Returns whatever comes back."""
         url = f"https://{at.dns_name}:7443/api/v1/keys/{self.key_id}/reveal"
@@ -67,7 +96,7 @@ class Life:
             )
 
     def expect_profile_revoked(self):
-        code, said = self.desk.attempt(f"strongroom recover {self.key_id} --reason 'one more try'")
+        code, said = self.desk.attempt(f"strongroom reveal {self.key_id} --reason 'one more try'")
         expect(code == 4 and "revoked" in said, said)
 
     def six_commands_make_a_cluster(self):
@@ -95,7 +124,8 @@ class Life:
                 truncate -s 32M disk.img && printf passphrase >disk.key && chmod 600 disk.key
                 cryptsetup luksFormat --batch-mode --pbkdf pbkdf2 --pbkdf-force-iterations 1000 disk.img disk.key
                 printf '%s\\n' 'devices = ["/root/disk.img"]' 'unlock_key_files = ["/root/disk.key"]' \\
-                    'start_delay_seconds = 0' 'interval_minutes = 1' >>/etc/strongroom/agent.toml
+                    'start_delay_seconds = 0' 'interval_minutes = 1' 'recovery_days = 0' \\
+                    'users = ["bob"]' >>/etc/strongroom/agent.toml
             """)
 
         self.buy(self.desk, self.laptop)
@@ -103,29 +133,66 @@ class Life:
         before = {"install -D": lambda: carry(self.one, "rollout.key", self.laptop), "systemctl": give_laptop_a_disk}
         self.manual.follow("install", "Enrol devices", before=before)
         wait_for("the laptop is protected", lambda: "opens the disk" in self.laptop.run("strongroom agent status"))
-        self.key_id = ask(self.desk, "find --machine laptop")["keys"][0]["key_id"]
-        self.key = ask(self.desk, f"recover {self.key_id} --reason 'locked out'")["secret"]
-        self.laptop.run(f"printf %s {self.key} | cryptsetup open --test-passphrase --key-file - disk.img")
+        self.key_id = self.manual.words["KEY_ID"] = self.next_key_id()
+        _, found, revealed = self.manual.follow("install", "Recover the first key")
+        expect(self.key_id in found, f"find shows the whole id: {found}")
+        self.key = revealed.splitlines()[0]
+        expect(self.opens_laptop(self.key), f"the first line of the answer opens the disk: {revealed}")
+
+    def a_laptop_is_handed_on(self):
+        def reveal_for(user, key_id):
+            return f"reveal {key_id} --user '.\\{user}' --reason 'locked out' --profile hanna"
+
+        # Unlike the advanced help desk, this role gets only the keys of the user that it names.
+        token = ask(self.one, "access invite hanna --role helpdesk")["token"]
+        self.desk.run(f"strongroom login {token} --profile hanna")
+        key_of_bob = self.next_key_id()
+        wait_for("the laptop has reported its user", lambda: "bob" in self.one.run("strongroom machine show laptop"))
+        self.manual.follow("officers", "Hand a laptop on")
+        self.key_id = self.next_key_id(after=key_of_bob)
+        for key_id in key_of_bob, self.key_id:
+            code, said = self.desk.attempt(f"strongroom {reveal_for('bob', key_id)}")
+            expect(code == 4, f"the former user is denied: {said}")
+        self.key = ask(self.desk, reveal_for("carol", self.key_id))["secret"]
+        expect(self.opens_laptop(self.key), "the key of the new user opens the disk")
 
     def each_node_makes_a_backup_by_itself(self):
         for node in self.nodes:
             wait_for(f"{node.name} has a backup", lambda node=node: node.run("ls /var/backups/strongroom/*.backup"))
 
+    def a_backup_is_made_tested_and_read(self):
+        verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
+        expect("every key opens" in verified, verified)
+        shown = self.manual.follow("backup", "One key out of a backup", self.open_the_safe)[-1]
+        expect(self.key in shown, f"the backup has the laptop's key: {shown}")
+        self.manual.follow("backup", "Drills")
+        self.manual.follow("backup", "Backup software")
+
+    def the_nodes_restart_one_by_one(self):
+        self.manual.follow("members", "Rolling restart")
+        self.wait_until_healthy()
+
+    def a_node_is_added_and_removed(self):
+        self.buy(self.four)
+        joined = self.manual.follow("members", "Add a node")[-1]
+        expect("This node is a voter" in joined, joined)
+        self.manual.follow("members", "Remove a node")
+        self.wait_until_healthy()
+
     def a_lost_host_is_replaced(self):
         self.two.destroy()
         self.buy(self.four)
-        self.manual.follow("install", "Replace a host")
+        self.manual.follow("members", "Replace a node")
         self.nodes = [self.one, self.three, self.four]
         self.wait_until_healthy()
         self.expect_reveals(*self.nodes)
 
     def the_ca_changes_without_a_restart(self):
         def issuer(node):
-            fetch = f"{{ openssl s_client -connect {node.dns_name}:7420 </dev/null 2>/dev/null || true; }}"
-            return self.desk.run(f"{fetch} | openssl x509 -noout -ext authorityKeyIdentifier")
+            return self.certificate_of(node, "-ext authorityKeyIdentifier")
 
         before = [(node, issuer(node), process_of(node)) for node in self.nodes]
-        self.manual.follow("install", "Change the CA")
+        self.manual.follow("certificates", "Change it")
         for node, old_issuer, process in before:
             wait_for(f"{node.name} has a new certificate", lambda node=node, old=old_issuer: issuer(node) != old)
             expect(process_of(node) == process, f"{node.name} was restarted")
@@ -150,9 +217,7 @@ class Life:
         self.portal.write("/etc/haproxy/haproxy.cfg", config + statistics)
         self.portal.run("systemctl start haproxy")
         self.expect_reveals(self.portal)
-        ask(
-            self.desk, f"recover {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420"
-        )
+        ask(self.desk, f"reveal {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420")
 
         self.one.cut_power()
         self.three.cut_power()
@@ -177,7 +242,7 @@ class Life:
         link = self.desk.run("strongroom portal").strip()
         expect("Sign out" in self.desk.run(f"{browse} '{link}'"), "the link signs the person in")
         self.three.cut_power()
-        self.manual.follow("install", "Revoke a person")
+        self.manual.follow("officers", "A leaver")
         self.three.boot()
 
         def refuses(node):
@@ -212,29 +277,49 @@ class Life:
         expect(process_of(self.one) == process, "the node was restarted")
 
     def a_backup_outlives_all_hosts(self):
-        def answer(shown):
-            if shown.endswith("Offline identity (it is not shown): "):
-                return self.offline_identity
-            if shown.endswith("Type yes: "):
-                expect(self.fingerprint in shown, f"setup printed another fingerprint of the CA: {shown}")
-                return "yes"
-
         # As backup software does before it saves the folder. The scheduled backup is older than the key.
-        self.one.run(f"strongroom backup hook freeze --config {CONFIG} --timeout 120")
+        self.one.run("strongroom backup hook freeze --timeout 120")
         newest = self.one.run("ls /var/backups/strongroom/*.backup | tail -n 1").strip()
         carry(self.one, newest, self.desk, "acme.backup")
         self.four.destroy()
         self.nodes = [self.one, self.two, self.three]
         self.buy(self.one, tpm=True)
-        self.buy(self.two, self.three)
+        self.buy(self.two)
+        # This host has a sealed identity, so it has the most to move aside.
+        self.manual.follow("members", "Reuse a host", on=self.three)
         carry(self.desk, "acme.backup", self.one)
-        self.manual.follow("install", "Restore after the loss of all hosts", answer)
+        self.manual.follow("backup", "Restore", self.open_the_safe)
         self.wait_until_healthy()
         self.expect_profile_revoked()
         self.buy(self.desk)
         self.manual.follow("install", "Invite a person")
         self.expect_reveals(*self.nodes)
         self.laptop.run("strongroom agent rotate /root/disk.img")
+
+    def one_survivor_and_an_old_disk_have_every_key(self):
+        carry(self.one, PROFILE, self.two, "admin")
+        self.one.cut_power()
+        escrow = f"strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
+        wait_for("two nodes store a key", lambda: self.two.run(f"echo {LATE_KEY} | {escrow} --profile admin"))
+        self.two.cut_power()
+        self.three.cut_power()
+        self.one.boot()
+        carry(self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom")
+        wait_for("the survivor runs", lambda: self.one.run("systemctl is-active strongroom"))
+        shown = self.manual.follow("disks", "Nothing is left but a disk", self.open_the_safe)[-1]
+        expect(self.key in shown, f"the old disk has the laptop's key: {shown}")
+
+        self.manual.follow("recovery", "1. Choose the survivor")
+        self.manual.follow("recovery", "2. Begin the new cluster")
+        self.buy(self.two, self.three)
+        self.manual.follow("recovery", "3. Add two nodes")
+        self.wait_until_healthy()
+        self.expect_reveals(*self.nodes)
+
+        lacking = self.manual.follow("disks", "Keys that only an old disk has", self.open_the_safe)[0]
+        expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
+        revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
+        expect(revealed["secret"] == LATE_KEY, revealed)
 
     def a_cluster_with_a_ca_of_ones_own_starts(self):
         self.laptop.destroy()
@@ -249,20 +334,44 @@ class Life:
             node.write("node.toml", settings)
             self.manual.follow("own-ca", "Prepare each host", on=node)
         self.manual.follow("own-ca", "Start the cluster")
-        self.wait_until_healthy(f"--endpoints {self.one.dns_name}:7420 --profile profiles/ops")
+        self.wait_until_healthy(AS_OPERATOR)
         self.desk.run(f"{CURL} --fail --cacert ca/ca.crt https://{self.three.dns_name}:7443/health")
+
+    def its_certificates_are_renewed(self):
+        serial = self.certificate_of(self.one, "-serial")
+        before = {"install -m 644": lambda: carry(self.desk, "tls-1", self.one, "tls")}
+        self.manual.follow("certificates", "Renew", before=before)
+        expect(self.certificate_of(self.one, "-serial") != serial, "the node serves the renewed certificate")
+        self.wait_until_healthy(AS_OPERATOR)
+
+    def its_backup_is_restored(self):
+        self.offline_identity = self.desk.run("grep ^AGE-SECRET-KEY- offline-identity.txt").strip()
+        old_cluster = ask(self.desk, f"backup create acme.backup {AS_OPERATOR}")["cluster"]
+        carry(self.desk, "acme.backup", self.one)
+        self.two.destroy()
+        self.three.destroy()
+        self.manual.follow("backup", "Restore with a CA of your own", self.open_the_safe)
+        status = ask(self.desk, f"status {AS_OPERATOR}")
+        expect(status["cluster"] != old_cluster and status["leader"] == 1, status)
 
     STEPS = (
         six_commands_make_a_cluster,
         an_invited_person_gets_the_key_of_an_enrolled_laptop,
+        a_laptop_is_handed_on,
         each_node_makes_a_backup_by_itself,
+        a_backup_is_made_tested_and_read,
+        the_nodes_restart_one_by_one,
+        a_node_is_added_and_removed,
         a_lost_host_is_replaced,
         the_ca_changes_without_a_restart,
         the_last_survivor_reveals_behind_haproxy,
         a_host_that_was_down_refuses_a_revoked_person,
         browsers_get_a_certificate_of_another_ca,
         a_backup_outlives_all_hosts,
+        one_survivor_and_an_old_disk_have_every_key,
         a_cluster_with_a_ca_of_ones_own_starts,
+        its_certificates_are_renewed,
+        its_backup_is_restored,
     )
 
 

@@ -6,7 +6,9 @@ from pathlib import Path
 from machines import expect
 
 REPOSITORY = Path(__file__).parents[2]
-MARKED_BLOCK = re.compile(r"tests/hosts runs it -->\n```console\n(.*?)```", re.DOTALL)
+MARKED_BLOCK = re.compile(r"tests/hosts runs it -->\s*```console\n(.*?) *```", re.DOTALL)
+# The words that a reader copies from the output of an earlier command.
+PRINTED_WORDS = {"TOKEN": r"strongroom (?:join|login) (\S{100,})", "CLUSTER_ID": r"cluster (\S{36}), as node"}
 
 
 class Manual:
@@ -16,31 +18,32 @@ class Manual:
         self.words = {}
         self.sections = {}
         for page in (REPOSITORY / "docs").glob("*.md"):
-            for section in page.read_text().split("\n## ")[1:]:
+            for section in re.split(r"\n###? ", page.read_text())[1:]:
                 lines = "".join(MARKED_BLOCK.findall(section)).splitlines()
                 if lines:
-                    self.sections[page.stem, section.split("\n")[0]] = [line.split("# ", 1) for line in lines]
-        self.not_run = {command for commands in self.sections.values() for _, command in commands}
+                    self.sections[page.stem, section.split("\n")[0]] = [line.strip().split("# ", 1) for line in lines]
+        self.not_run = set(self.sections)
 
     def follow(self, page, heading, answer=None, on=None, before=None):
         """Runs the commands of a section, and returns what each has shown.
 
         `on` replaces the host of every prompt. `before` maps a part of a command to what the reader does before it.
         """
+        expect((page, heading) in self.sections, f"docs/{page}.md has no marked block under {heading}")
+        self.not_run.discard((page, heading))
         shown = []
         for prompt, command in self.sections[page, heading]:
-            self.not_run.discard(command)
             for part, prepare in (before or {}).items():
                 if part in command:
                     prepare()
             host = on or self.hosts[prompt]
             print(f"  {host.name}# {command}", flush=True)
-            for word, value in self.words.items():
-                command = command.replace(word, value)
+            command = re.sub(r"\b[A-Z_]+\b", lambda word: self.words.get(word[0], word[0]), command)
             shown.append(host.run(command, answer))
-            if token := re.search(r"strongroom (?:join|login) (\S{100,})", shown[-1]):
-                self.words["TOKEN"] = token[1]
+            for word, pattern in PRINTED_WORDS.items():
+                if printed := re.search(pattern, shown[-1]):
+                    self.words[word] = printed[1]
         return shown
 
     def expect_all_run(self):
-        expect(not self.not_run, f"the manual says that this test runs {self.not_run}")
+        expect(not self.not_run, f"the manual says that this test runs {sorted(self.not_run)}")
