@@ -38,7 +38,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} knows of a second cluster with the same origin, or of a clone of a node"
-          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/recovery.md)."
+          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/recovery.md: old nodes; docs/failures.md: a clone of a node)."
 
       - alert: StrongroomNodeWithoutLeader
         expr: strongroom_raft_leader_known{job="strongroom"} == 0
@@ -312,7 +312,7 @@ groups:
           severity: critical
         annotations:
           summary: "The journal of {{ $labels.instance }} is damaged"
-          description: "Without a quorum this node shows no key. See docs/recovery.md: reveals without a quorum."
+          description: "Without a quorum this node shows no key. See docs/failures.md: a damaged journal."
 
       - alert: StrongroomEscrowsUnavailable
         expr: >-
