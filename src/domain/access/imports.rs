@@ -7,12 +7,14 @@ use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
 use crate::ids::{RequestId, Timestamp, UserName};
 
-/// Most statements about a machine; the oldest is forgotten first.
+/// Most statements about a machine. Those that say the least go first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;
 /// Most imports that are remembered for the same statement: the first, and the newest ones.
 const REPETITIONS_MAX: usize = 3;
 /// Stands for the imports that were not recorded. They cannot be undone.
 pub(super) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
+/// Stands for a person who was forgotten. Such a statement names nobody, and has a time at which they had the machine.
+const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
 
 /// What one row of an import said about the users of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,20 +34,34 @@ pub struct ImportStatement {
 }
 
 impl ImportStatement {
+    fn of_nobody(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
+        Self { import, at, users: Vec::new(), made_at, has_new_key: false, overrules: false }
+    }
+
+    fn is_of_forgotten(&self) -> bool {
+        self.import == FORGOTTEN
+    }
+
     fn row(&self) -> ImportedUsers<'_> {
         let Self { import: run, made_at, has_new_key, .. } = *self;
         ImportedUsers { users: &self.users, run, made_at, has_new_key }
     }
 
     fn says_the_same(&self, other: &Self) -> bool {
-        self.users == other.users && (self.users.is_empty() || self.made_at == other.made_at)
+        (&self.users, self.is_of_forgotten()) == (&other.users, other.is_of_forgotten())
+            && (self.users.is_empty() || self.made_at == other.made_at)
     }
 
-    /// Whether the same users are named for an older key and for a newer one.
-    fn is_within(&self, all: &[Self]) -> bool {
-        let same = all.iter().filter(|other| other.users == self.users);
-        let mut dates = same.filter_map(|other| other.made_at);
+    /// Whether `others` name the same users for an older key and for a newer one.
+    fn is_within<'a>(&self, others: impl Iterator<Item = &'a Self> + Clone) -> bool {
+        let mut dates = others.filter(|other| other.users == self.users).filter_map(|other| other.made_at);
         self.made_at.is_some_and(|own| dates.clone().any(|at| at < own) && dates.any(|at| at > own))
+    }
+
+    /// Whether a replay needs it once newer imports are undone: it overrules, or the key before it is somebody else's.
+    fn is_a_turn(&self, all: &[Self]) -> bool {
+        let older = dated_users(all).filter(|(at, _)| Some(*at) < self.made_at);
+        self.overrules || older.max_by_key(|(at, _)| *at).is_none_or(|(_, users)| users != self.users)
     }
 }
 
@@ -55,9 +71,11 @@ fn counted(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> {
     all.iter().skip_while(move |own| overruling.is_some_and(|last| last.import != own.import))
 }
 
-/// The date of each key for which a counted statement names users, and those users.
+/// The date of each key for which a counted statement names users, and those users; none for a forgotten person.
 pub(super) fn dated_users(all: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
-    counted(all).filter(|own| !own.users.is_empty()).filter_map(|own| Some((own.made_at?, &own.users[..])))
+    let forgotten = all.iter().filter(|own| own.is_of_forgotten());
+    let named = counted(all).filter(|own| !own.users.is_empty());
+    forgotten.chain(named).filter_map(|own| Some((own.made_at?, &own.users[..])))
 }
 
 impl MachineAccess {
@@ -66,23 +84,23 @@ impl MachineAccess {
         self.imports.iter().any(|old| old.import == import)
     }
 
+    /// The import of each statement about the machine.
+    pub(crate) fn named_by(&self) -> impl Iterator<Item = RequestId> {
+        self.imports.iter().filter(|own| !own.is_of_forgotten()).map(|own| own.import)
+    }
+
     /// Notes that the machine was known before its first recorded import, with the users that it has now.
     pub(crate) fn predates_imports(&mut self, first_seen: Timestamp) {
-        let none = ImportStatement {
-            import: UNRECORDED,
-            at: first_seen,
-            users: Vec::new(),
-            made_at: None,
-            has_new_key: false,
-            overrules: false,
-        };
+        let none = ImportStatement::of_nobody(UNRECORDED, first_seen, None);
         let imported = self.current().filter(|own| own.source.is_import());
         let users = imported.map(|own| ImportStatement {
             at: own.rights_from,
             users: vec![own.user.clone()],
             ..none.clone()
         });
-        self.imports = users.chain([none.clone()]).take(STATEMENTS_MAX / 2).collect();
+        let earlier: Vec<_> = users.chain([none.clone()]).take(STATEMENTS_MAX / 2).collect();
+        self.imports.extend(earlier);
+        self.bound_statements();
     }
 
     /// Takes in a row of an import.
@@ -120,9 +138,17 @@ impl MachineAccess {
 
     pub(super) fn bound_statements(&mut self) {
         while self.imports.len() > STATEMENTS_MAX {
-            // A long row of keys must not push out the only sign of the owner before.
-            let needless = self.imports.iter().position(|own| own.is_within(&self.imports));
-            self.imports.remove(needless.unwrap_or(0));
+            // A long row of keys must not push out the only sign of the owner before. An undo takes a whole import, so
+            // neighbours in the same one are the safer stand-ins.
+            let all = &self.imports;
+            let in_its_import =
+                |own: &ImportStatement| own.is_within(all.iter().filter(|other| other.import == own.import));
+            let in_all = |own: &ImportStatement| {
+                !own.is_of_forgotten() && own.is_within(all.iter()) && !own.is_a_turn(all)
+            };
+            let needless = all.iter().position(in_its_import).or_else(|| all.iter().position(in_all));
+            let place = needless.or_else(|| all.iter().position(|own| !own.is_of_forgotten()));
+            self.imports.remove(place.unwrap_or(0));
         }
     }
 
@@ -200,12 +226,27 @@ impl MachineAccess {
         })
     }
 
-    /// Removes every trace of a person, who has `names`.
+    /// Removes every trace of a person, who has `names`, but for the times at which somebody had the machine.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
+        let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
+        let dated =
+            dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
+        let times: Vec<_> = own.map(|own| own.first).chain(dated.map(|(at, _)| at)).collect();
         self.assignments.retain(|own| !names.contains(&own.user));
+        self.forget_statements(names);
+        for at in times.iter().min().into_iter().chain(times.iter().max()) {
+            let sign = ImportStatement::of_nobody(FORGOTTEN, Timestamp(0), Some(*at));
+            if !self.imports.contains(&sign) {
+                self.imports.insert(0, sign);
+            }
+        }
+        self.bound_statements();
+    }
+
+    fn forget_statements(&mut self, names: &[UserName]) {
         let last = self.imports.iter().rfind(|own| own.users.iter().any(|user| names.contains(user)));
         let Some(last) = last.map(|last| last.import) else { return };
-        // Nothing will show when the person had the machine, so a later import could date another user back past them.
+        // The statements that closed these keys will be gone.
         for closed in &mut self.closed_keys {
             (closed.at, closed.by_import) = (Timestamp(0), false);
         }

@@ -64,7 +64,7 @@ pub(super) fn is_new_machine<S: State>(
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(true) };
     Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
         && lookup::last_contact(context.state, id)?.is_none()
-        && disputes::access_of(context, id)?.imports.iter().all(|own| Some(own.import) == context.import))
+        && disputes::access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
 }
 
 /// Notes what a row says about the users of its machine, whose record is written.
@@ -76,7 +76,7 @@ pub(super) fn state_users<S: State>(
 ) -> Result<(), StateError> {
     let (import, at, id) =
         (context.import.unwrap_or(context.command.request), context.at, edit.access.machine.clone());
-    if edit.access.imports.is_empty()
+    if edit.access.named_by().next().is_none()
         && let Some(machine) = lookup::machine(context.state, &id)?
         && log(context)?.is_none_or(|log| machine.first_seen < log.began_at)
         // The imports that made a machine may all be undone.

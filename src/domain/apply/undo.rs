@@ -213,7 +213,7 @@ fn undo_machine<S: State>(
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
     }
-    let is_left_over = edit.access.imports.is_empty()
+    let is_left_over = edit.access.named_by().next().is_none()
         && edit.access.current().next().is_none()
         && lookup::last_contact(context.state, id)?.is_none()
         && recent_keys_of(context.state, id)?.iter().all(|known| known.key.state == KeyState::Withdrawn);

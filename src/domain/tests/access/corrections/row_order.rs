@@ -122,6 +122,57 @@ fn the_keys_of_a_forgotten_person_stay_closed() {
     }
 }
 
+#[test]
+fn the_next_owner_gets_no_key_of_the_last_one_who_was_forgotten() {
+    for later_keys in [1, 40] {
+        let mut fleet = Fleet::new();
+        fleet.entry(IMPORT, [dated(0, BEN, 500)]);
+        fleet.correct(Correction::Forget { name: user(BEN), machines: vec![id("PC-1")] });
+        for key in 1..=later_keys {
+            fleet.entry(other_import(1 + key), [dated(key, CLEO, 100 - key as u64)]);
+        }
+        fleet.entry(other_import(50), [invalid(50)]);
+        assert_eq!(fleet.keys_for(CLEO, [0, later_keys]), [later_keys]);
+    }
+}
+
+/// Names Ben for forty keys, in one import or in one each, and undoes that.
+fn crowd_and_undo(fleet: &mut Fleet, is_one_import: bool) {
+    let import = |key| other_import(if is_one_import { 10 } else { key });
+    for key in 10..50 {
+        fleet.entry(import(key), [dated(key, BEN, 55 - key as u64)]);
+    }
+    for key in (10..50).rev() {
+        let (keys, machines) = (vec![key_id(key)], vec![id("PC-1")]);
+        fleet.correct(Correction::UndoImport { import: import(key), keys, machines });
+    }
+}
+
+#[test]
+fn undoing_many_rows_does_not_bring_back_an_earlier_owner() {
+    for is_one_import in [true, false] {
+        let mut fleet = Fleet::new();
+        for (number, row) in (1..).zip([dated(0, BEN, 100), dated(1, ADA, 70), dated(2, BEN, 50)]) {
+            fleet.entry(other_import(number), [row]);
+        }
+        crowd_and_undo(&mut fleet, is_one_import);
+        assert_eq!((fleet.keys_for(ADA, 0..3), fleet.keys_for(BEN, [2])), (vec![], vec![2]));
+    }
+}
+
+#[test]
+fn undoing_many_rows_does_not_bring_back_a_user_who_was_overruled() {
+    for is_one_import in [true, false] {
+        let mut fleet = Fleet::new();
+        let rows = [dated(0, CLEO, 1), dated(1, BEN, 100).overruling(), dated(2, BEN, 200)];
+        for (number, row) in (1..).zip(rows) {
+            fleet.entry(other_import(number), [row]);
+        }
+        crowd_and_undo(&mut fleet, is_one_import);
+        assert!(fleet.keys_for(CLEO, 0..3).is_empty());
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn on_two_volumes_nobody_gets_a_key_of_another_that_was_replaced_before_they_came(
