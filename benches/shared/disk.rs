@@ -65,10 +65,12 @@ impl Disk {
             line.map_or_else(|| "unknown".to_owned(), |(_, value)| value.trim().to_owned())
         };
         let cores = std::thread::available_parallelism().map_or(0, usize::from);
+        let kib: f64 =
+            field(&read("/proc/meminfo"), "MemTotal").trim_end_matches(" kB").parse().unwrap_or(0.0);
         format!(
-            "{cores} cores ({}), {} of memory, Linux {}, {} on {}",
+            "{cores} cores ({}), {:.0} GiB of memory, Linux {}, {} on {}",
             field(&read("/proc/cpuinfo"), "model name"),
-            field(&read("/proc/meminfo"), "MemTotal"),
+            kib / 1_048_576.0,
             read("/proc/sys/kernel/osrelease").trim(),
             self.file_system,
             self.device,

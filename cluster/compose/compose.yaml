@@ -21,8 +21,8 @@ x-node: &node
     core: 0
     nofile: 65536
   # Memory and swap together at most as much as memory: no swap. (`mem_swappiness` does nothing on cgroup v2.)
-  mem_limit: 1g
-  memswap_limit: 1g
+  mem_limit: 2g
+  memswap_limit: 2g
   healthcheck:
     test: ["CMD", "strongroom", "health"]
     interval: 5s

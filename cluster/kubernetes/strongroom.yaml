@@ -184,8 +184,8 @@ spec:
           # Where machines swap, a container that may use as much memory as it asks for does not: no open keyring in
           # the swap. No limit of processor time: a node that is held back misses its heartbeats.
           resources:
-            requests: {cpu: 500m, memory: 1Gi}
-            limits: {memory: 1Gi}
+            requests: {cpu: 500m, memory: 2Gi}
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
