@@ -68,7 +68,7 @@ async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
     done(&test, "keyring open --data node-1/data --identity identity.key");
 
     fs::remove_dir_all(dir.join("tpm")).and_then(|()| fs::create_dir(dir.join("tpm"))).expect("another TPM");
-    let elsewhere = shell(&format!("\"$0\" {SERVER} --check"));
+    let elsewhere = shell(&format!("\"$0\" {SERVER} --dry-run"));
     assert!(String::from_utf8_lossy(&elsewhere.stderr).contains("systemd-creds: it failed"), "{elsewhere:?}");
 }
 

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# Certificates of a CA of its own are renewed and revoked, and the CA changes.
+# Certificates of a CA of your own are renewed and revoked, and the CA changes.
 
 strongroom cert renew --dir ca node-1/tls/node.crt
 strongroom cert list --dir ca
-strongroom server --check --config node-1/node.toml # the new pair fits
+strongroom server --dry-run --config node-1/node.toml # the new pair fits
 
 strongroom cert issue --dir ca --role auditor --name leaver --out profiles/leaver
 strongroom status --profile profiles/leaver

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Three nodes on one machine with a CA of its own, and the profiles that the later scripts and pages use.
+# Three nodes on one machine with a CA of your own, and the profiles that the later scripts and pages use.
 
 repository=$PWD
 mkdir -p "${workdir:=/tmp/strongroom}" && cd "$workdir"
@@ -40,10 +40,10 @@ strongroom member add 127.0.0.1:7441 --profile profiles/ops
 export STRONGROOM_ENDPOINTS=127.0.0.1:7420,127.0.0.1:7430,127.0.0.1:7440
 strongroom status --profile profiles/ops
 
-# Escrow through one node, recover through another.
+# Escrow through one node, reveal through another.
 echo 000000-000011-000022-000033-000044-000055-000066-000077 |
     strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password \
         --key-id 3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11 --profile profiles/migration --endpoints 127.0.0.1:7420
 strongroom find --machine PC-0001 --profile profiles/desk
-strongroom recover 3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11 --reason "locked out" \
+strongroom reveal 3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11 --reason "locked out" \
     --profile profiles/desk --endpoints 127.0.0.1:7440
