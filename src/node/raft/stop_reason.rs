@@ -24,7 +24,8 @@ pub enum StopReason {
     /// A committed entry cannot be applied to this node's state, and no other member could provide a state.
     #[error(
         "the state of this node is wrong: entry {index} cannot be applied to it ({failure}), and no other member \
-         provided a correct one ({reason}); start the other members and then this node, or replace it (`member replace`)"
+         provided a correct one ({reason}); start the other members and then this node, or replace it \
+         (`member invite --replace` or `member replace`)"
     )]
     Inapplicable {
         /// Index of the entry.
@@ -38,7 +39,7 @@ pub enum StopReason {
     #[error(
         "this node is quarantined and could not be repaired; its log has grown to {} bytes, and may have at most {}: {}; \
          bring the other voters back and raise raft.snapshot_log_bytes for the repair, or replace the node (`member \
-         replace`)",
+         invite --replace` or `member replace`)",
         .0.bytes, .0.max_bytes, .0.quarantine
     )]
     Unrepaired(HeldLog),

@@ -14,7 +14,7 @@ use strongroom_protocol::proto::{
 };
 
 use super::authz::Caller;
-use super::remedy::{Concern, Remedy};
+use super::remedy::{Concern, Fault, Remedy};
 use super::serving::ResponseStream;
 use super::{Service, ServiceError, health, now, wire};
 use crate::raft::admission::feature_level::{held_back, supported_by};
@@ -139,11 +139,12 @@ impl Service {
             ..StatusResponse::default()
         };
         concerns.extend(health::judge(&mut status, now().0 / 1_000));
-        Ok((status, concerns))
+        let uses_cluster_ca = self.own.file.is_some();
+        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect()))
     }
 
     /// The warning that a restore or a recovery has left one voter in the place of several.
-    fn lone_successor(&self) -> Result<Option<Concern>, NodeError> {
+    fn lone_successor(&self) -> Result<Option<Fault>, NodeError> {
         let had_several = Lineage::read(&self.node.view()?)?.0.iter().any(|old| old.members.len() > 1);
         let warning =
             "the cluster was restored or recovered and has one voter: every new key is on one disk only";

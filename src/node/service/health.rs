@@ -9,7 +9,7 @@ use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::proto::{NodeStatus, StatusResponse};
 use strongroom_protocol::tls::{CertificateKind, Urgency};
 
-use super::remedy::{Concern, Remedy};
+use super::remedy::{Fault, Remedy};
 use crate::raft::admission::strays;
 
 /// Free disk space below this share, in percent, is warned about, and so is…
@@ -27,7 +27,7 @@ const LAG_WARNING_ENTRIES: u64 = 4_096;
 const OVERLAY_WARNING_PERCENT: u64 = 80;
 
 /// Fills in the health and the warnings of a status, as of `now` (Unix seconds). Returns the new warnings.
-pub(super) fn judge(status: &mut StatusResponse, now: u64) -> Vec<Concern> {
+pub(super) fn judge(status: &mut StatusResponse, now: u64) -> Vec<Fault> {
     // A node that waits to be added to a cluster is neither healthy nor unhealthy.
     if status.cluster.is_empty() {
         return Vec::new();
@@ -61,7 +61,7 @@ fn has_quorum(status: &StatusResponse) -> bool {
     status.leader.is_some() && away <= tolerated
 }
 
-fn warnings(status: &StatusResponse, now: u64) -> Vec<Concern> {
+fn warnings(status: &StatusResponse, now: u64) -> Vec<Fault> {
     let mut warnings = Vec::new();
     if status.leader.is_none() {
         warnings.push(Remedy::Quorum.of("no leader is in contact: nothing can be written".to_owned()));
@@ -101,7 +101,7 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<Concern> {
 }
 
 /// One warning for each stray, however many nodes have met it.
-fn stray_warnings(status: &StatusResponse) -> impl Iterator<Item = Concern> {
+fn stray_warnings(status: &StatusResponse) -> impl Iterator<Item = Fault> {
     let met = status.nodes.iter().flat_map(|node| &node.strays);
     let strays: BTreeMap<_, _> = met.map(|stray| ((&stray.cluster, stray.node), stray)).collect();
     strays.into_values().map(|stray| {
@@ -120,7 +120,7 @@ fn node_warnings(
     version: Option<&str>,
     committed: u64,
     now: u64,
-    warnings: &mut Vec<Concern>,
+    warnings: &mut Vec<Fault>,
 ) {
     let id = node.id;
     if !node.quarantine.is_empty() {

@@ -13,7 +13,7 @@ use strongroom_protocol::proto::{
 };
 
 use super::authz::Caller;
-use super::remedy::{Concern, Remedy};
+use super::remedy::{Fault, Remedy};
 use super::{Service, ServiceError, now, wire};
 use crate::raft::RotationOrder;
 use crate::seal::{offline_recipient, plugin_of};
@@ -91,7 +91,7 @@ impl Service {
 }
 
 /// A warning for each node that cannot seal the keyring. Otherwise that would show only when a member must be replaced.
-pub(super) fn plugin_concerns(nodes: &[NodeStatus]) -> impl Iterator<Item = Concern> {
+pub(super) fn plugin_concerns(nodes: &[NodeStatus]) -> impl Iterator<Item = Fault> {
     nodes.iter().filter(|node| !node.missing_plugins.is_empty()).map(|node| {
         Remedy::Plugin(node.id).of(format!(
             "node {} lacks {}: it cannot seal the keyring to every offline recipient",

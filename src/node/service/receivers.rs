@@ -10,7 +10,7 @@ use strongroom_protocol::proto::{
 };
 
 use super::authz::Caller;
-use super::remedy::{Concern, Remedy};
+use super::remedy::{Fault, Remedy};
 use super::{ResponseStream, Service, ServiceError, now, wire};
 use crate::notify::Backlog;
 
@@ -50,7 +50,7 @@ impl Service {
     }
 
     /// The warnings about receivers that lag or have missed messages.
-    pub(super) fn receiver_concerns(&self) -> Result<Vec<Concern>, ServiceError> {
+    pub(super) fn receiver_concerns(&self) -> Result<Vec<Fault>, ServiceError> {
         let at = now();
         let backlogs = Backlog::read_all(&self.node.view()?, at)?;
         Ok(backlogs

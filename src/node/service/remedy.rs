@@ -24,6 +24,12 @@ pub struct RemedyStep {
     pub command: String,
 }
 
+/// A warning with its remedy, whose steps depend on the cluster's CA.
+pub(super) struct Fault {
+    pub warning: String,
+    remedy: Remedy,
+}
+
 /// The way to mend a fault, with the node that has it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Remedy {
@@ -57,11 +63,15 @@ const RESTART: &str = "systemctl restart strongroom";
 
 /// Advice about choices that the operator may accept. Unlike a warning, it does not change the health.
 pub fn advice(nodes: &[NodeStatus]) -> Vec<Concern> {
-    NodeStatus::advice(nodes).map(|text| Remedy::PlainIdentity.of(text)).into_iter().collect()
+    NodeStatus::advice(nodes).map(|text| Remedy::PlainIdentity.of(text).concern(false)).into_iter().collect()
 }
 
 impl Remedy {
-    pub fn of(self, warning: String) -> Concern {
+    pub fn of(self, warning: String) -> Fault {
+        Fault { warning, remedy: self }
+    }
+
+    fn steps(self, uses_cluster_ca: bool) -> Vec<RemedyStep> {
         let step = |advice: &str, command: &str| RemedyStep {
             advice: format!("{advice}:"),
             command: command.to_owned(),
@@ -70,13 +80,23 @@ impl Remedy {
         let stop_at = |node, advice, command| {
             step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
         };
-        let replace = |node| {
-            step(
+        let replace = |node| match uses_cluster_ca {
+            true => step(
+                "If that does not help, invite a new host, and run the printed command there",
+                &format!("strongroom member invite --replace {node}"),
+            ),
+            false => step(
                 "If that does not help, set up a node with a new ID",
                 &format!("strongroom member replace {node} HOST:PORT"),
-            )
+            ),
         };
-        let steps = match self {
+        match self {
+            Self::AddVoter if uses_cluster_ca => {
+                vec![step(
+                    "Invite one more host, and run the printed command there",
+                    "strongroom member invite",
+                )]
+            }
             Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
             Self::Backup(node) => {
                 vec![at(node, "see to room and rights; it tries again by itself", "df -h BACKUP_FOLDER")]
@@ -90,7 +110,7 @@ impl Remedy {
             Self::Journal(node) => vec![
                 step(
                     "Wait until journal_own or journal_told, whichever belongs to the other file, is 0",
-                    "strongroom status --json",
+                    "strongroom status --output json",
                 ),
                 stop_at(
                     node,
@@ -122,7 +142,7 @@ impl Remedy {
             ],
             Self::Quorum => vec![step(
                 "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
-                "strongroom recover-cluster --plan --config /etc/strongroom/node.toml",
+                "strongroom recover-cluster --dry-run",
             )],
             Self::Receiver => vec![
                 step(
@@ -131,6 +151,9 @@ impl Remedy {
                 ),
                 step("Or drop the receiver, with all that waits for it", "strongroom notify forget NAME"),
             ],
+            Self::Renew(node) if uses_cluster_ca => {
+                vec![at(node, "read why it has not renewed its certificate by itself", LOG)]
+            }
             Self::Renew(node) => vec![
                 step(
                     "Where the certificate authority is kept",
@@ -164,7 +187,30 @@ impl Remedy {
             Self::Wait => {
                 vec![step("This ends by itself while a majority runs. Watch it", "strongroom status")]
             }
-        };
-        Concern { warning, steps }
+        }
+    }
+}
+
+impl Fault {
+    /// `uses_cluster_ca` says whether nodes get their certificates from the cluster, and not from files.
+    pub fn concern(self, uses_cluster_ca: bool) -> Concern {
+        Concern { warning: self.warning, steps: self.remedy.steps(uses_cluster_ca) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_steps_fit_the_source_of_the_certificates() {
+        for (remedy, with_cluster_ca, with_files) in [
+            (Remedy::AddVoter, "member invite", "member add"),
+            (Remedy::Start(3), "member invite --replace 3", "member replace 3"),
+            (Remedy::Renew(3), LOG, RESTART),
+        ] {
+            let last = |uses_cluster_ca| remedy.steps(uses_cluster_ca).pop().unwrap().command;
+            assert!(last(true).contains(with_cluster_ca) && last(false).contains(with_files), "{remedy:?}");
+        }
     }
 }

@@ -118,7 +118,7 @@ impl VotingState {
 
 /// What the operator of a recovering node has to do.
 const ADVICE: &str = "if it was started from an image of the past, leave it running: it catches up; if it still \
-                      does not vote after that, keep its disk and use `member replace`";
+                      does not vote after that, keep its disk and use `member invite --replace` or `member replace`";
 
 impl Consensus {
     /// How far this node may take part.

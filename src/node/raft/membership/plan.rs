@@ -319,11 +319,16 @@ fn replace(
                 format!("make it a voter with `member promote {new}` if it is to vote"),
             ))
         } else if cluster.departed.contains(&old) {
-            Err(Refused::conflict(format!("node {old} left already"), "add the new node with `member add`"))
+            Err(Refused::conflict(
+                format!("node {old} left already"),
+                "add the new node with `member invite` or `member add`",
+            ))
         } else if cluster.registered.contains(&old) {
             Err(Refused::conflict(
                 format!("node {old} was admitted but is no member"),
-                format!("remove it with `member remove {old}`, then add the new one with `member add`"),
+                format!(
+                    "remove it with `member remove {old}`, then add the new one with `member invite` or `member add`"
+                ),
             ))
         } else {
             Err(not_a_member(cluster, old))
@@ -491,13 +496,13 @@ fn check_count(before: usize, after: usize, any_voter_count: bool) -> Result<(),
     if after < VOTERS_MIN && after < before {
         return Err(Refused::conflict(
             format!("{after} voters would be left, and fewer than {VOTERS_MIN} tolerate no failure"),
-            "use `member replace` to exchange a node; to have so few voters, add --any-voter-count",
+            "exchange a node with `member invite --replace` or `member replace`; to have so few voters, add --any-voter-count",
         ));
     }
     if after > VOTERS_MAX && after > before {
         return Err(Refused::conflict(
             format!("there would be {after} voters, and more than {VOTERS_MAX} only make writes slower"),
-            "add it as a read replica with `member add --learner`; to have so many voters, add --any-voter-count",
+            "add it as a read replica, with --learner; to have so many voters, add --any-voter-count",
         ));
     }
     Ok(())
@@ -536,7 +541,8 @@ fn check_quorum(
         if problems.is_empty() {
             "the voter that leaves does not count: add another one first"
         } else {
-            "bring back the missing voters first; exchange a voter that will not come back with `member replace`"
+            "bring back the missing voters first; exchange a voter that will not come back with \
+             `member invite --replace` or `member replace`"
         },
     ))
 }
