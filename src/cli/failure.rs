@@ -9,6 +9,7 @@ use serde::Serialize;
 use strongroom_agent::{AgentError, AgentErrorKind};
 use strongroom_client::ClientError;
 use strongroom_domain::ids::Invalid;
+use strongroom_domain::json::plain;
 use strongroom_protocol::tls::TlsError;
 use strongroom_util::error::chain;
 
@@ -170,7 +171,7 @@ fn is_of_the_path(error: &io::Error) -> bool {
 
 impl From<Invalid> for Failure {
     fn from(invalid: Invalid) -> Self {
-        Self::new(Exit::Invalid, invalid.to_string())
+        Self::new(Exit::Invalid, plain(invalid).to_string())
     }
 }
 

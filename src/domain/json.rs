@@ -9,6 +9,9 @@ use super::secrets::check_is_none;
 /// Most bytes of the beginning and the end of a field's path in an error. An unknown field may have a name of
 /// any length.
 const PATH_ENDS_MAX_BYTES: (usize, usize) = (96, 96);
+/// The beginning of each fault that [`read`] reports. The refusal of a policy is hashed into the audit chain, so
+/// this text cannot change.
+const FAULT_PREFIX: &str = "a valid value: ";
 
 /// Reads one JSON object. Errors name the path of the field at fault, below `root` if that is not empty, or
 /// `whole` for the object itself.
@@ -27,10 +30,18 @@ pub fn read<T: DeserializeOwned>(root: &str, whole: &str, text: &str) -> Result<
         };
         let name = field.rsplit('.').next().unwrap_or_default();
         let field = if check_is_none("", name).is_ok() { shortened(field) } else { whole.to_owned() };
-        Invalid::new(field, format!("a valid value: {}", fault(error.inner())))
+        Invalid::new(field, format!("{FAULT_PREFIX}{}", fault(error.inner())))
     })?;
     reader.end().map_err(|_| Invalid::new(whole, "one JSON object and nothing after it"))?;
     Ok(value)
+}
+
+/// Words an error of [`read`] for a person. Any other error stays as it is.
+pub fn plain(invalid: Invalid) -> Invalid {
+    match invalid.expected.strip_prefix(FAULT_PREFIX) {
+        Some(fault) => Invalid::new(invalid.field, fault),
+        None => invalid,
+    }
 }
 
 /// The fault that serde reports, without the value.

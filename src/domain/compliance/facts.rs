@@ -199,7 +199,7 @@ impl MachineReport {
         if text.len() > DOCUMENT_MAX_BYTES {
             return Err(Invalid::new(FIELD, format!("at most {DOCUMENT_MAX_BYTES} bytes")));
         }
-        let report = json::read::<Self>("", FIELD, text)?.checked()?;
+        let report = json::read::<Self>("", FIELD, text).map_err(json::plain)?.checked()?;
         check_is_none("machine", report.machine.as_str())?;
         for (field, text) in report.texts() {
             check_is_none(field, text)?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use strongroom_domain::command::{ApprovalAsked, Refusal, Reply};
 use strongroom_domain::ids::{Invalid, NodeId, RequestId};
 use strongroom_domain::journal::DegradedAsk;
+use strongroom_domain::json::plain;
 use strongroom_domain::records::Source;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::RefusedRecord;
@@ -66,7 +67,8 @@ impl From<NodeError> for ServiceError {
             NodeError::Keyring(SealError::Plugin { .. }) => failure.with_hint(
                 "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
             ),
-            NodeError::NoCluster => failure.with_hint("add this node with: strongroom member add"),
+            NodeError::NoCluster => failure.with_hint(
+"a node that has run `join` adds itself; with a CA of your own, run `strongroom member add`"),
             NodeError::DiskFull(_) => {
                 failure.with_hint("make room on these disks; writes resume by themselves")
             }
@@ -137,6 +139,7 @@ impl From<Refusal> for ServiceError {
 
 impl From<Invalid> for ServiceError {
     fn from(invalid: Invalid) -> Self {
+        let invalid = plain(invalid);
         Self::invalid_argument(invalid.to_string()).with_field(&invalid.field)
     }
 }
