@@ -1,6 +1,7 @@
 //! `recover-cluster` after a permanent loss of the quorum, with real processes, `kill -9`, and lost nodes that return.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -345,6 +346,58 @@ async fn a_wrong_directory_is_not_made_into_a_node() {
     assert_eq!(code, 1, "{error}");
     assert!(error["message"].as_str().expect("a message").contains("holds no data"), "{error}");
     assert!(!test.cluster.layout().node(2).expect("a node").data_path().exists());
+}
+
+/// The files and folders at `path` that belong to root.
+fn roots_files(path: &Path) -> Vec<PathBuf> {
+    let below = std::fs::read_dir(path).into_iter().flatten();
+    let mut found: Vec<_> = below.flat_map(|entry| roots_files(&entry.expect("listed").path())).collect();
+    found.extend((path.symlink_metadata().expect("there").uid() == 0).then(|| path.to_owned()));
+    found
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let mut test = cluster_of(&[1], 2).await;
+    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    let [data, empty] = [1, 2].map(|node| test.cluster.layout().node(node).expect("a node").data_path());
+    std::fs::create_dir(&empty).expect("made");
+    let given = Command::new("chown").args(["-R", "4242"]).args([&data, &empty]).status();
+    assert!(given.expect("chown runs").success());
+    let none: [PathBuf; 0] = [];
+
+    // A trial, a refusal and a recovery.
+    for (arguments, succeeds) in
+        [(&["--dry-run"][..], true), (&["--apply"], false), (&["--apply", "--confirm", &cluster], true)]
+    {
+        let output = recover_cluster(&test, 1, arguments);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() == succeeds && !said.contains("belongs to user"), "{said}");
+        assert_eq!(roots_files(&data), none, "{arguments:?}");
+    }
+    test.cluster.start(1).await.expect("starts");
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    assert_eq!(roots_files(&data), none, "server");
+
+    let mut init = Command::new(program());
+    init.args(["init", "--config"]).arg(config_of(&test, 2));
+    init.arg("--offline-identity-out").arg(test.dir.path().join("other-identity.txt"));
+    assert!(run(init, "").status.success());
+    assert_eq!(roots_files(&empty), none, "init");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_advises_to_salvage_the_old_disks_before_they_are_wiped() {
+    let mut test = cluster_of(&[1], 1).await;
+    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    let next = document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]))["next"].to_string();
+    let place = |words| next.find(words).unwrap_or_else(|| panic!("{words} is not in {next}"));
+    assert!(place("salvage --data DIR --identity FILE --apply") < place("wipe"), "{next}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

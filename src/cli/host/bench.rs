@@ -28,12 +28,15 @@ const LATENCY_MAX_MICROSECONDS: u64 = 3_600_000_000;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BenchCommand {
-    /// Escrow new keys of new machines (role importer). They stay in the cluster.
+    /// Measure escrows. The new keys and machines stay in the cluster.
     Escrow(LoadArgs),
-    /// Look up keys, each client at the replica it is connected to (role helpdesk-advanced or auditor).
+    /// Measure lookups. Each client asks the node that it is connected to.
     Find(KeysArgs),
-    /// Recover keys (role helpdesk-advanced). Every reveal stays in the audit trail.
-    Recover(KeysArgs),
+    /// Measure reveals. Every reveal stays in the audit trail.
+    ///
+    /// `bench recover` is an older name of this command.
+    #[command(alias = "recover")]
+    Reveal(KeysArgs),
 }
 
 #[derive(Debug, Args)]
@@ -91,7 +94,7 @@ impl BenchCommand {
 
     fn load(&self) -> &LoadArgs {
         match self {
-            Self::Escrow(load) | Self::Find(KeysArgs { load, .. }) | Self::Recover(KeysArgs { load, .. }) => {
+            Self::Escrow(load) | Self::Find(KeysArgs { load, .. }) | Self::Reveal(KeysArgs { load, .. }) => {
                 load
             }
         }
@@ -197,7 +200,7 @@ impl BenchRun {
                     return Err(Failure::new(Exit::NotFound, format!("no key {key_id} is kept")));
                 }
             }
-            BenchCommand::Recover(KeysArgs { key_ids, .. }) => {
+            BenchCommand::Reveal(KeysArgs { key_ids, .. }) => {
                 client.recover(next_key(key_ids, number, count), "load test", None).await?;
             }
         }

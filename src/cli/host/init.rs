@@ -28,7 +28,7 @@ pub(in crate::cli) struct InitCommand {
 
 impl InitCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let config = self.node.load_checked(|warning| printer.note(&format!("warning: {warning}")))?;
+        let (config, _handover) = self.node.load_to_write(printer)?;
         let recipient = match (&self.offline_recipient, &self.offline_identity_out) {
             (Some(recipient), _) => recipient.clone(),
             (None, Some(path)) => create_offline_identity(path)?,
@@ -54,11 +54,7 @@ impl InitCommand {
         })?;
         let report = json!({ "cluster": cluster, "cluster_name": config.cluster, "node": config.node_id });
         printer.result(&report, || {
-            // systemd sets this for strongroom-init@.service.
-            let next = match std::env::var_os("STATE_DIRECTORY") {
-                Some(_) => "systemctl enable --now strongroom".to_owned(),
-                None => format!("strongroom server --config {}", self.node.config.display()),
-            };
+            let next = self.node.start_command();
             format!(
                 "cluster {} ({cluster}) created with node {}\nnext: {next}",
                 config.cluster, config.node_id

@@ -17,8 +17,8 @@ pub(in crate::cli) struct InstallCommand {
     #[arg(long, default_value = "/", value_name = "DIR")]
     root: PathBuf,
     /// Show the steps, and change nothing.
-    #[arg(long)]
-    plan: bool,
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ impl InstallCommand {
             fish: manual::completions(Shell::Fish),
             zsh: manual::completions(Shell::Zsh),
         };
-        if self.plan {
+        if self.dry_run {
             return print(printer, &installer.plan(&program)?, None);
         }
         ignore_signals()?;

@@ -8,6 +8,7 @@ mod demo;
 mod dev;
 mod disk;
 mod failure;
+mod handover;
 mod health;
 mod identity;
 mod init;
@@ -37,27 +38,26 @@ pub(super) enum HostCommand {
     /// Measure a cluster under load.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Show escrow, the loss of the leader and recovery in one go.
+    /// Try Strongroom on a temporary cluster on this machine.
     Demo(demo::DemoCommand),
     /// Run a local cluster until Ctrl-C.
     Dev(dev::DevCommand),
     /// Check whether a node is ready.
     Health(health::HealthCommand),
-    /// Create a new cluster on its first node.
+    /// Create a cluster from a configuration that you have written.
     Init(init::InitCommand),
-    /// Install or upgrade this program with its services and backup hooks.
+    /// Install or upgrade this program without a package.
     Install(install::InstallCommand),
-    /// Make this host a node of a cluster, with a token from `setup` or `member invite`.
+    /// Add this host to a cluster as a node.
+    ///
+    /// The token comes from `setup` or `member invite`.
     Join(setup::JoinCommand),
-    /// Start a new cluster from one surviving node, after the quorum is lost for good.
     RecoverCluster(recover_cluster::RecoverClusterCommand),
-    /// Return keys that the cluster lost, from the disk of an old node.
     Salvage(salvage::SalvageCommand),
-    /// Run a node; without a cluster, it waits to be added to one.
     Server(server::ServerCommand),
-    /// Make this host the first node of a new cluster, or restore a cluster on it.
+    /// Create a cluster on this host, or restore one from a backup.
     Setup(setup::SetupCommand),
-    /// Remove the installed files; keeps configuration, data and backups.
+    /// Remove the program; keep configuration, data and backups.
     Uninstall(install::UninstallCommand),
 }
 

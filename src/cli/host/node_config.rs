@@ -12,7 +12,10 @@ use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
 
+use super::handover::Handover;
 use super::service_user;
+use super::setup::has_systemd;
+use crate::cli::output::shell_word;
 use crate::cli::{Exit, Failure, Global, Printer};
 
 /// The configuration file of the installed service.
@@ -45,7 +48,7 @@ pub(super) fn local_api(config: &Config) -> SocketAddr {
 #[derive(Debug, Args)]
 pub(super) struct NodeConfig {
     /// The configuration file of the node.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     pub(super) config: PathBuf,
     /// Override a field of the file and the environment, such as listen.api=0.0.0.0:7420. May be repeated.
     #[arg(long, value_name = "FIELD=VALUE")]
@@ -61,6 +64,22 @@ impl NodeConfig {
             warn(&sourced(&loaded, warning).to_string());
         }
         Ok(loaded.config)
+    }
+
+    /// As [`Self::load_checked`], for a command that root may run on the data of the node's user.
+    pub(super) fn load_to_write(&self, printer: Printer) -> Result<(Config, Option<Handover>), Failure> {
+        let (loaded, mut findings) = self.load()?;
+        let handover = Handover::prepare(&loaded.config.data_dir, printer);
+        findings.warnings.retain(|warning| !service_user::is_about_root(warning));
+        for warning in &findings.warnings {
+            printer.note(&format!("warning: {}", sourced(&loaded, warning)));
+        }
+        Ok((loaded.config, handover))
+    }
+
+    /// The command that starts the node.
+    pub(super) fn start_command(&self) -> String {
+        start_command(&self.config, has_systemd())
     }
 
     /// Loads the configuration, without a look at the files that it names.
@@ -115,6 +134,14 @@ impl NodeConfig {
     }
 }
 
+/// The installed node must run as its own user, so systemd starts it.
+fn start_command(config: &Path, has_systemd: bool) -> String {
+    if has_systemd && std::path::absolute(config).is_ok_and(|path| path == Path::new(INSTALLED_CONFIG)) {
+        return "systemctl enable --now strongroom".to_owned();
+    }
+    format!("strongroom server --config {}", shell_word(config))
+}
+
 fn sourced(loaded: &Loaded, finding: &Invalid) -> Invalid {
     loaded.source(&finding.field).problem(&finding.field, &finding.expected)
 }
@@ -130,4 +157,17 @@ fn refused(path: &Path, error: ConfigError) -> Failure {
         error => format!("{path}: {}", strongroom_util::error::chain(error)),
     };
     Failure::new(Exit::Invalid, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn systemd_starts_the_installed_node_and_no_other() {
+        let installed = Path::new(INSTALLED_CONFIG);
+        assert_eq!(start_command(installed, true), "systemctl enable --now strongroom");
+        assert_eq!(start_command(installed, false), "strongroom server --config /etc/strongroom/node.toml");
+        assert_eq!(start_command(Path::new("a/node.toml"), true), "strongroom server --config a/node.toml");
+    }
 }

@@ -6,38 +6,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
+use strongroom_config::Config;
 use strongroom_domain::ids::{ClusterId, NodeId};
 use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
 use strongroom_store::StoreError;
-use strongroom_store::staging::give_to_owner;
-use strongroom_util::error::chain;
 use uuid::Uuid;
 
+use super::handover::Handover;
 use super::node_config::NodeConfig;
-use crate::cli::output::{cell, shell_word, table};
+use super::salvage::{SALVAGE_OLD_DISKS, START_OLD_NODES, WIPE_OLD_DISKS};
+use super::server::stop_signals;
+use crate::cli::output::{cell, table};
 use crate::cli::{Exit, Failure, Printer};
 
-/// Start a new cluster from one surviving node, after the quorum is lost for good.
+/// Start a new cluster from one node, if the quorum is lost.
 ///
-/// Run it on the machine of a surviving node, with that node's configuration. First run --plan on each
-/// survivor: it shows which node has most of the log, and what may be lost. Then, on that node, stop the
-/// server and run --apply. The nodes that are left out can never join the new cluster under their old ids.
+/// Use it only if the missing nodes cannot come back. First run --dry-run on the host of each surviving node. It shows
+/// which node has most of the log, and what may be lost. Then stop that node, and run --apply on its host. The
+/// other nodes can never join the new cluster under their old ids.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("mode").args(["plan", "apply"]).required(true))]
+#[command(group = ArgGroup::new("mode").args(["dry_run", "apply"]).required(true))]
 pub(in crate::cli) struct RecoverClusterCommand {
     /// Show the survivors, the one with most of the log, and what may be lost. The node may be running. If it
     /// is not, its storage is opened as at a start: committed entries are applied, but no entry, vote or
     /// member changes. If its log is damaged, it is only read.
-    #[arg(long)]
-    plan: bool,
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
     /// Start the new cluster; the node must be stopped. Cannot be undone.
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
     node: NodeConfig,
-    /// The id of the cluster that ends, as --plan shows it.
+    /// The id of the cluster that ends, as --dry-run shows it.
     #[arg(long, value_name = "CLUSTER_ID", requires = "apply")]
     confirm: Option<Uuid>,
     /// Proceed although this survivor has more of the log: its additional entries are lost. May be repeated.
@@ -51,32 +53,31 @@ pub(in crate::cli) struct RecoverClusterCommand {
 
 impl RecoverClusterCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let config = match self.node.load_unchecked() {
+        let (config, _handover) = match self.node.load_unchecked() {
             // The checks of a start would refuse this directory.
-            Ok(config) if recover::lacks_identity(&config) => config,
-            _ => self.node.load_checked(|warning| printer.note(&format!("warning: {warning}")))?,
+            Ok(config) if recover::lacks_identity(&config) => {
+                let handover = Handover::prepare(&config.data_dir, printer);
+                (config, handover)
+            }
+            _ => self.node.load_to_write(printer)?,
         };
         let allowed = Allowed {
             losing_entries_of: self.allow_losing_entries_of.iter().copied().collect(),
             from_learner: self.from_learner,
         };
-        if self.plan {
-            let plan = recover::plan(&config, &allowed).await.map_err(failure_of)?;
-            return self.show(&plan, printer);
+        if self.dry_run {
+            // Ctrl-C must not skip the handover. The wait for lost nodes is long, and nobody repeats a trial.
+            let stop = stop_signals()?.gently;
+            let plan = stop.run_until_cancelled(Box::pin(recover::plan(&config, &allowed))).await;
+            let plan = plan.ok_or_else(|| Failure::failed("interrupted; the cluster was not changed"))?;
+            return self.show(&plan.map_err(failure_of)?, printer);
         }
         let request = RecoveryOrder { allowed, confirmed: self.confirm.map(ClusterId) };
-        let outcome = recover::recover(&config, &request).await;
-        // Only root can read an identity that is sealed to the TPM, and the service must be able to go on.
-        if !matches!(outcome, Err(RecoverError::Server(ServerError::Store(StoreError::Locked(_)))))
-            && let Err(error) = give_to_owner(&config.data_dir)
-        {
-            printer.note(&format!("warning: {}", chain(&error)));
-        }
-        match outcome {
-            Ok(recovered) => self.done(&recovered, printer),
+        match recover::recover(&config, &request).await {
+            Ok(recovered) => self.done(&recovered, &config, printer),
             Err(RecoverError::Server(error)) => Err(failure_of(error)),
             Err(error @ RecoverError::Refused(_)) => Err(Failure::new(Exit::Conflict, error.to_string())
-                .with_hint("`strongroom recover-cluster --plan` shows what was found")),
+                .with_hint("`strongroom recover-cluster --dry-run` shows what was found")),
             Err(RecoverError::Unconfirmed { plan, cluster }) => {
                 self.show(&plan, printer)?;
                 let message = match self.confirm {
@@ -96,18 +97,19 @@ impl RecoverClusterCommand {
         printer.result(&report, || report.text())
     }
 
-    fn done(&self, recovered: &RecoveredCluster, printer: Printer) -> Result<(), Failure> {
+    fn done(&self, recovered: &RecoveredCluster, config: &Config, printer: Printer) -> Result<(), Failure> {
         let RecoveredCluster { survivor, lost, previous, cluster, unread } = recovered;
         unread.iter().for_each(|what| printer.note(&format!("warning: not read: {what}")));
+        let next = self.next_steps(config);
         let document = json!({
             "cluster": cluster,
             "previous": previous,
             "survivor": survivor,
             "lost": lost,
-            "next": self.next_steps(),
+            "next": next,
         });
         printer.result(&document, || {
-            let steps = self.next_steps().into_iter().zip(1..).map(|(step, n)| format!("  {n}. {step}"));
+            let steps = next.iter().zip(1..).map(|(step, n)| format!("  {n}. {step}"));
             format!(
                 "cluster {previous} has ended; node {survivor} goes on as cluster {cluster}\nnext:\n{}",
                 steps.collect::<Vec<_>>().join("\n")
@@ -115,23 +117,19 @@ impl RecoverClusterCommand {
         })
     }
 
-    fn next_steps(&self) -> [String; 4] {
-        let start = format!("strongroom server --config {}", shell_word(&self.node.config));
-        if self.node.load_unchecked().is_ok_and(|config| config.tls.is_from_cluster()) {
-            return [
-                start,
-                "strongroom member invite --nodes 2".to_owned(),
-                "strongroom join TOKEN, on each new machine".to_owned(),
-                "wipe the disks of the nodes that were left out before they run again".to_owned(),
-            ];
-        }
-        [
-            start,
-            "on each new machine: a node id that was never used, an empty data directory, a certificate for that id"
-                .to_owned(),
-            "strongroom member add HOST:PORT, until `strongroom status` tolerates a failure again".to_owned(),
-            "wipe the disks of the nodes that were left out before they run again; revoke their certificates".to_owned(),
-        ]
+    fn next_steps(&self, config: &Config) -> Vec<String> {
+        let add_nodes = match config.tls.is_from_cluster() {
+            true => [
+                "strongroom member invite --nodes 2; root can add --as-node instead of a profile",
+                "strongroom join TOKEN, on each new machine",
+            ],
+            false => [
+                "on each new machine: a node id that was never used, an empty data directory, a certificate for that id",
+                "strongroom member add HOST:PORT, until `strongroom status` tolerates a failure again",
+            ],
+        };
+        let rest = add_nodes.into_iter().chain([START_OLD_NODES, SALVAGE_OLD_DISKS, WIPE_OLD_DISKS]);
+        [self.node.start_command()].into_iter().chain(rest.map(str::to_owned)).collect()
     }
 }
 

@@ -19,19 +19,28 @@ use crate::cli::{Exit, Failure, Global, Printer};
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
 const NEEDS_UPGRADE: &str = "below feature level 12 the cluster cannot withhold this key from later users of its \
                              machine: finish the upgrade, and run this again; until then `keyring open` shows the key";
+/// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
+pub(super) const START_OLD_NODES: &str =
+    "start old nodes whose disks are whole; stop each when `status` says that it has handed over";
+pub(super) const SALVAGE_OLD_DISKS: &str =
+    "strongroom salvage --data DIR --identity FILE --apply, for each old disk";
+pub(super) const WIPE_OLD_DISKS: &str =
+    "wipe an old disk only after `salvage` has succeeded; revoke the nodes that are gone";
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
-/// Return keys that the cluster lost, from the disk of an old node.
+/// Bring lost keys back from the disk of an old node.
 ///
-/// The disk may be of a node that was removed, left out by `recover-cluster`, or broken; no node may be using
-/// it. Run this before you wipe it. Without --apply, nothing changes in the cluster. With it, the missing
-/// keys are stored again as they were, each with an audit record. Only officers may do this. Repeating it is
-/// safe, also after an interruption. The disk may be damaged, and is not changed.
+/// The node may have been removed, left out by `recover-cluster`, or broken. No node may be using the disk. Run
+/// this before you wipe it. With --apply, the cluster stores the missing keys again, each with an audit record. It
+/// is safe to repeat the command, also after an interruption. The disk may be damaged, and is not changed.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalvageCommand {
     #[command(flatten)]
     disk: Disk,
+    /// List the missing keys, and change nothing. This is the default.
+    #[arg(long = "dry-run", conflicts_with = "apply")]
+    _dry_run: bool,
     /// Store the missing keys in the cluster again.
     #[arg(long)]
     apply: bool,

@@ -14,25 +14,26 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::filter::LevelFilter;
 
 use super::auto_join;
+use super::handover::Handover;
 use super::node_config::NodeConfig;
 use crate::cli::{Exit, Failure, Printer};
 
 /// Pause between two checks for the parent process.
 const PARENT_POLL: Duration = Duration::from_millis(500);
 
-const LOGS: &str = "Logs go to standard error. The environment variable STRONGROOM_LOG says how\n\
-    much: error, warn, info (the default), debug, trace or off, and target=level for\n\
-    a part, with commas between them, such as debug,openraft=info.";
-
+/// Run a node, as the service does.
+///
+/// A node without a cluster waits to be added to one. Logs go to standard error. The environment variable
+/// STRONGROOM_LOG sets their level: error, warn, info (the default), debug, trace or off. It also takes a level for
+/// one part of the program, as in debug,openraft=info.
 #[derive(Debug, Args)]
-#[command(after_help = LOGS)]
 pub(in crate::cli) struct ServerCommand {
     #[command(flatten)]
     node: NodeConfig,
     /// Check the configuration, the files that it names and the data directory, and print the effective
     /// settings. Opens no socket and changes nothing.
-    #[arg(long)]
-    check: bool,
+    #[arg(long, alias = "check")]
+    dry_run: bool,
     /// Stop when this process is no longer the parent: the nodes of a local cluster must not outlive its
     /// command.
     #[arg(long, hide = true, value_name = "PID")]
@@ -41,11 +42,12 @@ pub(in crate::cli) struct ServerCommand {
 
 impl ServerCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        if self.check {
+        if self.dry_run {
             return self.node.check(printer);
         }
         let mut warnings = Vec::new();
         let config = self.node.load_checked(|warning| warnings.push(warning.to_owned()))?;
+        let _handover = Handover::prepare(&config.data_dir, printer);
         telemetry::init(LevelFilter::INFO)
             .map_err(|error| Failure::new(Exit::Invalid, strongroom_util::error::chain(&error)))?;
         for warning in warnings {

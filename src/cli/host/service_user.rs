@@ -1,4 +1,4 @@
-//! `server --check` as root, for the installed service: what its user can read, which root cannot tell by trying.
+//! `server --dry-run` as root, for the installed service: what its user can read, which root cannot tell by trying.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -27,6 +27,11 @@ pub(super) fn check(config: &Config, warnings: &mut Vec<Invalid>) {
             warnings.push(Invalid::new(field, text));
         }
     }
+}
+
+/// Whether `warning` only says that root is not the owner of the data directory.
+pub(super) fn is_about_root(warning: &Invalid) -> bool {
+    warning.expected.starts_with("belongs to user id ") && rustix::process::geteuid().is_root()
 }
 
 /// The files that the service opens itself. systemd passes it `tls.cert` and `tls.key`.

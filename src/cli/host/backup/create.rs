@@ -25,7 +25,7 @@ const SYNC_BYTES: usize = 4 << 20;
 /// Save keys, compliance and the audit trail in one file.
 ///
 /// Any node makes it, without holding up writes. Without a quorum the backup is marked so. Secrets stay sealed;
-/// names and the audit trail are readable. A file gets its name once it is verified. Needs the role operator.
+/// names and the audit trail are readable. A file gets its name once it is verified.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateBackupCommand {
     /// The new file, or - for standard output.

@@ -19,7 +19,7 @@ use crate::cli::{Exit, Failure, Global, Printer};
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Prepare the node on this machine for an image of its disks, or end that.
+/// Freeze the node before backup software takes an image of this host, or thaw it afterwards.
 ///
 /// Freeze writes a fresh backup to the node's folder, waits for it up to --timeout, and hands over the leadership.
 /// The node goes on serving, and thaws by itself after a minute. The command needs the node's own credentials.

@@ -33,7 +33,7 @@ pub(in crate::cli) enum BackupCommand {
     /// Have a node restore its newest backup for practice.
     ///
     /// The first endpoint that has a backup restores it in a scratch directory, opens a sample of its keys, and
-    /// compares them with the running cluster. The outcome goes to the audit trail. Needs the role operator.
+    /// compares them with the running cluster. The outcome goes to the audit trail.
     Drill,
     Hook(hook::HookCommand),
 }

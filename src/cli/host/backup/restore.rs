@@ -14,15 +14,16 @@ use strongroom_node::server::restore::{self, OldMember, RestorePlan};
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::cli::host::node_config::NodeConfig;
-use crate::cli::output::{facts, line, shell_word, wrapped};
+use crate::cli::host::salvage::{SALVAGE_OLD_DISKS, START_OLD_NODES, WIPE_OLD_DISKS};
+use crate::cli::output::{facts, line, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 
 /// Most machines that the text names.
 const NAMED_MAX: usize = 10;
 
-/// Begin a new cluster from a backup, in an empty data directory.
+/// Start a new cluster from a backup, in an empty data directory. On a new host, use `setup --restore`.
 ///
-/// Run it on one machine only, with the configuration of its node. The other nodes join with `member add`. Nodes of
+/// Run it on one machine only, with the configuration of its node. It prints how to add the other nodes. Nodes of
 /// the old cluster stop serving when they meet the new one. If it is interrupted, run it again. If the node's CA has
 /// not signed the backup, it shows the fingerprint of the CA in the backup, and asks before it goes on.
 #[derive(Debug, Args)]
@@ -33,8 +34,8 @@ pub(in crate::cli) struct RestoreCommand {
     #[command(flatten)]
     node: NodeConfig,
     /// Show what comes back and what is lost, and change nothing.
-    #[arg(long)]
-    plan: bool,
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
     /// Make a copy, for a test or for old audit records: the cluster of the backup goes on.
     #[arg(long)]
     copy: bool,
@@ -79,7 +80,8 @@ impl RestoreCommand {
             )
             .with_hint("give --identity FILE with an offline identity, or --identity - to pipe it in")),
         };
-        let may_ask = keyring.is_err() && self.identity.is_none() && !self.plan && io::stdin().is_terminal();
+        let may_ask =
+            keyring.is_err() && self.identity.is_none() && !self.dry_run && io::stdin().is_terminal();
         let ask = || Ok::<_, Failure>(open_keyring(&contents, &load_identity(Path::new("-"))?));
         // Without certificate files, only the keyring lets the plan ask the old members.
         if may_ask && config.tls.is_from_cluster() {
@@ -88,7 +90,7 @@ impl RestoreCommand {
         let mut report =
             RestoreReport::show(&config, &contents, self.copy, keyring.as_ref().ok(), printer).await?;
         if let Err(failure) = report.check() {
-            if self.plan {
+            if self.dry_run {
                 printer.result(&report, String::new)?;
             }
             return Err(failure);
@@ -98,9 +100,9 @@ impl RestoreCommand {
         }
         warn_of_plugins(&contents, keyring.as_ref().ok(), printer);
         // A plan can be made before the identity is fetched from the safe.
-        if self.plan && (keyring.is_ok() || self.identity.is_none()) {
+        if self.dry_run && (keyring.is_ok() || self.identity.is_none()) {
             let identity = if keyring.is_ok() { "" } else { ", and with --identity FILE" };
-            report.next = vec![format!("the same command without --plan{identity}")];
+            report.next = vec![format!("the same command without --dry-run{identity}")];
         } else {
             report.cluster = Some(restore::restore_as(&config, &contents, &keyring?, self.copy).await?);
             report.next = self.next_steps(&config);
@@ -109,16 +111,16 @@ impl RestoreCommand {
     }
 
     fn next_steps(&self, config: &Config) -> Vec<String> {
-        let start = format!("strongroom server --config {}", shell_word(&self.node.config));
+        let start = self.node.start_command();
         let rest = [
             "repeat the revocations and changes of policy and recipients since the backup",
-            "start old nodes whose disks are whole; stop each when `status` says that it has handed over",
+            START_OLD_NODES,
             match config.tls.is_from_cluster() {
                 true => "strongroom member invite --nodes 2, and strongroom join on each other host",
                 false => "strongroom member add HOST:PORT, for each other node, started empty",
             },
-            "strongroom salvage --data DIR --identity FILE, for each old disk",
-            "wipe the old nodes; revoke the certificates of machines that are gone",
+            SALVAGE_OLD_DISKS,
+            WIPE_OLD_DISKS,
         ];
         [start].into_iter().chain(rest.map(str::to_owned).into_iter().filter(|_| !self.copy)).collect()
     }

@@ -10,7 +10,6 @@ use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum HostKeyringCommand {
-    /// Open the data directory of a node with the offline identity alone, without any node.
     Open(open::OpenCommand),
     /// Add, remove or list the offline recipients, whose identities open backups and disks.
     #[command(subcommand)]

@@ -20,12 +20,11 @@ use crate::cli::{Exit, Failure, OutputFormat, Printer};
 /// Most keys that an error names.
 const NAMED_MAX: usize = 20;
 
-/// Open the data directory of a node with the offline identity alone, without any node.
+/// Read keys from a node's disk, without a cluster. For a backup, use `backup show`.
 ///
-/// For the day when nothing else is left, and to check beforehand that it would work. The node must not run;
-/// a copy of its data directory works as well. The directory may be damaged, and is not changed. Without more
-/// flags, every key is opened and none is shown.
-/// Nothing of this is recorded: the holder of the offline identity is trusted.
+/// Use it when nothing else is left, or to check beforehand that it would work. The node must be stopped; a copy of
+/// its data directory works as well. The directory may be damaged, and is not changed. Without more flags, every
+/// key is opened and none is shown. Nothing is audited: the holder of the offline identity is trusted.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OpenCommand {
     #[command(flatten)]

@@ -25,7 +25,7 @@ pub(in crate::cli) enum RecipientCommand {
     /// Remove offline recipients and rotate the data key, or withdraw a request.
     ///
     /// A removed identity still opens the backups and copies of disks from before. The last recipient cannot be
-    /// removed. Needs the role officer.
+    /// removed.
     Remove {
         /// The public keys, as `list` shows them.
         #[arg(value_name = "age1…", required = true)]

@@ -21,7 +21,7 @@ pub(super) use self::join::JoinCommand;
 use self::offline::OfflineFlags;
 use self::restore::RestoreFlags;
 use self::settings::HostFlags;
-pub(super) use self::systemd::DATA_DIR;
+pub(super) use self::systemd::{DATA_DIR, has_systemd};
 use self::welcome::{Administrator, Origin};
 use crate::cli::{Failure, Global, Printer};
 

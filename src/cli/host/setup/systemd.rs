@@ -23,13 +23,18 @@ const SEALED_DROP_IN: &str = "sealed-identity.conf";
 /// The kernel makes this device for a TPM 2.0 only.
 const TPM_DEVICE: &str = "/dev/tpmrm0";
 
+/// Whether systemd runs this host.
+pub(in crate::cli) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
 /// Checks that this process can set up the service.
 pub(super) fn check_usable() -> Result<(), Failure> {
     let refused = |what: &str, hint: &str| {
         Failure::new(Exit::Invalid, what)
             .with_hint(format!("{hint}, or give --dir DIR to run the node yourself"))
     };
-    if !Path::new("/run/systemd/system").is_dir() {
+    if !has_systemd() {
         return Err(refused("systemd is not running", "use a host with systemd"));
     }
     if !rustix::process::geteuid().is_root() {

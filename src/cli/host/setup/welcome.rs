@@ -254,5 +254,5 @@ impl Welcome {
 }
 
 const AFTER_A_RESTORE: &str = "Repeat the revocations, and the changes of policy and recipients, that were made since \
-    the backup. Run `strongroom salvage` on every old disk. Point devices and profiles at the new hosts, unless those \
-    have the old names.";
+    the backup. Run `strongroom salvage --apply` on every old disk before you wipe it. Point devices and profiles at \
+    the new hosts, unless those have the old names.";
