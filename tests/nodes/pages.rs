@@ -27,6 +27,13 @@ pub fn pages() -> Vec<PathBuf> {
     pages
 }
 
+/// The files below `folder`, without those that the portal's tests download.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let own = paths.filter(|path| !path.ends_with("node_modules"));
+    own.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
 /// The lines of a page that are in no fenced block.
 fn prose(page: &str) -> impl Iterator<Item = &str> {
     let mut in_block = false;
@@ -62,7 +69,9 @@ fn no_page_is_too_long() {
 #[test]
 fn every_link_of_a_page_leads_somewhere() {
     let mut broken = Vec::new();
-    for path in pages().into_iter().chain(["README.md", "cluster/README.md"].map(|name| root().join(name))) {
+    let readmes = ["benches", "cluster", "tests"].into_iter().flat_map(|folder| files(&root().join(folder)));
+    let readmes = readmes.filter(|path| path.ends_with("README.md"));
+    for path in pages().into_iter().chain(readmes).chain([root().join("README.md")]) {
         // A link may be wrapped between its words, never between its brackets.
         let text = prose(&read(&path)).collect::<Vec<_>>().join("\n");
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
@@ -77,6 +86,23 @@ fn every_link_of_a_page_leads_somewhere() {
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// Messages, alerts and installed files send their readers to pages by name.
+#[test]
+fn every_page_that_the_product_names_exists() {
+    let mut named = Vec::new();
+    for path in ["src", "cluster"].into_iter().flat_map(|folder| files(&root().join(folder))) {
+        let bytes = fs::read(&path).expect("a file");
+        for rest in String::from_utf8_lossy(&bytes).split("docs/").skip(1) {
+            let name = rest.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).next();
+            let name = name.filter(|name| rest[name.len()..].starts_with(".md"));
+            named.extend(name.map(|name| (path.clone(), format!("docs/{name}.md"))));
+        }
+    }
+    assert!(named.len() > 30, "{named:?}");
+    named.retain(|(_, page)| !root().join(page).exists());
+    assert!(named.is_empty(), "{named:#?}");
 }
 
 #[test]
