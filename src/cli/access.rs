@@ -15,13 +15,13 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessCommand {
-    /// Agree to an invitation, as the second person.
+    /// Approve an invitation that needs a second officer.
     Approve {
         /// The id of the invitation.
         #[arg(value_name = "ID")]
         id: Uuid,
     },
-    /// Make a token with which a person or a service logs in, once.
+    /// Invite a person or a service: print a token for one `login`.
     Invite {
         /// The account name, as the audit trail will have it; DOMAIN\NAME for self-service.
         #[arg(value_name = "NAME", value_parser = Identity::typed_name)]
@@ -37,13 +37,13 @@ pub(super) enum AccessCommand {
     },
     /// List the profiles, and the invitations that are open.
     List,
-    /// End all profiles of a person, and the invitations for or by that person.
+    /// Revoke all profiles of a person, and the invitations for or by that person.
     Revoke {
         /// The name in `access list`.
         #[arg(value_name = "NAME", value_parser = Identity::typed_name)]
         name: String,
     },
-    /// End an invitation of a person or of nodes.
+    /// Withdraw an invitation of a person or of nodes.
     Withdraw {
         /// The id of the invitation.
         #[arg(value_name = "ID")]

@@ -16,7 +16,7 @@ const NAMED_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuthorityCommand {
-    /// Give an existing cluster a CA of its own, as root on a node, and print it
+    /// Give an existing cluster its own CA, and print the CA's certificate.
     #[command(hide = cfg!(windows))]
     Adopt {
         /// The configuration file of the node

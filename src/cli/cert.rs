@@ -23,21 +23,21 @@ const DAYS_MAX: u64 = 36_500;
 
 #[derive(Debug, Subcommand)]
 pub enum CertCommand {
-    /// Make a certificate authority
+    /// Create a CA that you run yourself.
     Ca(CaArgs),
-    /// Issue a certificate
+    /// Issue a certificate with your CA
     Issue(IssueArgs),
-    /// Issue a certificate anew, with a new key, before it ends
+    /// Renew a certificate of your CA, with a new key.
     Renew(RenewArgs),
-    /// Revoke certificates and write the revocation list anew
+    /// Revoke certificates of your CA, and write a new revocation list.
     Revoke(RevokeArgs),
-    /// List what was issued
+    /// List the certificates that your CA has issued.
     List {
         /// Directory of the authority
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Show what a certificate file says, or a profile's or node's directory
+    /// Show the certificate in a file, or in the directory of a profile or node.
     Show {
         /// Certificate file (PEM), or a directory with client.crt or node.crt
         #[arg(value_name = "FILE")]

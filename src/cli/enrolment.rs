@@ -32,7 +32,7 @@ pub(super) enum EnrolmentCommand {
     List,
     /// List the check-ins and enrolments that the nodes have refused.
     Refused,
-    /// End an enrolment key, or the access of a device.
+    /// Revoke an enrolment key or an enrolled device.
     Revoke {
         /// The id of the enrolment key.
         #[arg(value_name = "ID", required_unless_present = "machine")]

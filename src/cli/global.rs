@@ -15,12 +15,14 @@ use strongroom_util::error::chain;
 
 use super::{Exit, Failure, OutputFormat, Printer, expiry, profile, system};
 
+/// The heading of these flags in the help.
+pub(super) const HEADING: &str = "Connection and output";
 /// Longest `--timeout`, in seconds.
 const TIMEOUT_MAX_SECONDS: u64 = 3_600;
 
 /// The flags of every command.
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Connection and output")]
+#[command(next_help_heading = HEADING)]
 pub(super) struct Global {
     /// Addresses of the nodes' APIs, separated by commas. A profile of `login` knows them.
     #[arg(

@@ -10,7 +10,7 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// File a key under another machine, whose users then get it.
+    /// Move a key to another machine. The users of that machine can then get it.
     Move {
         #[command(flatten)]
         key: KeyArgs,
@@ -18,7 +18,9 @@ pub(super) enum KeyCommand {
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         to: MachineId,
     },
-    /// Put a disputed, withdrawn or salvaged key into use, under the id that it came with. The key that had this id is withdrawn.
+    /// Put a disputed, withdrawn or salvaged key back into use.
+    ///
+    /// It gets the id that it came with. The key that had this id is withdrawn.
     Restore(KeyArgs),
     /// Take a wrong key out of use. Only the advanced help desk still gets it.
     Withdraw {

@@ -11,7 +11,10 @@ use super::{Exit, Failure, Global, Printer};
 pub(super) enum KeyringCommand {
     #[command(flatten)]
     Host(HostKeyringCommand),
-    /// Make a new data key for all new secrets. Stored keys are resealed with it in the background.
+    /// Replace the data key that seals the secrets in the cluster.
+    ///
+    /// Stored keys are sealed with the new one in the background. Recovery keys do not change: `machine rotate`
+    /// replaces those.
     Rotate,
     /// Show the current data key, and how many keys are still sealed with older ones.
     Status,

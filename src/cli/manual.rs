@@ -3,8 +3,9 @@
 use clap::Args;
 use clap_complete::Shell;
 
+use super::help::{self, Guide};
 use super::output::line;
-use super::{EXIT_CODES, Failure, command};
+use super::{Failure, command, exit_codes};
 
 #[derive(Debug, Args)]
 pub(super) struct CompletionsCommand {
@@ -43,16 +44,15 @@ pub(super) fn page() -> std::io::Result<Vec<u8>> {
     man.render_synopsis_section(&mut page)?;
     man.render_description_section(&mut page)?;
     man.render_options_section(&mut page)?;
-    for subcommand in root.get_subcommands() {
-        section(subcommand, "strongroom", &mut page)?;
+    for subcommand in help::groups(&root).flat_map(|(_, commands)| commands) {
+        section(subcommand, subcommand.get_name(), &mut page)?;
     }
     let environment = root.get_arguments().filter_map(|argument| {
         let (variable, flag) = (argument.get_env()?.to_str()?, argument.get_long()?);
         Some((variable.to_owned(), format!("The same as --{flag}.")))
     });
     list("ENVIRONMENT", environment, &mut page);
-    let codes = EXIT_CODES.lines().filter_map(|line| line.trim().split_once("  "));
-    list("EXIT STATUS", codes.map(|(code, meaning)| (code.to_owned(), meaning.trim().to_owned())), &mut page);
+    list("EXIT STATUS", exit_codes().map(|(code, meaning)| (code.to_owned(), meaning.to_owned())), &mut page);
     Ok(page)
 }
 
@@ -60,22 +60,18 @@ pub(super) fn page() -> std::io::Result<Vec<u8>> {
 fn list(title: &str, entries: impl Iterator<Item = (String, String)>, page: &mut Vec<u8>) {
     page.extend_from_slice(format!(".SH \"{title}\"\n").as_bytes());
     for (term, meaning) in entries {
-        let meaning = meaning.replace('-', "\\-");
+        let meaning = roff(&meaning);
         page.extend_from_slice(format!(".TP\n\\fB{term}\\fR\n{meaning}\n").as_bytes());
     }
 }
 
-/// A section for a subcommand, followed by those of its own subcommands.
-fn section(subcommand: &clap::Command, parent: &str, page: &mut Vec<u8>) -> std::io::Result<()> {
-    if subcommand.is_hide_set() || subcommand.get_name() == "help" {
-        return Ok(());
-    }
-    let name = format!("{parent} {}", subcommand.get_name());
-    page.extend_from_slice(format!(".SH \"{}\"\n", name.to_uppercase()).as_bytes());
+/// A section for the command at `path`, followed by those of its subcommands.
+fn section(subcommand: &clap::Command, path: &str, page: &mut Vec<u8>) -> std::io::Result<()> {
+    page.extend_from_slice(format!(".SH \"STRONGROOM {}\"\n", path.to_uppercase()).as_bytes());
     // The first section has the flags of all commands.
     let own = subcommand.clone().mut_args(|argument| {
-        let global = argument.is_global_set() || matches!(argument.get_id().as_str(), "help" | "version");
-        argument.hide(global)
+        let is_hidden = argument.is_hide_set() || help::is_common(&argument);
+        argument.hide(is_hidden)
     });
     let man = clap_mangen::Man::new(own);
     let mut parts = Vec::new();
@@ -84,7 +80,16 @@ fn section(subcommand: &clap::Command, parent: &str, page: &mut Vec<u8>) -> std:
     man.render_options_section(&mut parts)?;
     let parts = String::from_utf8_lossy(&parts).replace(".SH ", ".SS ");
     page.extend_from_slice(parts.as_bytes());
-    subcommand.get_subcommands().try_for_each(|next| section(next, &name, page))
+    if let Some(Guide { needs, examples }) = Guide::of(path).filter(|_| !subcommand.has_subcommands()) {
+        let (needs, examples) = (roff(&needs), roff(&examples.join("\n")));
+        page.extend_from_slice(format!(".SS EXAMPLES\n{needs}\n.PP\n.nf\n{examples}\n.fi\n").as_bytes());
+    }
+    help::visible(subcommand).try_for_each(|next| section(next, &format!("{path} {}", next.get_name()), page))
+}
+
+/// Escapes `text`, so that a command can be copied from the page.
+fn roff(text: &str) -> String {
+    text.replace('\\', r"\e").replace('-', r"\-").replace('\'', r"\(aq")
 }
 
 #[cfg(test)]
@@ -100,9 +105,12 @@ mod tests {
             "STRONGROOM MEMBER ADD",
             "secret\\-file",
             "STRONGROOM_PROFILE",
+            "Needs the role officer.",
+            r"strongroom person forget \(aqCORP\eada\(aq \-\-dry\-run",
             "\\fB75\\fR",
         ] {
             assert!(page.contains(expected), "{expected} is missing");
         }
+        assert!(!page.contains("with\\-parent"), "a hidden flag is shown");
     }
 }

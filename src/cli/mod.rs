@@ -20,6 +20,7 @@ mod expiry;
 mod failure;
 mod find;
 mod global;
+mod help;
 #[cfg_attr(windows, path = "host/absent.rs")]
 mod host;
 mod import;
@@ -37,8 +38,8 @@ mod policy;
 mod portal;
 mod profile;
 mod receipt;
-mod recover;
 mod report;
+mod reveal;
 mod rotation;
 mod status;
 mod steps;
@@ -71,8 +72,10 @@ struct Cli {
 }
 
 const LONG_ABOUT: &str = "A replicated escrow for disk-encryption recovery keys.\n\n\
-    Three to five nodes keep the recovery keys of BitLocker, LUKS and FileVault volumes, sealed and replicated; \
-    any of them takes a key, and any that survives gives it back to who may have it, and leaves a record of that.";
+    Three to five nodes store the recovery keys of BitLocker, LUKS and FileVault volumes. Any node accepts a key. \
+    Any surviving node reveals it to an authorised person, and the audit trail records that.\n\n\
+    The manual is in docs/ of the source. The package for nodes, but not the agent's, installs it in \
+    /usr/share/doc/strongroom.";
 
 const EXIT_CODES: &str = "Exit codes:\n  \
     0   done\n  \
@@ -96,65 +99,68 @@ enum RootCommand {
     /// Read, export and verify the audit trail.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Change the cluster's certificate authority, or run one by hand.
+    /// Change the cluster's CA, or run a CA of your own.
     #[command(subcommand)]
     Cert(AnyCertCommand),
-    /// Disk encryption of machines: reports, policy and exemptions.
+    /// Manage the encryption policy, exemptions and device reports.
     #[command(subcommand)]
     Compliance(compliance::ComplianceCommand),
     /// Print a completion script for a shell.
     Completions(manual::CompletionsCommand),
-    /// Check that every node holds a key and can open it; never shows the key.
+    /// Check that every node holds a key, without revealing it.
     Custody(custody::CustodyCommand),
-    /// Make and revoke the keys with which devices get their certificates.
+    /// Manage enrolment keys and enrolled devices.
     #[command(subcommand)]
     Enrolment(enrolment::EnrolmentCommand),
-    /// Escrow a recovery key; the secret comes from standard input or a file.
+    /// Store a recovery key from standard input or a file.
     Escrow(escrow::EscrowCommand),
-    /// Look keys up; never shows a secret.
+    /// Search for keys and machines, without revealing a key.
     Find(find::FindCommand),
-    /// Import keys, machines or people from a file; verify or undo an import.
+    /// Import keys, machines or people; verify or undo an import.
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Move, withdraw or restore a recovery key.
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Manage the data keys that seal all secrets.
+    /// Manage the cluster's data key and its offline recipients.
     #[command(subcommand)]
     Keyring(keyring::KeyringCommand),
-    /// Get a profile for the token of an invitation.
+    /// Log in with the token of an invitation, and save a profile.
     Login(profile::LoginCommand),
-    /// Show, correct, retire and purge machines, and change their users and devices.
+    /// Show, correct and retire machines, and assign their users.
     #[command(subcommand)]
     Machine(machine::MachineCommand),
     /// Print the manual page.
     Man,
-    /// List members, and change the membership.
+    /// List, add, replace and remove nodes.
     #[command(subcommand)]
     Member(member::MemberCommand),
     /// Test the receivers of notifications, or forget one.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// Show a person, or free the name of a leaver.
+    /// Show or erase a person, or free the name of a leaver.
     #[command(subcommand)]
     Person(person::PersonCommand),
-    /// Show or replace the reveal policy.
+    /// Show or replace the policy for revealing keys.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
     /// Print a link that signs a browser in to the portal as you.
     Portal,
-    /// Verify receipts.
+    /// Verify the signed receipt of an escrow or a reveal.
     #[command(subcommand)]
     Receipt(receipt::ReceiptCommand),
-    /// Reveal one secret; the reveal is recorded.
-    Recover(recover::RecoverCommand),
-    /// Make a report.
+    /// Report on compliance, findings, reveals and migration.
     #[command(subcommand)]
     Report(report::ReportCommand),
-    /// Show and confirm rotations: a machine owes one after a person saw its key.
+    /// Reveal a recovery key; the audit trail records it.
+    ///
+    /// `recover` is an older name of this command.
+    #[command(alias = "recover")]
+    Reveal(reveal::RevealCommand),
+    /// Check or confirm that a device has replaced a revealed key.
     #[command(subcommand)]
     Rotation(rotation::RotationCommand),
-    /// Show nodes, roles, lag, digests and the failure tolerance.
+    /// Show the state of the cluster, and how many nodes may fail.
     Status,
     #[command(flatten)]
     Host(host::HostCommand),
@@ -226,17 +232,23 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Policy(policy) => wait(Box::pin(policy.run(&global, printer))),
         RootCommand::Portal => wait(Box::pin(portal::run(&global, printer))),
         RootCommand::Receipt(receipt) => receipt.run(&global, printer),
-        RootCommand::Recover(recover) => wait(Box::pin(recover.run(&global, printer))),
         RootCommand::Report(report) => wait(Box::pin(report.run(&global, printer))),
+        RootCommand::Reveal(reveal) => wait(Box::pin(reveal.run(&global, printer))),
         RootCommand::Rotation(rotation) => wait(Box::pin(rotation.run(&global, printer))),
         RootCommand::Status => wait(Box::pin(status::run(&global, printer))),
     }
 }
 
+/// The exit codes with their meanings.
+fn exit_codes() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let rows = EXIT_CODES.lines().filter_map(|line| line.trim().split_once("  "));
+    rows.map(|(code, meaning)| (code, meaning.trim()))
+}
+
 /// The whole command line. Every command accepts the global flags, which may stand before its name. Its help
 /// hides those that it does not use.
 fn command() -> clap::Command {
-    let mut command = in_order(Cli::command());
+    let mut command = help::explain(Cli::command());
     // Adds the global flags to the commands.
     command.build();
     command.mut_subcommands(|subcommand| match subcommand.get_name() {
@@ -254,16 +266,6 @@ fn command() -> clap::Command {
         "keyring" if cfg!(unix) => subcommand.mut_subcommand("open", offline),
         _ => subcommand,
     })
-}
-
-/// Sorts the commands of a node's host in among the others, by their first three letters.
-fn in_order(command: clap::Command) -> clap::Command {
-    let mut names: Vec<String> = command.get_subcommands().map(|one| one.get_name().to_owned()).collect();
-    names.sort_by(|one, other| one.bytes().take(3).cmp(other.bytes().take(3)));
-    // `mut_subcommand` also moves a command to the end, which orders the manual page and the completions.
-    let places = names.iter().enumerate();
-    places
-        .fold(command, |command, (place, name)| command.mut_subcommand(name, |one| one.display_order(place)))
 }
 
 /// A command that takes no endpoints.

@@ -8,7 +8,7 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NotifyCommand {
-    /// Drop a receiver that the nodes no longer have, or skip everything that waits for one.
+    /// Drop a receiver that is no longer configured, or skip the messages that wait for one.
     Forget {
         /// The name of its section in the settings.
         name: String,

@@ -9,8 +9,10 @@ use super::{Failure, Global, Printer, steps};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {
-    /// Erase a person: remove all their names from assignments and reports, and forget their account. The audit trail
-    /// keeps its records.
+    /// Erase a person.
+    ///
+    /// It removes all their names from assignments and reports, and forgets their account. The audit trail keeps
+    /// its records.
     Forget {
         /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
         name: String,

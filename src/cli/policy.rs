@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_domain::ids::Timestamp;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
 use strongroom_domain::text::Utf8;
@@ -18,7 +18,9 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
-    /// Replace the policy by the one in a file. Settings that the file omits get their defaults.
+    /// Replace the policy for revealing keys with a file.
+    ///
+    /// Settings that the file omits get their defaults.
     Set(SetArgs),
     /// Show the policy in force.
     Show(ConsistencyArgs),
@@ -34,8 +36,8 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "VERSION")]
     pub(super) replaces: Option<u64>,
     /// Only check the file; contact no node.
-    #[arg(long, conflicts_with = "replaces")]
-    pub(super) check: bool,
+    #[arg(long, alias = "check", conflicts_with = "replaces")]
+    pub(super) dry_run: bool,
 }
 
 impl PolicyCommand {
@@ -53,8 +55,8 @@ impl PolicyCommand {
 
 impl SetArgs {
     async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let policy = Policy::from_json(&self.document(POLICY_MAX_BYTES)?).map_err(in_words)?;
-        if self.check {
+        let policy = Policy::from_json(&self.document(POLICY_MAX_BYTES)?)?;
+        if self.dry_run {
             return print_valid(printer);
         }
         let client = global.client()?;
@@ -93,15 +95,6 @@ pub(super) fn print_set(what: &str, version: u64, printer: Printer) -> Result<()
 pub(super) fn unknown_policy(error: StateError) -> Failure {
     Failure::failed(format!("the node answered a policy this version does not know: {error}"))
         .with_hint("check that client and nodes run versions that go together")
-}
-
-/// Replaces the names of Rust's number types in an error.
-fn in_words(invalid: Invalid) -> Invalid {
-    let Invalid { field, expected } = invalid;
-    let expected = ["u8", "u16", "u32", "u64"].iter().fold(expected, |text, number| {
-        text.replace(&format!("expected {number}"), "expected a whole number")
-    });
-    Invalid { field, expected }
 }
 
 fn text_of(shown: &proto::ShowPolicyResponse, policy: &Policy) -> String {
@@ -197,11 +190,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_asked_for_in_words() {
-        let wrong = r#"{"limits": {"person_per_hour": "many"}}"#;
-        let said = in_words(Policy::from_json(wrong).unwrap_err()).to_string();
-        assert!(said.contains("person_per_hour") && said.contains("expected a whole number"), "{said}");
-        assert!(!said.contains("u32"), "{said}");
+    fn a_fault_in_a_file_is_said_in_plain_words() {
+        let policy = Policy::from_json(r#"{"limits": {"person_per_hour": "many"}}"#).unwrap_err();
+        let said = Failure::from(policy).message;
+        assert_eq!(said, "policy.limits.person_per_hour: expected a whole number at line 1 column 37");
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) enum RotationCommand {
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Show whether a machine owes a rotation, as the nearest replica knows.
+    /// Show whether a machine must replace a recovery key. The nearest node answers.
     Owed {
         /// The machine.
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]

@@ -121,7 +121,7 @@ impl<'a> StatusReport<'a> {
     fn text(&self) -> String {
         let Some(cluster) = self.cluster else {
             return format!(
-                "node {} belongs to no cluster: create one with `init`, or add it with `member add`",
+                "node {} belongs to no cluster: after `join` it adds itself; else run `init` or `member add`",
                 self.answered_by
             );
         };

@@ -90,6 +90,38 @@ fn every_command_of_the_contract_parses() {
 }
 
 #[test]
+fn an_older_name_means_the_same_as_the_new_one() {
+    let id = "b0b1c2d3-0000-4000-8000-000000000001";
+    for (line, older, new) in [
+        ("install NAME", "--plan", "--dry-run"),
+        ("backup restore F NAME", "--plan", "--dry-run"),
+        ("recover-cluster NAME", "--plan", "--dry-run"),
+        ("policy set F NAME", "--check", "--dry-run"),
+        ("compliance policy set F NAME", "--check", "--dry-run"),
+        ("server NAME", "--check", "--dry-run"),
+        (&format!("NAME {id} --reason x"), "recover", "reveal"),
+        (&format!("bench NAME --key-id {id}"), "recover", "reveal"),
+    ] {
+        let parsed = |name| format!("{:?}", parse(&line.replace("NAME", name)).unwrap());
+        assert_eq!(parsed(older), parsed(new));
+    }
+}
+
+#[test]
+fn the_commands_for_a_node_use_the_installed_configuration_by_default() {
+    for line in [
+        "server",
+        "init --offline-recipient age1x",
+        "recover-cluster --dry-run",
+        "backup restore F",
+        "backup hook freeze",
+    ] {
+        let parsed = |flag| format!("{:?}", parse(&format!("{line} {flag}")).unwrap());
+        assert_eq!(parsed(""), parsed("--config /etc/strongroom/node.toml"));
+    }
+}
+
+#[test]
 fn bad_arguments_are_refused_by_the_name_of_the_field() {
     for (line, named) in [
         ("escrow --volume C: --kind generic", "--machine"),
@@ -126,7 +158,10 @@ fn bad_arguments_are_refused_by_the_name_of_the_field() {
         ("member lst", "a similar command exists: 'list'"),
         ("help nonsense", "no such command"),
         ("server --check node.toml", "Usage: strongroom server"),
-        ("server --check node.toml", "--config <FILE>"),
+        ("salvage --data D --identity F --dry-run --apply", "cannot be used with"),
+        ("recover-cluster", "<--dry-run|--apply>"),
+        ("recover-cluster --plan --apply", "cannot be used with"),
+        ("policy set F --check --replaces 2", "cannot be used with"),
         ("escrow --machine M --volume C: --kind generic x", "secrets are read from standard input or a file"),
     ] {
         let message = parse(line).err().unwrap_or_default();

@@ -25,6 +25,29 @@ def words(strongroom):
     return found
 
 
+def parses(strongroom, line):
+    """Whether the program accepts the words of `line`. It only prints help, and runs no command."""
+    ask = [] if "help" in line[:-1] else ["--help"]
+    answer = subprocess.run([strongroom, *line, *ask], stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    lacks_value = line[-1].startswith("-") and "the value of --" in answer.stderr
+    return answer.returncode == 0 or lacks_value
+
+
+def is_alias(strongroom, line, word):
+    """Whether `word` may follow `line`, although the completions lack it. A place for any word proves nothing."""
+    nonsense = "--no-such-option" if word.startswith("-") else "no-such-word"
+    return parses(strongroom, [*line, word]) and not parses(strongroom, [*line, nonsense])
+
+
+def typed(released):
+    """The words that lead to each place of a list. The completions write a hyphen in a command as a space."""
+    lines = {"strongroom": []}
+    for place, allowed in sorted(released.items()):
+        for word in allowed.split():
+            lines[f"{place} {word if word.startswith('-') else word.replace('-', ' ')}"] = [*lines[place], word]
+    return lines
+
+
 def main():
     current = words(sys.argv[1])
     if len(sys.argv) == 2:
@@ -33,8 +56,9 @@ def main():
         return
     with open(sys.argv[2]) as file:
         released = dict(line.rstrip("\n").split(": ") for line in file)
+    lines = typed(released)
     gone = [f"{place} {word}" for place, allowed in released.items() for word in allowed.split()
-            if word not in current.get(place, [])]
+            if word not in current.get(place, []) and not is_alias(sys.argv[1], lines[place], word)]
     sys.exit("\n".join(gone) if gone or not released else 0)
 
 

@@ -34,7 +34,7 @@ pub(in crate::cli) struct AgentCommand {
 
 #[derive(Debug, Subcommand)]
 enum AgentAction {
-    /// Answer the service's question, or set a new passphrase after a recovery; needs no root.
+    /// Answer the agent's open question, or set a new passphrase after a recovery.
     Answer,
     /// Wait in a graphical session, and show the service's questions.
     Dialog {
@@ -65,7 +65,7 @@ enum AgentAction {
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Replace the recovery key now; a volume without one gets its first.
+    /// Replace this device's recovery key now. A volume without one gets its first.
     Rotate {
         /// A LUKS volume; by default all in the agent's care.
         device: Option<PathBuf>,
@@ -75,15 +75,17 @@ enum AgentAction {
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Run the service: take over, prove, rotate and report, for ever.
+    /// Run the agent, as its service does: escrow, check and rotate keys, and report compliance.
     Run {
         /// Run one round at once, and end.
         #[arg(long)]
         once: bool,
     },
-    /// Show where this device stands; needs neither root nor a node.
+    /// Show the volumes of this device and the state of their keys, without contacting a node.
     Status,
-    /// Add the agent's own key, so that the service never asks; for installers, and needs no node.
+    /// Give the agent its own key to a volume, so that it never asks the user.
+    ///
+    /// This is for installers. It contacts no node.
     TakeOver {
         /// A LUKS volume; by default all that are built in and in use.
         device: Option<PathBuf>,

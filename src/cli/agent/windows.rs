@@ -56,9 +56,9 @@ enum AgentAction {
         #[arg(long)]
         once: bool,
     },
-    /// Try BitLocker's calls on a scratch virtual disk; needs an administrator, and no cluster.
+    /// Test the calls to BitLocker on a scratch virtual disk, without a cluster.
     SelfTest,
-    /// Show where this computer stands; needs an administrator, and no node.
+    /// Show the drives of this computer and the state of their keys, without contacting a node.
     Status,
     /// Run as the service. Only Windows can start this.
     #[command(hide = true)]

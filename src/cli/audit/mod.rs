@@ -29,8 +29,9 @@ pub(super) enum AuditCommand {
     Export(export::ExportCommand),
     /// Show records of the trail, the newest first.
     List(list::ListCommand),
-    /// Verify the trail of the cluster, or exported files: no record was altered, deleted, inserted, moved or
-    /// cut off. Also verifies a file of evidence.
+    /// Verify the audit trail of the cluster, exported files, or a file of evidence.
+    ///
+    /// It finds records that were altered, deleted, inserted, moved or cut off.
     Verify(verify::VerifyCommand),
 }
 

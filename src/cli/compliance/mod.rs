@@ -18,10 +18,10 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ComplianceCommand {
-    /// Exemptions of machines from the compliance policy.
+    /// Request, decide and list exemptions from the compliance policy.
     #[command(subcommand)]
     Exempt(exempt::ExemptCommand),
-    /// Show what is known of a machine, and whether it complies.
+    /// Show a machine's last report, and whether the machine complies.
     Get {
         /// The machine.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
@@ -35,7 +35,7 @@ pub(super) enum ComplianceCommand {
     /// Show or replace the compliance policy.
     #[command(subcommand)]
     Policy(policy::CompliancePolicyCommand),
-    /// Store the report of a device about itself, or the reports of many devices.
+    /// Upload the compliance report of one device, or those of many.
     Put(put::PutCommand),
     /// Print the JSON Schema of the reports that `put` takes.
     Schema,

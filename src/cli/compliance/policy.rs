@@ -16,8 +16,9 @@ use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CompliancePolicyCommand {
-    /// Replace the policy by the one in a file, and judge every machine anew. Settings that the file omits
-    /// get their defaults.
+    /// Replace the compliance policy with a file, and check every machine against it.
+    ///
+    /// Settings that the file omits get their defaults.
     Set(SetArgs),
     /// Show the policy in force.
     Show {
@@ -34,7 +35,7 @@ impl CompliancePolicyCommand {
         match self {
             Self::Set(set) => {
                 let policy = CompliancePolicy::from_json(&set.document(POLICY_MAX_BYTES)?)?;
-                if set.check {
+                if set.dry_run {
                     return print_valid(printer);
                 }
                 let client = global.client()?;

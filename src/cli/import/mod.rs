@@ -22,24 +22,37 @@ use crate::import::{ColumnMapping, ImportFormat};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
-    /// A table of keys: the first line names the columns, each further line is a key. The columns machine and
-    /// secret are required; volume, kind, key_id, package (base64), user and serial are optional. Or a table of
-    /// machines: machine, and optionally domain, name, serial, make, model, type, os and users (separated by ;). The
-    /// column names of common exports are known. Commas, semicolons or tabs separate the columns.
+    /// Import keys or machines from a CSV file.
+    ///
+    /// The first line names the columns. The column names of common exports are known. Commas, semicolons or tabs
+    /// separate the columns.
+    ///
+    /// A table of keys needs the columns machine and secret. It may also have volume, kind, key_id, package
+    /// (base64), user and serial.
+    ///
+    /// A table of machines needs the column machine. It may also have domain, name, serial, make, model, type, os
+    /// and users (separated by ;).
     Csv(ImportArgs),
-    /// Keys and machines in JSON, as Microsoft Graph, Fleet and Crypt-Server export them, or with the column
-    /// names of tables.
+    /// Import keys and machines from a JSON file.
+    ///
+    /// It reads the exports of Microsoft Graph, Fleet and Crypt-Server, and objects with the column names of
+    /// `import csv`.
     Json(ImportArgs),
-    /// BitLocker keys and machines of an Active Directory: an LDIF export of its msFVE-RecoveryInformation
-    /// objects, its computer objects, or both.
+    /// Import BitLocker keys and machines from an LDIF export of Active Directory.
+    ///
+    /// The export may have msFVE-RecoveryInformation objects, computer objects, or both.
     Ldif(ImportArgs),
     /// List the imports, the newest first.
     List,
-    /// A table of people: each line has the names of one person, in columns such as UserPrincipalName,
-    /// SamAccountName, SID, AzureAD_name and other_names (separated by ;).
+    /// Import the names of people from a CSV file.
+    ///
+    /// Each line has the names of one person, in columns such as UserPrincipalName, SamAccountName, SID,
+    /// AzureAD_name and other_names (separated by ;).
     People(people::PeopleArgs),
-    /// Take back an import: withdraw the keys that only it has brought, and restore the keys and users that it replaced.
-    /// A key that a device has sent since stays.
+    /// Undo an import.
+    ///
+    /// It withdraws the keys that only this import has brought, and restores the keys and users that the import
+    /// replaced. A key that a device has sent since then stays.
     Undo {
         /// The id of the import, or at least its first 8 characters.
         #[arg(value_name = "ID")]
@@ -48,7 +61,7 @@ pub(super) enum ImportCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Prove that the cluster has every secret of a file, and can open it. Nothing is changed.
+    /// Check that the cluster has every secret of a file, and can open it. Nothing is changed.
     Verify {
         #[command(flatten)]
         file: FileArgs,

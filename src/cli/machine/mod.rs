@@ -23,7 +23,9 @@ pub(super) enum MachineCommand {
     Lapsed,
     /// List the machines that are retired or lost.
     Departed,
-    /// Note that machines are lost or stolen: self-service closes, and their keys need a second person.
+    /// Mark machines as lost or stolen.
+    ///
+    /// Self-service closes for them, and a reveal of their keys needs a second person.
     Lost {
         #[command(flatten)]
         machines: Machines,
@@ -44,7 +46,7 @@ pub(super) enum MachineCommand {
     },
     /// Delete retired machines with their keys. A second officer must run the same command.
     Purge(Machines),
-    /// End the retirement and the loss of machines.
+    /// Put retired or lost machines back into service.
     Reactivate(Machines),
     /// Give a machine another name.
     Rename {
@@ -54,7 +56,7 @@ pub(super) enum MachineCommand {
         #[arg(value_parser = MachineId::called)]
         name: MachineId,
     },
-    /// Take machines out of the figures, and end their assignments. Their keys stay.
+    /// Retire machines: leave them out of reports, and end their assignments. Their keys stay.
     Retire {
         #[command(flatten)]
         machines: Machines,
@@ -62,9 +64,11 @@ pub(super) enum MachineCommand {
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
-    /// Ask the devices for new keys, without revealing the old ones.
+    /// Ask devices to replace their recovery keys, without revealing the old ones.
     Rotate(Machines),
-    /// Free a name: revoke and forget the devices that have enrolled under it, and free the machine's former names.
+    /// Free a machine's name for another device.
+    ///
+    /// It revokes and forgets the devices that have enrolled under the name, and frees the machine's former names.
     Release {
         /// The name.
         #[arg(value_parser = MachineId::called)]

@@ -22,7 +22,9 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {
-    /// Add a running node that belongs to no cluster yet.
+    /// Add a running node that has a certificate of your own CA.
+    ///
+    /// In a cluster from `setup`, use `member invite` instead.
     Add {
         /// Host and port of the peer service of the node to add.
         #[arg(value_name = "PEER_ADDRESS", value_parser = peer_address)]
@@ -35,7 +37,7 @@ pub(super) enum MemberCommand {
     },
     /// Make a voter a learner: it receives the log and does not vote.
     Demote(NodeArgs),
-    /// Make a token with which new hosts join.
+    /// Invite new hosts: print a token for `join`.
     Invite {
         /// How many nodes it admits.
         #[arg(long, value_name = "N", default_value_t = 1)]
@@ -51,11 +53,13 @@ pub(super) enum MemberCommand {
     },
     /// Show the members.
     List,
-    /// Make a learner that has caught up a voter.
+    /// Make a learner a voter, once it has caught up.
     Promote(NodeArgs),
     /// Remove a member for good, and rotate the data key.
     Remove(NodeArgs),
-    /// Replace a member by another node, and remove the old one for good.
+    /// Replace a member with a learner or a running node, and remove the old one for good.
+    ///
+    /// For a new host in a cluster from `setup`, use `member invite --replace` instead.
     Replace {
         /// The id of the node to remove.
         #[arg(value_name = "OLD_ID", value_parser = node_id)]
@@ -66,13 +70,15 @@ pub(super) enum MemberCommand {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Forget the key of a former member that was stolen, and end the profiles that it has invited.
+    /// Revoke a former member that was stolen, and the profiles that it has invited.
     Revoke {
         /// The id of the node.
         #[arg(value_name = "ID", value_parser = node_id)]
         node: NodeId,
     },
-    /// Transfer the leadership.
+    /// Make another node the leader.
+    // A transfer leaves the voters as they are. The flag stays, because it is released.
+    #[command(mut_arg("any_voter_count", |flag| flag.hide(true)))]
     Transfer {
         /// The id of the new leader; by default the voter with most of the log.
         #[arg(value_name = "ID", value_parser = node_id)]

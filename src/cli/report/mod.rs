@@ -20,7 +20,7 @@ use super::{Failure, Global, OutputFormat, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {
-    /// One machine with its drives.
+    /// Report on one machine and its drives.
     Computer {
         /// The machine.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
@@ -30,7 +30,7 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// How many machines comply, or the status of each machine.
+    /// Report how many machines comply, or the status of each machine.
     Enterprise {
         /// A row for each machine.
         #[arg(long)]
@@ -42,8 +42,7 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Mismatches between keys and compliance: encrypted disks without a key, keys without a disk, rotations
-    /// owed.
+    /// List findings: encrypted disks without a key, keys without a disk, and rotations that are due.
     Findings {
         #[command(flatten)]
         machines: Machines,
@@ -52,14 +51,16 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Machines with imported keys, and whether their devices have proved them. The old system can go once none waits.
+    /// List machines with imported keys, and whether their devices have proved those keys.
+    ///
+    /// The old system can be switched off once no machine is waiting.
     Migration {
         #[command(flatten)]
         machines: Machines,
         #[command(flatten)]
         common: Common,
     },
-    /// Requests for keys, with their outcomes.
+    /// List the requests to reveal a key, with their outcomes.
     RecoveryAudit {
         /// Only requests from this time on: RFC 3339, or a day (UTC).
         #[arg(long, value_name = "TIME", value_parser = time)]
@@ -79,7 +80,7 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Machines without a recent report.
+    /// List the machines that have not reported recently.
     Stale {
         /// Days without a report; by default those of the compliance policy.
         #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]

@@ -6,7 +6,7 @@ mod rolling;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use crate::common::{program, without_settings};
 
@@ -60,19 +60,51 @@ fn the_data_of_5651a1f_opens_whole() {
     assert_opens_whole("5651a1f.tar.xz", "check_5651a1f.py");
 }
 
+/// Fails, and names them on standard error, if commands or options of `list` are gone.
+fn check_commands(list: &Path) -> Output {
+    let mut check = without_settings("python3");
+    check.arg(released("commands.py")).arg(program()).arg(list).output().expect("Python 3 is installed")
+}
+
 #[test]
 fn every_command_and_option_of_a_release_is_still_there() {
     let mut lists = 0;
     for entry in fs::read_dir(released("")).expect("listed") {
         let list = entry.expect("listed").path();
         if list.extension().is_some_and(|end| end == "commands") {
-            let mut check = without_settings("python3");
-            let output = check.arg(released("commands.py")).arg(program()).arg(&list).output();
-            let output = output.expect("Python 3 is installed");
+            let output = check_commands(&list);
             let gone = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "gone since {}:\n{gone}", list.display());
             lists += 1;
         }
     }
     assert!(lists >= 2, "a release has no list of its commands");
+}
+
+#[test]
+fn the_check_of_commands_tells_a_hidden_alias_from_a_name_that_is_gone() {
+    let list = tempfile::NamedTempFile::new().expect("a file");
+    let lines = [
+        "strongroom: recover recover-cluster find help unseal",
+        "strongroom find: everything",
+        "strongroom help: recover unseal",
+        "strongroom recover: --reason --output --plan",
+        "strongroom recover --output: json xml",
+        "strongroom recover cluster: --plan --check",
+        "strongroom unseal: --help",
+    ];
+    fs::write(&list, lines.join("\n")).expect("written");
+    let output = check_commands(list.path());
+    let gone = [
+        "strongroom unseal",
+        // `find` takes any word as its text.
+        "strongroom find everything",
+        "strongroom help unseal",
+        "strongroom recover --plan",
+        "strongroom recover --output xml",
+        "strongroom recover cluster --check",
+        "strongroom unseal --help",
+    ];
+    assert_eq!(String::from_utf8_lossy(&output.stderr).lines().collect::<Vec<_>>(), gone);
+    assert!(!output.status.success());
 }

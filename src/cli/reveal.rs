@@ -1,4 +1,4 @@
-//! `strongroom recover`: reveals one secret, and records the reveal.
+//! `strongroom reveal`: reveals one secret, and records the reveal.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -23,7 +23,7 @@ use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, receipt};
 
 #[derive(Debug, Args)]
-pub(super) struct RecoverCommand {
+pub(super) struct RevealCommand {
     /// The id of the key, as `find` shows it. With only its first digits (at least 8), matching keys are
     /// listed and none is revealed.
     #[arg(value_name = "KEY_ID", required_unless_present = "machine")]
@@ -72,7 +72,7 @@ fn reason(text: &str) -> Result<String, String> {
     if trimmed.is_empty() { Err("reason: it must not be blank".into()) } else { Ok(trimmed.to_owned()) }
 }
 
-impl RecoverCommand {
+impl RevealCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let reason = ticket::join(&self.reason, self.ticket.as_deref().unwrap_or_default())?;
         let client = global.client()?;
@@ -350,7 +350,7 @@ mod tests {
             let report = serde_json::to_value(RevealReport::of(&recovered, true)).unwrap();
             format!("{}\n", *shown_json(Some("000000-000011"), &report))
         });
-        assert_eq!(printed.concat(), include_str!("recover.txt"));
+        assert_eq!(printed.concat(), include_str!("reveal.txt"));
     }
 
     #[test]

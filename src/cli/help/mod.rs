@@ -1,0 +1,128 @@
+//! What `--help` says beyond the flags: the groups of commands, and what each command needs, with an example.
+
+mod examples;
+#[cfg(all(test, unix))]
+mod reference;
+#[cfg(test)]
+mod tests;
+
+use clap::{Arg, Command};
+use strongroom_domain::ids::Role;
+use strongroom_domain::policy::{Operation, allows};
+
+use self::examples::{AGENT_EXAMPLES, EXAMPLES};
+use super::global;
+
+/// The commands by who uses them, in the order of the help, the manual page and the reference.
+const GROUPS: [(&str, &[&str]); 8] = [
+    ("Getting started", &["demo", "dev", "setup", "join", "login", "portal"]),
+    ("Help desk", &["find", "reveal", "approval", "custody"]),
+    ("Security officers", &["machine", "person", "key", "access", "enrolment", "policy", "compliance"]),
+    ("Auditors", &["audit", "report", "receipt"]),
+    ("Devices and imports", &["agent", "escrow", "rotation", "import"]),
+    ("Operators", &["status", "health", "member", "backup", "keyring", "cert", "notify"]),
+    ("Disaster recovery", &["recover-cluster", "salvage"]),
+    ("Other commands", &["server", "init", "install", "uninstall", "bench", "completions", "man"]),
+];
+
+/// What somebody needs to run a command.
+enum Needs {
+    /// A role that may ask for this operation.
+    RoleFor(Operation),
+    /// The same, with an exception or a further need.
+    RoleWithNote(Operation, &'static str),
+    /// Anything else, as the words after "Needs".
+    Other(&'static str),
+}
+
+/// The end of the help of a command that has no subcommands.
+pub(super) struct Guide {
+    /// One or two sentences on the role, or on what else is needed.
+    pub(super) needs: String,
+    /// Whole command lines.
+    pub(super) examples: Vec<String>,
+}
+
+/// Lists the commands of `root` in groups, and ends the help of each with its guide.
+pub(super) fn explain(root: Command) -> Command {
+    let width = visible(&root).map(|command| command.get_name().len()).max().unwrap_or(0);
+    // clap has only one heading for all subcommands, so the template holds the list.
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    for (title, commands) in groups(&root) {
+        template += &format!("{title}:\n");
+        for command in commands {
+            let about = command.get_about().unwrap_or_default();
+            template += &format!("  {:width$}  {about}\n", command.get_name());
+        }
+        template += "\n";
+    }
+    template += "`strongroom help COMMAND` shows its flags, the needed role and an example.\n\n";
+    template += "Options:\n{options}{after-help}";
+    root.help_template(template).mut_subcommands(|command| with_guides(command, ""))
+}
+
+/// The titles of the groups, each with its commands. Windows lacks some of both.
+pub(super) fn groups(root: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
+    GROUPS
+        .into_iter()
+        .map(|(title, names)| (title, names.iter().filter_map(|name| root.find_subcommand(name)).collect()))
+        .filter(|(_, commands): &(_, Vec<_>)| !commands.is_empty())
+}
+
+/// The subcommands that people are shown.
+pub(super) fn visible(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
+}
+
+/// Whether every command has `argument`, so that a reference lists it only once.
+pub(super) fn is_common(argument: &Arg) -> bool {
+    argument.get_help_heading() == Some(global::HEADING)
+        || matches!(argument.get_id().as_str(), "help" | "version")
+}
+
+/// `parent` is the path of the command above, with a space at its end.
+fn with_guides(command: Command, parent: &str) -> Command {
+    let path = format!("{parent}{}", command.get_name());
+    if command.has_subcommands() {
+        return command.mut_subcommands(|next| with_guides(next, &format!("{path} ")));
+    }
+    let Some(Guide { needs, examples }) = Guide::of(&path) else { return command };
+    let title = if examples.len() == 1 { "Example" } else { "Examples" };
+    command.after_help(format!("{needs}\n\n{title}:\n  {}", examples.join("\n  ")))
+}
+
+impl Guide {
+    /// The guide for the command at `path`, such as `machine retire`.
+    pub(super) fn of(path: &str) -> Option<Self> {
+        let runs_it = |line: &&&str| {
+            line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        };
+        EXAMPLES.iter().chain(AGENT_EXAMPLES).find_map(|(needs, lines)| {
+            let examples: Vec<_> =
+                lines.iter().filter(runs_it).map(|line| format!("strongroom {line}")).collect();
+            (!examples.is_empty()).then(|| Self { needs: needs.text(), examples })
+        })
+    }
+}
+
+impl Needs {
+    fn text(&self) -> String {
+        match *self {
+            Self::RoleFor(operation) => format!("Needs {}.", roles_for(operation)),
+            Self::RoleWithNote(operation, note) => format!("Needs {}. {note}", roles_for(operation)),
+            Self::Other(words) => format!("Needs {words}."),
+        }
+    }
+}
+
+/// Names the roles from the table that the nodes enforce, so that the help cannot differ from it.
+fn roles_for(operation: Operation) -> String {
+    let of_clients = Role::ALL.into_iter().filter(|role| *role != Role::Node);
+    let (allowed, denied): (Vec<_>, Vec<_>) = of_clients.partition(|role| allows(*role, operation));
+    let names: Vec<_> = allowed.into_iter().map(Role::as_str).collect();
+    match names.as_slice() {
+        _ if denied.is_empty() => "a profile with any role".to_owned(),
+        [first @ .., last] if !first.is_empty() => format!("the role {} or {last}", first.join(", ")),
+        _ => format!("the role {}", names.concat()),
+    }
+}

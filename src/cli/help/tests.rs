@@ -1,0 +1,85 @@
+use super::*;
+use crate::cli::command;
+
+/// Help must fit a terminal of this width: clap wraps the list of commands not at all, and examples badly.
+const COLUMNS_MAX: usize = 80;
+
+/// The paths of the visible commands that have no subcommands.
+fn leaves(command: &Command) -> Vec<String> {
+    let paths = |next: &Command| match next.has_subcommands() {
+        true => leaves(next).iter().map(|rest| format!("{} {rest}", next.get_name())).collect(),
+        false => vec![next.get_name().to_owned()],
+    };
+    visible(command).flat_map(paths).collect()
+}
+
+/// The arguments that a shell makes of an example, with a UUID for each placeholder of an id.
+fn arguments(example: &str) -> Vec<&str> {
+    let before_redirection = example.split(['<', '>']).next().unwrap();
+    let parts = before_redirection.split('\'').enumerate();
+    parts
+        .flat_map(|(index, part)| if index % 2 == 1 { vec![part] } else { part.split_whitespace().collect() })
+        .map(|word| if word.ends_with("_ID") { "b0b1c2d3-0000-4000-8000-000000000001" } else { word })
+        .collect()
+}
+
+fn help(line: &str) -> String {
+    command().try_get_matches_from(line.split_whitespace()).unwrap_err().render().to_string()
+}
+
+#[test]
+fn every_command_is_in_exactly_one_group() {
+    let root = command();
+    let mut commands: Vec<_> = visible(&root).map(Command::get_name).collect();
+    let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    commands.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(commands, grouped);
+}
+
+#[test]
+fn the_help_lists_the_commands_in_groups_that_fit_a_terminal() {
+    let text = help("strongroom -h");
+    assert!(text.contains("\n\nHelp desk:\n  find  "), "{text}");
+    let (_, after_usage) = text.split_once("Getting started:").unwrap();
+    let (list, _) = after_usage.split_once("Options:").unwrap();
+    let too_long: Vec<_> = list.lines().filter(|line| line.len() > COLUMNS_MAX).collect();
+    assert!(too_long.is_empty(), "{too_long:#?}");
+}
+
+#[test]
+fn every_command_has_examples_that_parse_and_fit_a_terminal() {
+    let (mut root, mut shown) = (command(), 0);
+    for path in leaves(&root) {
+        let guide = Guide::of(&path).unwrap_or_else(|| panic!("{path} has no example"));
+        for example in guide.examples {
+            let parsed = root.try_get_matches_from_mut(arguments(&example));
+            assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());
+            assert!(example.len() + 2 <= COLUMNS_MAX, "too long: {example}");
+            shown += 1;
+        }
+    }
+    let listed: usize = EXAMPLES.iter().chain(AGENT_EXAMPLES).map(|(_, lines)| lines.len()).sum();
+    assert_eq!(shown, listed, "an example runs no command, or one command stands in two rows");
+}
+
+#[test]
+fn the_help_of_a_command_names_its_roles_and_an_example() {
+    for (line, expected) in [
+        ("strongroom reveal -h", "Needs the role helpdesk, helpdesk-advanced or self-service."),
+        ("strongroom recover --help", "Example:\n  strongroom reveal KEY_ID"),
+        ("strongroom help machine user add", "Needs the role officer."),
+        ("strongroom status --help", "Needs a profile with any role."),
+    ] {
+        assert!(help(line).contains(expected), "{}", help(line));
+    }
+}
+
+#[test]
+fn the_help_offers_no_older_name_and_no_flag_without_effect() {
+    for path in leaves(&command()) {
+        let text = help(&format!("strongroom {path} --help"));
+        assert!(!text.contains("--plan") && !text.contains("--check"), "{text}");
+    }
+    assert!(!help("strongroom member transfer --help").contains("--any-voter-count"));
+}
