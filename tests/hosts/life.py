@@ -297,6 +297,8 @@ class Life:
         self.laptop.run("strongroom agent rotate /root/disk.img")
 
     def one_survivor_and_an_old_disk_have_every_key(self):
+        nodes = ask(self.one, "status")["nodes"]
+        self.lost_ids = [node["id"] for node in nodes if not node["api"].startswith(self.one.dns_name)]
         carry(self.one, PROFILE, self.two, "admin")
         self.one.cut_power()
         escrow = f"strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
@@ -310,6 +312,12 @@ class Life:
         expect(self.key in shown, f"the old disk has the laptop's key: {shown}")
 
         self.manual.follow("recovery", "1. Choose the survivor")
+        # On a stopped node the trial opens the storage as root. Whoever then decides against it starts the node again.
+        self.one.run("systemctl stop strongroom")
+        self.manual.follow("recovery", "1. Choose the survivor")
+        of_root = self.one.run("find /var/lib/strongroom ! -user strongroom")
+        expect(not of_root, f"the trial has left files that the service cannot use: {of_root}")
+        self.one.run("systemctl start strongroom")
         self.manual.follow("recovery", "2. Begin the new cluster")
         self.buy(self.two, self.three)
         self.manual.follow("recovery", "3. Add two nodes")
@@ -320,6 +328,17 @@ class Life:
         expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
         revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
         expect(revealed["secret"] == LATE_KEY, revealed)
+
+    def the_first_administrator_is_replaced(self):
+        # The checklist of install.md and the last step of recovery.md give these commands in words.
+        token = ask(self.one, "access invite olga --role operator,officer,auditor,importer")["token"]
+        self.desk.run(f"strongroom login {token} --profile olga")
+        self.desk.run("strongroom access revoke admin --profile olga")
+        wait_for("the profile on the host is refused", lambda: self.one.attempt("strongroom access list")[0] == 4)
+        for node_id in self.lost_ids:
+            self.desk.run(f"strongroom member revoke {node_id} --profile olga")
+        self.wait_until_healthy("--profile olga")
+        self.expect_reveals(*self.nodes)
 
     def a_cluster_with_a_ca_of_ones_own_starts(self):
         self.laptop.destroy()
@@ -369,6 +388,7 @@ class Life:
         browsers_get_a_certificate_of_another_ca,
         a_backup_outlives_all_hosts,
         one_survivor_and_an_old_disk_have_every_key,
+        the_first_administrator_is_replaced,
         a_cluster_with_a_ca_of_ones_own_starts,
         its_certificates_are_renewed,
         its_backup_is_restored,
