@@ -2,7 +2,7 @@
 # Three nodes on one machine with a CA of your own, and the profiles that the later scripts and pages use.
 
 repository=$PWD
-mkdir -p "${workdir:=/tmp/strongroom}" && cd "$workdir"
+mkdir -p "${workdir:=/tmp/strongroom}" && cd "$workdir" || exit
 
 # A certificate authority. Keep this folder private and off the nodes.
 strongroom cert ca --dir ca --cluster acme
