@@ -348,6 +348,15 @@ async fn a_wrong_directory_is_not_made_into_a_node() {
     assert!(!test.cluster.layout().node(2).expect("a node").data_path().exists());
 }
 
+/// A cluster whose node 2 is lost and whose node 1 is stopped, with its id. Node 3 has never run.
+async fn stopped_survivor() -> (TestCluster, String) {
+    let mut test = cluster_of(&[1, 2], 3).await;
+    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
+    test.cluster.kill(2).await.expect("killed");
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    (test, cluster)
+}
+
 /// The files and folders at `path` that belong to root.
 fn roots_files(path: &Path) -> Vec<PathBuf> {
     let below = std::fs::read_dir(path).into_iter().flatten();
@@ -361,10 +370,8 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
     if !rustix::process::geteuid().is_root() {
         return;
     }
-    let mut test = cluster_of(&[1], 2).await;
-    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
-    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
-    let [data, empty] = [1, 2].map(|node| test.cluster.layout().node(node).expect("a node").data_path());
+    let (mut test, cluster) = stopped_survivor().await;
+    let [data, empty] = [1, 3].map(|node| test.cluster.layout().node(node).expect("a node").data_path());
     std::fs::create_dir(&empty).expect("made");
     let given = Command::new("chown").args(["-R", "4242"]).args([&data, &empty]).status();
     assert!(given.expect("chown runs").success());
@@ -384,7 +391,7 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
     assert_eq!(roots_files(&data), none, "server");
 
     let mut init = Command::new(program());
-    init.args(["init", "--config"]).arg(config_of(&test, 2));
+    init.args(["init", "--config"]).arg(config_of(&test, 3));
     init.arg("--offline-identity-out").arg(test.dir.path().join("other-identity.txt"));
     assert!(run(init, "").status.success());
     assert_eq!(roots_files(&empty), none, "init");
@@ -392,9 +399,7 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_advises_to_salvage_the_old_disks_before_they_are_wiped() {
-    let mut test = cluster_of(&[1], 1).await;
-    let cluster = test.client("operator", &[1]).status().await.expect("status").cluster;
-    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    let (test, cluster) = stopped_survivor().await;
     let next = document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]))["next"].to_string();
     let place = |words| next.find(words).unwrap_or_else(|| panic!("{words} is not in {next}"));
     assert!(place("salvage --data DIR --identity FILE --apply") < place("wipe"), "{next}");

@@ -120,7 +120,7 @@ impl RecoverClusterCommand {
     fn next_steps(&self, config: &Config) -> Vec<String> {
         let add_nodes = match config.tls.is_from_cluster() {
             true => [
-                "strongroom member invite --nodes 2; root can add --as-node instead of a profile",
+                "strongroom member invite --nodes 2, with --as-node if you have no profile",
                 "strongroom join TOKEN, on each new machine",
             ],
             false => [
