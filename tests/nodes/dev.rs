@@ -155,6 +155,37 @@ fn the_demo_holds_and_leaves_no_secret_behind() {
     }
 }
 
+#[test]
+fn the_demo_stays_with_a_fleet_that_has_findings() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = fs::File::create(dir.path().join("log")).unwrap();
+    let shown = || fs::read_to_string(dir.path().join("log")).unwrap();
+    let mut command = command(&["demo", "--stay"]);
+    command.env("TMPDIR", dir.path()).stdout(log.try_clone().unwrap()).stderr(log);
+    let mut demo = Dev { child: command.spawn().unwrap(), dir: PathBuf::new() };
+    wait_until("the fleet is there", || {
+        assert!(demo.child.try_wait().unwrap().is_none(), "{}", shown());
+        shown().contains("Ctrl-C stops")
+    });
+    assert_eq!(shown().matches("/signin/link").count(), 2, "{}", shown());
+
+    let mut entries = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
+    demo.dir = entries.find(|path| path.join("cluster.json").exists()).unwrap();
+    let report = |arguments: &[&str]| {
+        let mut report = self::command(arguments);
+        report.args(["--format", "csv", "--endpoints", &demo.nodes()[0].1, "--profile"]);
+        String::from_utf8(report.arg(demo.dir.join("profiles/visitor")).output().unwrap().stdout).unwrap()
+    };
+    let machines = report(&["report", "enterprise", "--details"]);
+    assert!(machines.matches("corp.example").count() > 200, "{machines}");
+    let findings = report(&["report", "findings"]);
+    for kind in ["recovery-key-missing", "recovery-key-mismatch", "key-shared", "key-disputed"] {
+        assert!(findings.contains(kind), "{kind} is missing: {findings}");
+    }
+    demo.stop(Signal::INT);
+    assert!(shown().contains("every step held"), "{}", shown());
+}
+
 fn collect(dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

@@ -48,7 +48,10 @@ impl DevCommand {
             () = stop.cancelled() => Ok(None),
         };
         let outcome = match formed {
-            Ok(Some(())) => watch(&mut cluster, &stop, printer).await,
+            Ok(Some(())) => {
+                let invitation = invitation(&cluster, &[("as the help desk", "helpdesk-advanced")]).await;
+                watch(&mut cluster, &invitation, &stop, printer).await
+            }
             Ok(None) => Ok(()),
             Err(error) => Err(error.into()),
         };
@@ -62,12 +65,12 @@ impl DevCommand {
 /// Prints how to use the cluster, then reports nodes that end, until `stop`.
 pub(super) async fn watch(
     cluster: &mut LocalCluster,
+    invitation: &str,
     stop: &CancellationToken,
     printer: Printer,
 ) -> Result<(), Failure> {
-    let invitation = invitation(cluster).await;
     cluster.write_cluster_file()?;
-    line(&introduction(cluster, &invitation))?;
+    line(&introduction(cluster, invitation))?;
     loop {
         let (node, how) = tokio::select! {
             ended = cluster.ended() => ended,
@@ -126,18 +129,21 @@ fn introduction(cluster: &LocalCluster, invitation: &str) -> String {
     )
 }
 
-/// Tells how to get into the portal of a local cluster.
-async fn invitation(cluster: &LocalCluster) -> String {
-    let link =
-        async { Ok::<_, Failure>(cluster.client("helpdesk-advanced", &[1])?.sign_in_link().await?.url) };
-    match link.await {
-        Ok(url) => format!(
-            "Within {} minutes, this link signs you in to the portal as helpdesk-advanced.\n\
-             With that profile, `strongroom portal` prints a new one. Your browser warns\n\
-             once, because it does not know the CA of this cluster.\n\n  {url}",
-            LINK_LIFETIME_MS / 60_000
-        ),
-        // The cluster is useful without it: for example one that an older release has made.
-        Err(failure) => format!("There is no link to the portal: {failure}."),
+/// Tells how to get into the portal of a local cluster. Each of `links` has a description and a profile.
+pub(super) async fn invitation(cluster: &LocalCluster, links: &[(&str, &str)]) -> String {
+    let mut text = format!(
+        "Within {} minutes, a link signs you in to the portal. `strongroom portal` with\n\
+         the same profile prints a new one. Your browser warns once, because it does not\n\
+         know the CA of this cluster.",
+        LINK_LIFETIME_MS / 60_000
+    );
+    for (who, profile) in links {
+        let link = async { Ok::<_, Failure>(cluster.client(profile, &[1])?.sign_in_link().await?.url) };
+        match link.await {
+            Ok(url) => text += &format!("\n\nSign in {who} (profile {profile}):\n\n  {url}"),
+            // The cluster is useful without it: for example one that an older release has made.
+            Err(failure) => return format!("There is no link to the portal: {failure}."),
+        }
     }
+    text
 }

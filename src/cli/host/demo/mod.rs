@@ -3,7 +3,9 @@
 //! Each step prints what it proved. The first step that fails ends the demo. Secrets are random, compared and
 //! never shown.
 
+mod company;
 mod device;
+mod fleet;
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -25,7 +27,7 @@ use strongroom_protocol::tls::ca::CA_CERTIFICATE_FILE;
 use strongroom_protocol::tls::{TrustAnchors, https_connector};
 
 use self::device::DemoDevice;
-use super::dev::{own_program, watch};
+use super::dev::{invitation, own_program, watch};
 use super::sample;
 use super::server::stop_signals;
 use crate::cli::output::{OutputFormat, line, wrapped};
@@ -43,7 +45,7 @@ pub(in crate::cli) struct DemoCommand {
     /// Keep the directory with configurations, certificates, data and logs.
     #[arg(long)]
     keep: bool,
-    /// Leave the cluster running until Ctrl-C, and print a link to its portal.
+    /// Add a sample fleet, print links to the portal, and leave the cluster running until Ctrl-C.
     #[arg(long)]
     stay: bool,
 }
@@ -61,10 +63,16 @@ impl DemoCommand {
         dir.disable_cleanup(self.keep);
         let mut record = DemoRecord { printer, started: Instant::now(), steps: Vec::new() };
         let outcome = async {
-            let played = stop.run_until_cancelled(Box::pin(play(dir.path().to_owned(), &mut record))).await;
+            let playing = Box::pin(play(dir.path().to_owned(), self.stay, &mut record));
+            let played = stop.run_until_cancelled(playing).await;
             let mut demo = played.ok_or_else(|| Failure::failed("interrupted"))??;
             if self.stay {
-                watch(&mut demo.cluster, &stop, printer).await?;
+                let links = [
+                    ("as help desk, auditor and officer", company::VISITOR),
+                    ("as an end user, in a private window", company::END_USER),
+                ];
+                let invitation = invitation(&demo.cluster, &links).await;
+                watch(&mut demo.cluster, &invitation, &stop, printer).await?;
             }
             record.step("stop", demo.stop().await)
         };
@@ -128,13 +136,13 @@ struct EscrowedKey {
     receipt: Receipt,
 }
 
-async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<Demo, Failure> {
+async fn play(dir: PathBuf, stay: bool, record: &mut DemoRecord) -> Result<Demo, Failure> {
     let plan = ClusterPlan {
         name: "demo".parse()?,
         nodes: NODES.len() as u64,
         members: NODES.len() as u64,
         base_port: None,
-        extra_config: String::new(),
+        extra_config: if stay { "[backup]\nevery = \"6h\"\n" } else { "" }.to_owned(),
     };
     let cluster = LocalCluster::open_or_create(&dir, &plan, own_program()?);
     let cluster = cluster.map_err(|error| failure_of("trust")(error.into()))?;
@@ -177,6 +185,9 @@ async fn play(dir: PathBuf, record: &mut DemoRecord) -> Result<Demo, Failure> {
     record.step("restart", demo.restart(leader).await)?;
     record.step("recover", demo.recover_all(leader).await)?;
     record.step("portal", demo.portal(leader).await)?;
+    if stay {
+        record.step("fleet", company::fill(&demo.cluster).await)?;
+    }
     Ok(demo)
 }
 
