@@ -168,6 +168,14 @@ class Life:
         self.manual.follow("backup", "Drills")
         self.manual.follow("backup", "Backup software")
 
+    def a_restore_is_tried_beside_the_cluster(self):
+        self.buy(self.four)
+        carry(self.one, "acme.backup", self.four)
+        found = self.manual.follow("backup", "Try a restore", self.open_the_safe)[1]
+        expect(self.key_id in found, f"the copy has the laptop's key: {found}")
+        self.four.destroy()
+        self.wait_until_healthy()
+
     def the_nodes_restart_one_by_one(self):
         self.manual.follow("members", "Rolling restart")
         self.wait_until_healthy()
@@ -379,6 +387,7 @@ class Life:
         a_laptop_is_handed_on,
         each_node_makes_a_backup_by_itself,
         a_backup_is_made_tested_and_read,
+        a_restore_is_tried_beside_the_cluster,
         the_nodes_restart_one_by_one,
         a_node_is_added_and_removed,
         a_lost_host_is_replaced,
