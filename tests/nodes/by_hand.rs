@@ -97,7 +97,8 @@ fn commands(step: &str) -> String {
     let mut script = String::from("unset STRONGROOM_PROFILE\n");
     let mut add = |line: &str| writeln!(script, "{line}").expect("a text takes everything");
     let (own, page) = (format!("tests/nodes/manual/{step}.sh"), format!("docs/{step}.md"));
-    let [own_text, page_text] = [&own, &page].map(|path| fs::read_to_string(format!("{REPOSITORY}/{path}")).ok());
+    let [own_text, page_text] =
+        [&own, &page].map(|path| fs::read_to_string(format!("{REPOSITORY}/{path}")).ok());
     assert!(own_text.is_some() || page_text.is_some(), "there is neither {own} nor {page}");
     if let Some(text) = own_text {
         add(&format!("echo '=== {own}' | tee /dev/stderr\n{text}"));
@@ -113,7 +114,9 @@ fn commands(step: &str) -> String {
         if block.runs_here() {
             add(&format!("echo '=== {page}, line {}' | tee /dev/stderr", block.line));
             match block.comment("exit") {
-                Some(code) => add(&format!("code=0\n{{\n{}}} || code=$?\ntest $code = {code}", block.content)),
+                Some(code) => {
+                    add(&format!("code=0\n{{\n{}}} || code=$?\ntest $code = {code}", block.content))
+                }
                 None => add(&block.content),
             }
         }
@@ -140,7 +143,8 @@ fn every_command_of_the_pages_is_run_or_says_why_not() {
             assert!(!block.runs_here() || STEPS.contains(&name), "{place}: the page is no step of this test");
         }
         // Commands of this program belong into blocks: a line of prose is not run.
-        let commands = page.lines().filter(|line| line.starts_with("    strongroom ") || line.starts_with("$ "));
+        let commands =
+            page.lines().filter(|line| line.starts_with("    strongroom ") || line.starts_with("$ "));
         let is_fenced = |line: &&str| blocks.iter().any(|block| block.content.contains(line));
         let outside: Vec<_> = commands.filter(|line| !is_fenced(line)).collect();
         assert!(outside.is_empty(), "{name}: {outside:?}");
