@@ -1,7 +1,7 @@
 //! What `--help` says beyond the flags: the groups of commands, and what each command needs, with an example.
 
 mod examples;
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod reference;
 #[cfg(test)]
 mod tests;
