@@ -1,0 +1,204 @@
+#!/usr/bin/env python3
+"""As `check_5651a1f.py`, for the archive of version 0.2.0. Above all, it checks who may and who may not get which key.
+
+usage: check_0_2_0.py STRONGROOM ARCHIVE
+
+The archive has a second cluster, which `setup` made. NAME.node.toml and NAME.agent.toml lie beside NAME.tar.xz. The
+nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if everything is there.
+"""
+
+import contextlib
+import gzip
+import json
+import os
+import re
+import shutil
+import sys
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import outside
+from check import NODES, PATIENCE_SECONDS, Cluster, check, difference, failed
+from check_5651a1f import SecondRelease, unpacked
+
+REASON = "forgotten PIN"
+
+
+def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, user: str | None = None) -> str:
+    """`shown`, `denied`, `approval` if the reveal waits for a second person, or else what went wrong."""
+    named = ["--user", user] if user else []
+    revealed, error = cluster.ask(profile, "recover", key_id, "--reason", REASON, *named)
+    if not error:
+        return "shown" if revealed[0]["secret"] == keys[key_id]["secret"] else "another secret"
+    if not error.startswith("exit code 4:"):
+        return str(error)
+    return "approval" if re.search(r"request [0-9a-f-]{36}", error) else "denied"
+
+
+def check_decisions(cluster: Cluster, expected: dict[str, Any]) -> None:
+    for decision in expected["decisions"]:
+        profile, user = decision["profile"], decision["user"]
+        now = outcome(cluster, expected["keys"], profile, decision["key"], user)
+        who = f"{profile} for {user}" if user else profile
+        check(f"{decision['why']}: {who}: {decision['outcome']}", now == decision["outcome"], now)
+
+
+def check_access(released: SecondRelease) -> None:
+    """Who gets which key, and which credentials are refused. It reveals keys, so it follows the other checks."""
+    expected = released.expected
+    check_decisions(released, expected)
+    for bound in expected["accounts"]:
+        said = []
+        # The other account comes first. It would get a name that is not bound.
+        for account in (bound["other"], bound["holder"]):
+            token = outside.bearer(expected["provider"], time.time(), account, bound["name"])
+            path = f"/api/v1/keys/{bound['key']}/reveal"
+            said.append(released.web(1, "POST", path, json.dumps({"reason": REASON}), token)[0])
+        check(f"{bound['name']} belongs to its account", said == [403, 200], said)
+
+    def is_served(node: int, profile: str) -> bool:
+        # A node may refuse in the handshake.
+        with contextlib.suppress(OSError):
+            return bool(released.web(node, "GET", "/api/v1/me", profile=profile)[0] == 200)
+        return False
+
+    served = [[is_served(node, profile) for profile in ("auditor", "leaver")] for node in released.servers]
+    check("the stored revocation list counts", all(pair == [True, False] for pair in served), served)
+    said = released.web(1, "POST", "/api/v1/enrolments", json.dumps(expected["used_certificate"]), profile="computer")
+    check("a computer certificate does not enrol again", said[0] in (403, 409), said[::2])
+
+
+def check_changes(released: SecondRelease) -> None:
+    """Commands that act on what the release has remembered."""
+    keys, undo, retired, purged = (released.expected[name] for name in ("keys", "undo", "retired", "purged"))
+    _, error = released.ask("importer", "import", "undo", undo["import"])
+    now = [outcome(released, keys, "helpdesk", key, undo["user"]) for key in (undo["key"], undo["withdrawn"])]
+    check("an import of then is undone, and the earlier user is back", now == ["shown", "denied"], error or now)
+    _, error = released.ask("officer", "machine", "reactivate", retired["machine"])
+    back = outcome(released, keys, "helpdesk", retired["key"], retired["user"])
+    check("a retired machine comes back with its user", back == "shown", error or back)
+    table = Path(released.scratch, "purged.csv")
+    table.write_text("machine,volume,key_id,secret\n{machine},C:,{key_id},{secret}\n".format(**purged))
+    _, error = released.ask("importer", "import", "csv", str(table))
+    _, gone = released.ask("helpdesk-advanced", "recover", purged["key_id"], "--reason", REASON)
+    check("an import does not bring a purged key back", not error and "exit code 3:" in str(gone), error or gone)
+
+
+def check_notifications(released: SecondRelease, received: list[int]) -> None:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not received and time.monotonic() < deadline:
+        time.sleep(0.2)
+    is_next = set(received) == {released.expected["undelivered"]}
+    check("the receiver gets the message that waited, and no earlier one", is_next, received)
+
+
+def check_files(released: SecondRelease) -> None:
+    """Without a node: the signed report, and which offline identities open the backup."""
+    ca = ["--ca", released.path("ca", "ca.crt")]
+    _, error = released.run("audit", "verify", released.path("evidence.json"), *ca)
+    check("the signed report holds", not error, error)
+    backup = Path(released.scratch, "for-recipients.backup")
+    backup.write_bytes(gzip.decompress(Path(released.path("cluster.backup.gz")).read_bytes()))
+    opens = {
+        name: not released.run("backup", "verify", backup, *ca, "--identity", released.path(f"{name}-identity.txt"))[1]
+        for name in ("added", "removed", "waiting")
+    }
+    holds = opens == {"added": True, "removed": False, "waiting": False}
+    check("of the further offline identities, only the added one opens the backup", holds, opens)
+
+
+def check_settings(released: SecondRelease, name: str) -> None:
+    for kind in ("node", "agent"):
+        shutil.copy(f"{name}.{kind}.toml", released.path(f"every.{kind}.toml"))
+    # The settings name files by relative paths, which are then printed as they are.
+    earlier = os.getcwd()
+    os.chdir(released.folder)
+    try:
+        printed, error = released.run("server", "--config", "every.node.toml", "--check")
+    finally:
+        os.chdir(earlier)
+    stored = {field: {"value": value, "source": "file"} for field, value in released.expected["settings"].items()}
+    wrong = error or difference(stored, printed[0]["fields"])
+    check("every setting of a node is taken", not wrong, wrong)
+    agent = ["--profile", released.path("profiles", "laptop"), "--config", released.path("every.agent.toml")]
+    _, error = released.run("agent", "status", *agent)
+    check("every setting of the agent is taken", not error, error)
+
+
+def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
+    released.check_contents(changed)
+    check_access(released)
+    check_changes(released)
+
+
+def keep_to_some_keys(released: SecondRelease) -> None:
+    """Saves time after a restore. `backup verify` opens every key, and the decisions still use all of them."""
+    keys = enumerate(released.keys.items())
+    released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
+
+
+def check_own_ca(program: str, folder: str) -> None:
+    """The cluster that `setup` made. Its certificates have expired, so nodes and profiles must renew them."""
+    own = Cluster(program, folder)
+    expected = json.loads(Path(own.path("EXPECTED.json")).read_text(encoding="utf-8"))
+    try:
+        own.start(*NODES)
+        status, error = own.settle()
+        check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
+        if not status:
+            return
+        check_decisions(own, expected)
+        told, error = own.ask("auditor", "audit", "verify")
+        holds = not error and told[0]["expired_to"] == expected["expired_to"]
+        check("the trail holds, and begins where it began", holds, error or told)
+        wrong = own.stop(*NODES)
+        check("the nodes end in order", not wrong, wrong)
+
+        shutil.rmtree(own.path("node-1"))
+        trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
+        place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
+        patience = ["--timeout", str(PATIENCE_SECONDS)]
+        _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
+        check("the backup is restored, with the fingerprint of the first CA", not error, error)
+        if not error:
+            own.start(1)
+            check_decisions(own, expected)
+    finally:
+        wrong = own.stop(*own.servers)
+        check("the nodes end in order", not wrong, wrong)
+
+
+def main(program: str, archive: str) -> bool:
+    with unpacked(program, archive, "as stored") as released:
+        released.check_without_nodes()
+        released.check_files()
+        check_files(released)
+        check_settings(released, archive.removesuffix(".tar.xz"))
+        with outside.serving(released.folder, released.expected["provider"]) as received:
+            if released.check_start():
+                check_running(released)
+                check_notifications(released, received)
+            print("-- restored now", flush=True)
+            keep_to_some_keys(released)
+            if released.check_restore(released.path("cluster.backup.gz")):
+                # A restore draws a new data key.
+                check_running(released, changed=["keyring status"])
+    with unpacked(program, archive, "from the logs") as released:
+        released.check_replay()
+        if not failed:
+            check_decisions(released, released.expected)
+    with unpacked(program, archive, "restored then") as released:
+        keep_to_some_keys(released)
+        released.check_restored_node()
+    with unpacked(program, archive, "with its own CA") as released:
+        check_own_ca(program, released.path("own-ca"))
+    print(f"{len(failed)} failed" if failed else "everything is there")
+    return bool(failed)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    sys.exit(main(*sys.argv[1:]))
