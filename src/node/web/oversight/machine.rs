@@ -178,17 +178,16 @@ fn history(
         let (key, history) = (&known.key, &known.history);
         let id = format!("{:.8}", key.id.to_string().to_uppercase());
         let detail = reader.phrase("key", &[("id", &id), ("disk", &key.volume.to_string())]);
-        let shown_at = by.service().shown_at(known)?;
+        // The state does not say why a key counts as seen. Only the audit trail knows whether it was shown.
+        let seen_at = by.service().shown_at(known)?;
         let steps = [
             (Some(key.escrowed_at), "key-stored"),
-            (
-                history.disclosed_at.filter(|at| shown_at.is_none_or(|shown_at| *at < shown_at)),
-                "key-requested",
-            ),
-            (shown_at, "key-shown"),
+            (history.disclosed_at.filter(|at| seen_at.is_none_or(|seen_at| *at < seen_at)), "key-requested"),
             (history.retired_at, "key-replaced"),
         ];
         events.extend(steps.into_iter().filter_map(|(at, what)| Some(event(at?, what, detail.clone()))));
+        let causes = reader.phrase("disclosed", &[("key", &detail)]);
+        events.extend(seen_at.map(|at| event(at, "key-disclosed", causes)));
     }
     if let Some(MachineAccess { life, .. }) = &bundle.access {
         for retirement in &life.retirements {
