@@ -17,7 +17,8 @@ pub(super) trait ShownKey {
     fn is_luks(&self) -> bool;
     /// Whether it is of a Linux computer or a Mac, whose users mostly have no domain.
     fn may_have_local_users(&self) -> bool;
-    fn stored_at(&self) -> Timestamp;
+    /// The date that its import gave it, or else the day on which it was stored.
+    fn date(&self, v: &PageRequest) -> Text;
     /// What it opens, and when.
     fn purpose(&self, v: &PageRequest) -> Text;
 }
@@ -45,8 +46,11 @@ impl ShownKey for Key {
         self.is_luks() || self.kind == SecretKind::FilevaultRecovery.as_str()
     }
 
-    fn stored_at(&self) -> Timestamp {
-        Timestamp(self.made_at_ms.unwrap_or(self.escrowed_at_ms))
+    fn date(&self, v: &PageRequest) -> Text {
+        match self.made_at_ms {
+            Some(at) => v.t("found.dated").date(Timestamp(at)),
+            None => v.t("found.since").date(Timestamp(self.escrowed_at_ms)),
+        }
     }
 
     fn purpose(&self, v: &PageRequest) -> Text {
