@@ -237,7 +237,40 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   assert.equal(await secretOf(pc), undefined, BROKEN);
   await press(page, "Retire");
   await inspect(page, "computer-lost-and-retired");
+  await says(page, "New key requested");
+  assert.equal(await page.getByText("counts as disclosed").count(), 0, "nobody could have seen the key");
+});
+
+test("a user from an import and from the device is listed once, and a removal is no reveal", async () => {
+  const pc = key(15);
+  await imported([{ ...pc, user: pc.user.toUpperCase() }]);
+  await fromDevice(pc);
+  assert.equal((await shown(pc)).assignments.length, 2);
+  const page = await pageOf("officer", pc);
+  const users = page.getByRole("table", { name: "Users" }).getByRole("rowheader");
+  assert.equal(await users.count(), 1);
+  await says(page, "By an import", "By the computer");
+  await inspect(page, "computer-two-sources");
+  await press(page, pc.user);
+  assert.equal(await page.getByRole("link", { name: pc.machine }).count(), 1);
+  await says(page, "By an import", "By the computer");
+
+  await press(page, pc.machine);
+  await press(page, `Remove ${pc.user}`);
+  assert.equal(await users.count(), 1);
+  await says(page, "removed by an officer", "Key counts as disclosed");
+  assert.deepEqual(await cluster.reveals(pc), []);
   assert.equal(await page.getByText("Key shown").count(), 0, "the history reports a reveal that did not happen");
+});
+
+test("the date from an import is not called the day on which the key was stored", async () => {
+  const [dated, undated] = [{ ...key(16), created: "2020-02-03T04:05:06Z" }, key(17)];
+  await imported([dated, undated]);
+  const page = await signedIn(cluster, "helpdesk-advanced");
+  await search(page, dated.machine);
+  await says(page, "Imported, dated 2020-02-03");
+  await search(page, undated.machine);
+  assert.match(await page.locator(".found li").innerText(), /Stored \d{4}-/);
 });
 
 test("an officer settles keys in doubt, and an auditor only sees them", async () => {

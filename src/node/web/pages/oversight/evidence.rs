@@ -91,13 +91,11 @@ impl<'a> ShownEvidence<'a> {
     }
 
     /// Each status with its number of computers, and their share.
-    fn statuses(&self) -> Vec<(Status, u64, String)> {
+    fn statuses(&self, v: &PageRequest) -> Vec<(Status, u64, String)> {
         let fleet = &self.report.fleet;
         let row = |status| {
             let count = fleet.statuses.get(&status).copied().unwrap_or(0);
-            // Rounded down, so that 100 % means all.
-            let thousandths = count * 1_000 / fleet.total.max(1);
-            (status, count, format!("{}.{}\u{a0}%", thousandths / 10, thousandths % 10))
+            (status, count, v.share(count, fleet.total))
         };
         Status::ALL.map(row).into()
     }

@@ -6,7 +6,7 @@ use askama::Template;
 use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
 use strongroom_domain::reports::census::LineOrder;
 
-use super::pictures::FleetPictures;
+use super::pictures::{FleetPart, FleetPictures};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, FleetFilter, GroupFigures, MachineSummary};
@@ -103,8 +103,8 @@ impl FleetPage<'_> {
         FILTERS.into_iter().filter(|name| !["at", "group"].contains(name)).flat_map(values).collect()
     }
 
-    fn percent(&self, number: &str) -> String {
-        number.replace('.', &self.v.t("fleet.decimal_mark").to_string())
+    fn share(&self, part: &FleetPart, pictures: &FleetPictures) -> String {
+        self.v.share(part.count, pictures.parts.iter().map(|part| part.count).sum())
     }
 
     /// The group that the page shows; empty for all. After an error, the page falls back to all.

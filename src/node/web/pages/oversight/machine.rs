@@ -4,6 +4,7 @@ use askama::Template;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::{Exemption, KeyFacts, MachineFacts};
 
+use super::assignments::AssignmentRow;
 use super::{answer, or_problem, shell_word};
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};

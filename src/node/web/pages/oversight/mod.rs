@@ -2,6 +2,7 @@
 //! [`oversight`](crate::web::oversight), in the visitor's language.
 
 pub mod access;
+mod assignments;
 pub mod audit;
 pub mod cluster;
 pub mod enrolment;
@@ -60,6 +61,12 @@ impl PageRequest {
             text.insert(place, '\u{202f}');
         }
         text
+    }
+
+    /// A share in percent. It is rounded down, so that 100 % means all.
+    fn share(&self, count: u64, total: u64) -> String {
+        let thousandths = count * 1_000 / total.max(1);
+        format!("{}{}{}\u{a0}%", thousandths / 10, self.t("fleet.decimal_mark"), thousandths % 10)
     }
 
     fn has_chosen(&self, name: &str, value: impl Display) -> bool {

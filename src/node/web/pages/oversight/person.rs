@@ -4,6 +4,7 @@ use askama::Template;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::PersonFacts;
 
+use super::assignments::AssignmentRow;
 use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::{access, words};

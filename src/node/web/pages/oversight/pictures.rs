@@ -23,7 +23,6 @@ pub(super) struct FleetPart {
     /// Its computers twelve weeks ago.
     pub first: u64,
     pub count: u64,
-    pub percent: String,
     /// Its line in the course.
     pub points: String,
 }
@@ -44,8 +43,7 @@ impl FleetPictures {
         let series =
             PARTS.map(|(.., statuses)| course.iter().map(|week| sum(week, statuses)).collect::<Vec<u64>>());
         let counts = series.each_ref().map(|weeks| weeks.last().copied().unwrap_or(0));
-        let (total, top) =
-            (counts.iter().sum::<u64>(), round_up(series[..2].concat().into_iter().max().unwrap_or(0)));
+        let top = round_up(series[..2].concat().into_iter().max().unwrap_or(0));
         let point =
             |(week, count): (usize, &u64)| format!("{week},{} ", HEIGHT.saturating_sub(count * HEIGHT / top));
         let parts =
@@ -55,7 +53,6 @@ impl FleetPictures {
                 filter: statuses.iter().map(|status| status.as_str()).collect::<Vec<_>>().join(","),
                 first: weeks.first().copied().unwrap_or(0),
                 count,
-                percent: format!("{:.1}", 100.0 * count as f64 / total.max(1) as f64),
                 points: weeks.iter().enumerate().map(point).collect(),
             });
         let classes = PARTS
