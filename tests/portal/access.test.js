@@ -52,3 +52,12 @@ test("a second officer approves an invitation through the API", async () => {
   assert.equal((await cluster.ok("auditor", "/api/v1/access")).profiles[0].name, "user2");
   assert.deepEqual((await cluster.ok("officer", "/api/v1/access/user2/revoke", { body: {} })).profiles, []);
 });
+
+test("an account is shown as Windows writes it", async () => {
+  const body = { name: "CORP\\user3", roles: ["self-service"] };
+  await cluster.ok("officer", "/api/v1/invitations", { body });
+  const officer = await signedIn(cluster, "officer");
+  await officer.goto("/access");
+  await says(officer, "CORP\\user3");
+  assert.equal(await officer.getByText("CORP/user3").count(), 0);
+});

@@ -85,7 +85,9 @@ test("each role has its own pages, and all of them work without scripts", async 
 
 test("the computers that need attention come first, and the list is filtered, sorted and paged", async () => {
   const page = await signedIn(cluster, "auditor");
-  await says(page, "60 in all", "Not compliant: from 10 to 3", "93.3 %", HOSTILE);
+  await says(page, "60 in all", "Not compliant: from 10 to 3", "93.3\u00a0%", HOSTILE);
+  // One of 60 is 1.67 %. Shares are rounded down, as in the evidence.
+  await says(page, "1.6\u00a0%");
   assert.equal(await page.locator(".fleet rect").count(), 100);
   assert.equal(await page.locator("main img").count(), 0);
   await inspect(page, "fleet");
@@ -102,7 +104,8 @@ test("the computers that need attention come first, and the list is filtered, so
   await inspect(page, "fleet-filtered");
   await press(page, "PC-0059");
   await says(page, "Does not fit the disk");
-  assert.equal(await page.getByText("Current key").count(), 0);
+  assert.equal(await page.getByText("Current key", { exact: true }).count(), 0);
+  assert.equal(await page.getByText("no key is stored").count(), 0);
 
   // PC-0057 is not encrypted either, but its report is too old to say so.
   await computers(page, "");
@@ -179,7 +182,7 @@ test("only an auditor learns who saw a key, and the help desk learns no user", a
     }
   }
   await desk.goto("/computer?name=PC-0060");
-  await says(desk, "Encrypted, but no key is stored", "$(reboot):");
+  await says(desk, "Encrypted, but the current key is not stored", "$(reboot):");
   await desk.getByRole("button", { name: "Copy" }).first().click();
   assert.equal(await desk.evaluate("navigator.clipboard.readText()"), "manage-bde -protectors -get DISK");
   await inspect(desk, "machine-without-key");
@@ -421,7 +424,7 @@ test("the cluster names the command for each warning, and the last node still sh
   const page = await signedIn(cluster, "auditor");
   const shows = (/** @type {string[]} */ ...texts) =>
     eventually(() => page.goto("/cluster").then(() => says(page, ...texts)));
-  await shows("All nodes are running.", "1 of them can stop", "Leader", "Schedule backups");
+  await shows("All nodes are running.", "Up to 1 of them can stop", "Leader", "Schedule backups");
   await cluster.cli("operator", "backup", "hook", "freeze", "--config", cluster.nodes[2].config);
   await shows("verified at node 3");
   const consistency = async () => (await cluster.call("auditor", "/api/v1/fleet")).headers["strongroom-consistency"];

@@ -51,6 +51,11 @@ impl<'a> AccessPage<'a> {
         chosen_groups(self.v).iter().any(|chosen| chosen == group)
     }
 
+    /// The name of a profile, as Windows writes it.
+    fn account(&self, name: &str) -> Text {
+        Text::quote(name.replace('/', r"\"))
+    }
+
     fn person(&self, identity: &str) -> String {
         identity.parse::<Identity>().map_or_else(|_| identity.to_owned(), |by| self.v.name(&by))
     }
