@@ -145,8 +145,7 @@ impl SampleMachine {
             unit: format!("{DOMAIN}/Sites/{}", self.site().1),
             ..Label::default()
         };
-        // The reports name the user. The portal would list an imported one a second time.
-        Ok((ImportedMachine { machine: self.id()?, description, users: Vec::new() }, label))
+        Ok((ImportedMachine { machine: self.id()?, description, users: vec![self.user()?] }, label))
     }
 
     /// The compliance document that the machine sent some days ago.
@@ -179,10 +178,13 @@ impl SampleMachine {
             Some(Trouble::TpmDoesNotOpen) => error = Some(json!({ "code": DeviceError::TPM_DOES_NOT_OPEN })),
             Some(Trouble::Silent) | None => {}
         }
+        // The cluster notes the users of an unchanged report only twice a day, and all of these arrive within a
+        // minute. A new version of the agent makes the last report count, so that its user was last seen today.
+        let agent = if days_ago > 0 { "sample 1" } else { "sample 2" };
         let report = json!({
             "machine": self.name(), "at": self.time(days_ago).to_string(), "users": [self.user()?.to_string()],
             "tpm": if is_mac { "unknown" } else { "ready" }, "policy": { "enforcement": "enforced" },
-            "error": error, "volumes": [disk],
+            "agent": agent, "error": error, "volumes": [disk],
         });
         Ok(report.to_string())
     }

@@ -186,6 +186,7 @@ async fn play(dir: PathBuf, stay: bool, record: &mut DemoRecord) -> Result<Demo,
     record.step("recover", demo.recover_all(leader).await)?;
     record.step("portal", demo.portal(leader).await)?;
     if stay {
+        record.printer.note("adding a sample company, which can take a minute");
         record.step("fleet", company::fill(&demo.cluster).await)?;
     }
     Ok(demo)
