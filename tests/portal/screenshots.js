@@ -38,7 +38,7 @@ async function takePictures(page) {
   await page.getByText("in all, as of").waitFor();
   await save("fleet", 1030);
   await page.goto("/computer?name=BER-LT-0052");
-  await save("computer", 1010);
+  await save("computer", 1035);
   await page.goto("/audit");
   await save("audit", 785);
   await page.goto("/cluster");
