@@ -21,7 +21,7 @@ data_dir = "unused"
 api = "127.0.0.1:31900"
 peer = "127.0.0.1:31901"
 admin = "127.0.0.1:31902"
-trusted_proxies = ["192.0.2.7", "198.51.100.0/24"]
+trusted_proxies = ["192.0.2.7/32", "198.51.100.0/24"]
 
 [identity]
 command = ["cat", "waiting-identity.txt"]
@@ -101,7 +101,7 @@ FILES = {
 
 def flattened(table: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
     for name, value in table.items():
-        if isinstance(value, dict) and name != "reasons":
+        if isinstance(value, dict):
             yield from flattened(value, f"{prefix}{name}.")
         else:
             yield prefix + name, value
@@ -112,7 +112,8 @@ def assert_complete() -> None:
     for kind, new, page in (("node", NODE, "settings.md"), ("agent", AGENT, "agent.md")):
         texts = [new, *(file.read_text(encoding="utf-8") for file in HERE.glob(f"*.{kind}.toml"))]
         names = (name for text in texts for name, _ in flattened(tomllib.loads(text)))
-        known = {re.sub(r"^notify\.\w+", "notify.NAME", name) for name in names}
+        # The manual does not name a receiver, or the rows of a table of reasons.
+        known = {re.sub(r"^notify\.\w+", "notify.NAME", name).removesuffix(".PIN") for name in names}
         manual = (HERE.parent.parent / "docs" / page).read_text(encoding="utf-8")
         tables = "".join(re.findall(r"(?m)^\| setting \|.*\n(?:\|.*\n)+", manual))
         documented = set(re.findall(r"(?m)^\| `([\w.]+)`", tables))
