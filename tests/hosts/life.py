@@ -171,7 +171,8 @@ class Life:
     def a_restore_is_tried_beside_the_cluster(self):
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
-        found = self.manual.follow("backup", "Try a restore", self.open_the_safe)[1]
+        welcome, found, _ = self.manual.follow("backup", "Try a restore", self.open_the_safe)
+        expect("a copy" in welcome and "Point devices" not in welcome, f"setup says that it made a copy: {welcome}")
         expect(self.key_id in found, f"the copy has the laptop's key: {found}")
         self.four.destroy()
         self.wait_until_healthy()

@@ -58,7 +58,10 @@ impl SetupCommand {
             administrator.check_no_profile()?;
         }
         let (config, origin) = match (&self.backup.restore, &self.cluster) {
-            (Some(file), _) => (Box::pin(self.restore(file, host, global, printer)).await?, Origin::Restored),
+            (Some(file), _) => {
+                let origin = if self.backup.copy { Origin::Copied } else { Origin::Restored };
+                (Box::pin(self.restore(file, host, global, printer)).await?, origin)
+            }
             (None, Some(cluster)) => match host.existing()? {
                 Some(config) => (self.repeat(cluster, config, host, printer)?, Origin::Existing),
                 None => {

@@ -35,6 +35,7 @@ const READY_POLL: Duration = Duration::from_millis(100);
 pub(super) enum Origin {
     Created,
     Restored,
+    Copied,
     Existing,
 }
 
@@ -203,6 +204,7 @@ impl Welcome {
         let origin = match self.origin {
             Origin::Created => "new",
             Origin::Restored => "restored",
+            Origin::Copied => "a copy",
             Origin::Existing => "unchanged",
         };
         let pairs = [
@@ -226,17 +228,18 @@ impl Welcome {
             format!("Keep the fingerprint of the CA with the offline identity: a restore needs both.{file}");
         let dir = if host.is_service { "" } else { " --dir DIR" };
         let minutes = LINK_LIFETIME_MS / 60_000;
+        let is_copy = self.origin == Origin::Copied;
         let steps = [
-            Some((safe, None)),
+            Some((if is_copy { AFTER_A_COPY.to_owned() } else { safe }, None)),
             (!host.is_service)
                 .then(|| ("Start the node, unless it runs:".to_owned(), Some(host.start_command()))),
             (self.origin == Origin::Restored).then(|| (AFTER_A_RESTORE.to_owned(), None)),
-            Some((
-                format!(
+            (!is_copy).then(|| {
+                let text = format!(
                     "Run this on two more hosts, before {join_token_expires_at}. Guard it like a password."
-                ),
-                Some(format!("strongroom join{dir} {join_token}")),
-            )),
+                );
+                (text, Some(format!("strongroom join{dir} {join_token}")))
+            }),
             self.sign_in_link
                 .clone()
                 .map(|link| (format!("Sign in to the portal, within {minutes} minutes:"), Some(link))),
@@ -253,6 +256,8 @@ impl Welcome {
     }
 }
 
+const AFTER_A_COPY: &str = "This copy has a CA of its own. Keep the original's fingerprint in your safe, and point no \
+    device here. The copy has every key of the backup, so wipe this disk when you are done.";
 const AFTER_A_RESTORE: &str = "Repeat the revocations, and the changes of policy and recipients, that were made since \
     the backup. Run `strongroom salvage --apply` on every old disk before you wipe it. Point devices and profiles at \
     the new hosts, unless those have the old names.";
