@@ -60,8 +60,11 @@ impl ImportStatement {
 
     /// Whether a replay needs it once newer imports are undone: it overrules, or the key before it is somebody else's.
     fn is_a_turn(&self, all: &[Self]) -> bool {
-        let older = dated_users(all).filter(|(at, _)| Some(*at) < self.made_at);
-        self.overrules || older.max_by_key(|(at, _)| *at).is_none_or(|(_, users)| users != self.users)
+        // Overruled statements count again after an undo.
+        let signs = all.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten());
+        let older = signs.filter(|other| other.made_at.is_some() && other.made_at < self.made_at);
+        self.overrules
+            || older.max_by_key(|other| other.made_at).is_none_or(|other| other.users != self.users)
     }
 }
 
@@ -228,10 +231,7 @@ impl MachineAccess {
 
     /// Removes every trace of a person, who has `names`, but for the times at which somebody had the machine.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
-        let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
-        let dated =
-            dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
-        let times: Vec<_> = own.map(|own| own.first).chain(dated.map(|(at, _)| at)).collect();
+        let times = self.times_of(names);
         self.assignments.retain(|own| !names.contains(&own.user));
         self.forget_statements(names);
         for at in times.iter().min().into_iter().chain(times.iter().max()) {
@@ -241,6 +241,18 @@ impl MachineAccess {
             }
         }
         self.bound_statements();
+    }
+
+    /// Times at which a person had the machine, but not those at which they merely joined a user who still has it.
+    fn times_of(&self, names: &[UserName]) -> Vec<Timestamp> {
+        let stays_since =
+            self.current().filter(|other| !names.contains(&other.user)).map(|other| other.first).min();
+        let has_joined =
+            |own: &Assignment| !own.source.is_import() && stays_since.is_some_and(|at| at <= own.first);
+        let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
+        let dated =
+            dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
+        own.filter(|own| !has_joined(own)).map(|own| own.first).chain(dated.map(|(at, _)| at)).collect()
     }
 
     fn forget_statements(&mut self, names: &[UserName]) {

@@ -123,6 +123,18 @@ fn the_keys_of_a_forgotten_person_stay_closed() {
 }
 
 #[test]
+fn forgetting_a_colleague_closes_no_key_of_the_owner() {
+    let mut fleet = Fleet::new();
+    fleet.entry(IMPORT, [dated(0, ADA, 100)]);
+    fleet.change("PC-1", MachineChange::AddUser(user(BEN)));
+    fleet.correct(Correction::Forget { name: user(BEN), machines: vec![id("PC-1")] });
+    fleet.wait(10);
+    let made_at = Some(fleet.days_ago(1));
+    fleet.import("PC-1", &[(1, Some(ADA), made_at)]);
+    assert_eq!(fleet.keys_for(ADA, 0..2), [0, 1]);
+}
+
+#[test]
 fn the_next_owner_gets_no_key_of_the_last_one_who_was_forgotten() {
     for later_keys in [1, 40] {
         let mut fleet = Fleet::new();
@@ -134,6 +146,19 @@ fn the_next_owner_gets_no_key_of_the_last_one_who_was_forgotten() {
         fleet.entry(other_import(50), [invalid(50)]);
         assert_eq!(fleet.keys_for(CLEO, [0, later_keys]), [later_keys]);
     }
+}
+
+#[test]
+fn undoing_an_import_that_overrules_remembers_the_owner_before_many_imports() {
+    let mut fleet = Fleet::new();
+    fleet.entry(IMPORT, [dated(0, ADA, 1_500)]);
+    for key in 1..32 {
+        fleet.entry(other_import(1 + key), [dated(key, BEN, 100 - key as u64)]);
+    }
+    fleet.entry(other_import(33), [dated(32, CLEO, 1).overruling()]);
+    let (keys, machines) = (vec![key_id(32)], vec![id("PC-1")]);
+    fleet.correct(Correction::UndoImport { import: other_import(33), keys, machines });
+    assert_eq!(fleet.keys_for(BEN, [0, 1, 31]), [1, 31]);
 }
 
 /// Names Ben for forty keys, in one import or in one each, and undoes that.
