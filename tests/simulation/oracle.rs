@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom::domain::command::{Escrowed, Revealed};
-use strongroom::domain::ids::KeyId;
+use strongroom::domain::disclosure::REPEAT_MAX_MS;
+use strongroom::domain::ids::{KeyId, Timestamp};
 use strongroom::domain::lookup;
 use strongroom::domain::records::{AuditEvent, AuditRecord, Fingerprint, KeyRecord};
 use strongroom::domain::state::Rows;
@@ -17,7 +18,7 @@ pub struct Oracle {
     /// The reasons of all reveals that were asked for. Each request gives one of its own.
     asked: BTreeSet<String>,
     /// Acknowledged reveals, by their reasons.
-    shown: BTreeMap<String, Revealed>,
+    shown: BTreeMap<String, Vec<Revealed>>,
     /// The latest entry that anybody was told of.
     floor: u64,
     /// Secrets of which every copy was destroyed.
@@ -78,12 +79,15 @@ impl Oracle {
     /// It was acknowledged otherwise before.
     pub fn shown(&mut self, reason: &str, revealed: &Revealed, committed: &Committed) -> Result<(), String> {
         self.told_of(committed.position.index);
-        let known = self.shown.entry(reason.to_owned()).or_insert_with(|| revealed.clone());
-        if known == revealed {
-            Ok(())
-        } else {
-            Err(format!("{reason}: told {revealed:?}, and before {known:?}"))
+        let shown = self.shown.entry(reason.to_owned()).or_default();
+        match shown.iter().find(|known| is_a_repeat(known.at, revealed.at)) {
+            Some(known) if known != revealed => {
+                return Err(format!("{reason}: told {revealed:?}, and before {known:?}"));
+            }
+            Some(_) => {}
+            None => shown.push(revealed.clone()),
         }
+        Ok(())
     }
 
     /// Whether a record is that of the key as it was acknowledged.
@@ -106,21 +110,27 @@ impl Oracle {
         let records = lookup::audit(rows, 0, usize::MAX).expect("read");
         let on_record = of_reveals(&records);
         for (reason, records) in &on_record {
-            if !self.asked.contains(*reason) || records.len() > 1 {
+            let is_doubled = records.windows(2).any(|pair| is_a_repeat(pair[0].at, pair[1].at));
+            if !self.asked.contains(*reason) || is_doubled {
                 return Some(format!("{reason}: on record {} times", records.len()));
             }
         }
-        for (reason, told) in self.shown.iter().filter(|(_, told)| told.position.index <= index) {
-            let sequence = on_record.get(reason.as_str()).map(|records| records[0].sequence);
-            if sequence != Some(told.audit_sequence) {
-                return Some(format!(
-                    "{reason}: shown as record {}, found {sequence:?}",
-                    told.audit_sequence
-                ));
+        for (reason, shown) in &self.shown {
+            let found: Vec<_> =
+                on_record.get(reason.as_str()).into_iter().flatten().map(|record| record.sequence).collect();
+            let mut applied = shown.iter().filter(|told| told.position.index <= index);
+            if let Some(told) = applied.find(|told| !found.contains(&told.audit_sequence)) {
+                return Some(format!("{reason}: shown as record {}, found {found:?}", told.audit_sequence));
             }
         }
         None
     }
+}
+
+/// Whether two copies of a reveal count as one. A clock that jumps can put a late copy beyond the time for repeats, and
+/// it then gets a record of its own.
+fn is_a_repeat(one: Timestamp, other: Timestamp) -> bool {
+    one.0.abs_diff(other.0) <= REPEAT_MAX_MS
 }
 
 /// Records of reveals that showed a key, by their reasons.
