@@ -154,7 +154,7 @@ impl Snapshots {
         let path = self.0.path.join(file_name(&file));
         let before = newest.clone();
         let file = self.publish(&mut newest, file, path)?;
-        drop(newest);
+        // Still under the lock: otherwise this could remove a newer snapshot that another thread has published.
         if let Some(before) = before.filter(|before| before.path() != file.path() && before.is_unshared()) {
             retire(before.path());
         }
@@ -238,4 +238,29 @@ fn sweep(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// The complete snapshots in a folder, the newest last.
 fn complete(path: &Path) -> io::Result<Vec<PathBuf>> {
     entries(path, |name| name.ends_with(EXTENSION))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::applied::Applied;
+
+    #[test]
+    fn two_snapshots_at_once_do_not_remove_the_newest() {
+        let dir = tempfile::tempdir().unwrap();
+        let snapshots = Snapshots::open(dir.path()).unwrap();
+        let write = |index| {
+            let applied = Applied { position: Some(LogPosition { term: 1, index }), ..Applied::default() };
+            snapshots.write(&applied, std::iter::empty()).unwrap();
+        };
+        for round in 1..=50 {
+            std::thread::scope(|scope| {
+                for offset in 0..4 {
+                    scope.spawn(move || write(4 * round + offset));
+                }
+            });
+            let newest = snapshots.newest().unwrap();
+            assert_eq!(complete(dir.path()).unwrap(), [newest.path()], "round {round}");
+        }
+    }
 }
