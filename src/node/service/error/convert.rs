@@ -68,7 +68,8 @@ impl From<NodeError> for ServiceError {
                 "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
             ),
             NodeError::NoCluster => failure.with_hint(
-"a node that has run `join` adds itself; with a CA of your own, run `strongroom member add`"),
+                "a node that has run `join` adds itself; with a CA of your own, run `strongroom member add`",
+            ),
             NodeError::DiskFull(_) => {
                 failure.with_hint("make room on these disks; writes resume by themselves")
             }

@@ -154,7 +154,8 @@ impl Service {
         ))
     }
 
-    /// When a person first saw the secret of a key. Its own history also has the times at which a new key was asked for.
+    /// When a key first counted as disclosed: by a reveal, the removal of a user, or an import. Its own history also has
+    /// the times at which a new key was asked for.
     ///
     /// # Errors
     /// If the state cannot be read.
