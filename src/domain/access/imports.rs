@@ -231,7 +231,11 @@ impl MachineAccess {
 
     /// Removes every trace of a person, who has `names`, but for the times at which somebody had the machine.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
-        let times = self.times_of(names);
+        let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
+        let dated =
+            dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
+        // Also if they only joined another user: the import that named that user may yet be undone.
+        let times: Vec<_> = own.map(|own| own.first).chain(dated.map(|(at, _)| at)).collect();
         self.assignments.retain(|own| !names.contains(&own.user));
         self.forget_statements(names);
         for at in times.iter().min().into_iter().chain(times.iter().max()) {
@@ -241,18 +245,6 @@ impl MachineAccess {
             }
         }
         self.bound_statements();
-    }
-
-    /// Times at which a person had the machine, but not those at which they merely joined a user who still has it.
-    fn times_of(&self, names: &[UserName]) -> Vec<Timestamp> {
-        let stays_since =
-            self.current().filter(|other| !names.contains(&other.user)).map(|other| other.first).min();
-        let has_joined =
-            |own: &Assignment| !own.source.is_import() && stays_since.is_some_and(|at| at <= own.first);
-        let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
-        let dated =
-            dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
-        own.filter(|own| !has_joined(own)).map(|own| own.first).chain(dated.map(|(at, _)| at)).collect()
     }
 
     fn forget_statements(&mut self, names: &[UserName]) {

@@ -123,15 +123,21 @@ fn the_keys_of_a_forgotten_person_stay_closed() {
 }
 
 #[test]
-fn forgetting_a_colleague_closes_no_key_of_the_owner() {
+fn the_key_of_a_forgotten_colleague_stays_closed_when_the_first_user_is_undone() {
     let mut fleet = Fleet::new();
     fleet.entry(IMPORT, [dated(0, ADA, 100)]);
     fleet.change("PC-1", MachineChange::AddUser(user(BEN)));
+    fleet.entry(other_import(2), [line("PC-1", 1, None)]);
     fleet.correct(Correction::Forget { name: user(BEN), machines: vec![id("PC-1")] });
+    fleet.correct(Correction::UndoImport {
+        import: IMPORT,
+        keys: vec![key_id(0)],
+        machines: vec![id("PC-1")],
+    });
     fleet.wait(10);
     let made_at = Some(fleet.days_ago(1));
-    fleet.import("PC-1", &[(1, Some(ADA), made_at)]);
-    assert_eq!(fleet.keys_for(ADA, 0..2), [0, 1]);
+    fleet.import("PC-1", &[(2, Some(CLEO), made_at)]);
+    assert_eq!(fleet.keys_for(CLEO, [1, 2]), [2]);
 }
 
 #[test]
