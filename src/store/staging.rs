@@ -6,8 +6,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, Dir, Gid, Mode, OFlags, Uid, chownat, openat};
+use rustix::io::Errno;
+use rustix::path::Arg;
 
 use super::directory::{DataDir, IDENTITY_FILE, LOCK_FILE, holds_data};
 use super::files::{create_dir, entries, lock_file, sync_dir, unless_gone};
@@ -75,7 +80,7 @@ impl Staging {
                 [stage, &path.join(LOCK_FILE)]
                     .iter()
                     .chain(beside)
-                    .try_for_each(|made| give(made, &owner))?;
+                    .try_for_each(|made| give(CWD, *made, &owner))?;
             }
             for name in MOVED {
                 fs::rename(stage.join(name), path.join(name))?;
@@ -98,8 +103,8 @@ pub fn give_to_owner(path: &Path) -> Result<(), StoreError> {
         return Ok(());
     }
     let given = || {
-        let owner = fs::metadata(path)?;
-        entries(path, |_| true)?.iter().try_for_each(|entry| give(entry, &owner))
+        let folder = File::open(path)?;
+        give_contents(folder.as_fd(), &folder.metadata()?)
     };
     given().map_err(StoreError::io("handing over", path))
 }
@@ -112,16 +117,47 @@ pub fn discard(path: &Path) -> Result<(), StoreError> {
     path.symlink_metadata().and_then(remove).or_else(unless_gone).map_err(StoreError::io("removing", path))
 }
 
-fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
-    if path.symlink_metadata()?.is_dir() {
-        entries(path, |_| true)?.iter().try_for_each(|entry| give(entry, owner))?;
+/// Goes by descriptors and follows no link: the owner could otherwise swap a folder for a link to files of root.
+fn give_contents(folder: BorrowedFd<'_>, owner: &fs::Metadata) -> io::Result<()> {
+    for entry in Dir::read_from(folder)? {
+        let entry = entry?;
+        if ![c".", c".."].contains(&entry.file_name()) {
+            give(folder, entry.file_name(), owner).or_else(unless_gone)?;
+        }
     }
-    lchown(path, Some(owner.uid()), Some(owner.gid()))
+    Ok(())
+}
+
+fn give(parent: BorrowedFd<'_>, name: impl Arg + Copy, owner: &fs::Metadata) -> io::Result<()> {
+    match openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+        Ok(folder) => give_contents(folder.as_fd(), owner)?,
+        Err(Errno::NOTDIR | Errno::LOOP) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let (user, group) = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
+    Ok(chownat(parent, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_owner_gets_every_file_but_none_behind_a_link() {
+        if !rustix::process::geteuid().is_root() {
+            return eprintln!("SKIPPED: only root can hand files over");
+        }
+        let (data, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (own, foreign) = (data.path().join("log/file"), elsewhere.path().join("file"));
+        fs::create_dir(data.path().join("log")).unwrap();
+        fs::write(&own, "").unwrap();
+        fs::write(&foreign, "").unwrap();
+        std::os::unix::fs::symlink(elsewhere.path(), data.path().join("link")).unwrap();
+        std::os::unix::fs::chown(data.path(), Some(1_234), Some(1_234)).unwrap();
+        give_to_owner(data.path()).unwrap();
+        let paths = [&own, &data.path().join("log"), &foreign, elsewhere.path()];
+        assert_eq!(paths.map(|path| fs::metadata(path).unwrap().uid()), [1_234, 1_234, 0, 0]);
+    }
 
     fn filled(path: &Path) -> Staging {
         let staging = Staging::begin(path, &[]).unwrap();

@@ -70,7 +70,11 @@ impl NodeConfig {
     pub(super) fn load_to_write(&self, printer: Printer) -> Result<(Config, Option<Handover>), Failure> {
         let (loaded, mut findings) = self.load()?;
         let handover = Handover::prepare(&loaded.config.data_dir, printer);
-        findings.warnings.retain(|warning| !service_user::is_about_root(warning));
+        // A new identity outside the data directory would stay root's.
+        let node_key = &loaded.config.identity.node_key;
+        if node_key.starts_with(&loaded.config.data_dir) || node_key.exists() {
+            findings.warnings.retain(|warning| !service_user::is_about_root(warning));
+        }
         for warning in &findings.warnings {
             printer.note(&format!("warning: {}", sourced(&loaded, warning)));
         }

@@ -66,8 +66,8 @@ impl RecoverClusterCommand {
             from_learner: self.from_learner,
         };
         if self.dry_run {
-            // Ctrl-C must not skip the handover. The wait for lost nodes is long, and nobody repeats a trial.
-            let stop = stop_signals()?.gently;
+            // The first Ctrl-C is ignored: the trial is short, and its files are handed over only after it has closed them.
+            let stop = stop_signals()?.now;
             let plan = stop.run_until_cancelled(Box::pin(recover::plan(&config, &allowed))).await;
             let plan = plan.ok_or_else(|| Failure::failed("interrupted; the cluster was not changed"))?;
             return self.show(&plan.map_err(failure_of)?, printer);
