@@ -17,7 +17,7 @@ use strongroom_domain::state::Rows as _;
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BackupError, BackupKeeper, apart};
 use crate::raft::{Consensus, now};
@@ -66,8 +66,9 @@ impl BackupKeeper {
         while self.node.removal().reason().is_none() {
             let newest = self.newest().await.ok().flatten().and_then(|(_, backup)| backup.ok());
             // A node's certificate changes with the CA. An older backup would lock out the clients that have learned that.
+            let certificate = self.tls.certificates().first().cloned();
             let current = newest
-                .filter(|backup| backup.manifest.certificates.first() == self.tls.certificates().first())
+                .filter(|backup| backup.manifest.certificates.first() == certificate.as_ref())
                 .map(|backup| backup.manifest.statement)
                 .filter(|newest| self.is_current(newest, every));
             let wait = if let Some(manifest) = current {
@@ -83,7 +84,11 @@ impl BackupKeeper {
                 let longer = (2 * pause).min(every).min(RETRY_AFTER_MAX);
                 std::mem::replace(&mut pause, longer)
             };
-            sleep(wait).await;
+            // A backup fails if the CA changes meanwhile, as it does when a node joins a restored cluster.
+            let until = Instant::now() + wait;
+            while Instant::now() < until && self.tls.certificates().first() == certificate.as_ref() {
+                sleep_until(until.min(Instant::now() + TICK)).await;
+            }
         }
     }
 
