@@ -197,7 +197,7 @@ impl RestoreReport {
             let more = plan.rotations_owed - named.len() as u64;
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             lost.push(format!(
-                "Probably the current keys of machines that owed a rotation: {}{more}.",
+                "The new keys of these machines, if they have rotated since the backup: {}{more}.",
                 named.join(", ")
             ));
         }
