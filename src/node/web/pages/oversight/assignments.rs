@@ -27,10 +27,11 @@ impl<'a> AssignmentRow<'a> {
         key: impl Fn(&'a AssignmentFacts) -> K,
     ) -> Vec<Self> {
         let rank = |own: &AssignmentFacts| (own.source == "device", own.last_seen_at_ms);
-        let mut rows: Vec<Self> = Vec::new();
+        let mut rows: Vec<(K, Self)> = Vec::new();
         for own in all {
-            let Some(row) = rows.iter_mut().find(|row| key(row.main) == key(own)) else {
-                rows.push(Self { main: own, sources: vec![own] });
+            let wanted = key(own);
+            let Some((_, row)) = rows.iter_mut().find(|(known, _)| *known == wanted) else {
+                rows.push((wanted, Self { main: own, sources: vec![own] }));
                 continue;
             };
             if rank(own) > rank(row.main) {
@@ -40,6 +41,6 @@ impl<'a> AssignmentRow<'a> {
                 row.sources.push(own);
             }
         }
-        rows
+        rows.into_iter().map(|(_, row)| row).collect()
     }
 }
