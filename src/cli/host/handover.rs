@@ -29,6 +29,8 @@ impl Handover {
 
 impl Drop for Handover {
     fn drop(&mut self) {
+        // No node starts on files that are half handed over. If the lock is taken, it is still this process's own.
+        let _lock = DataDir::open_to_read(&self.data_dir);
         // A wrong path must not change the owner of other files.
         if holds_data(&self.data_dir)
             && let Err(error) = give_to_owner(&self.data_dir)
