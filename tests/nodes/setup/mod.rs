@@ -74,6 +74,18 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
 }
 
 #[test]
+fn the_profile_is_below_the_directory_unless_another_is_named() {
+    let (plain, naming) = (Host::new(), Host::new());
+    let (mut without, mut with) = (plain.setup(), naming.setup());
+    without.env_remove("STRONGROOM_PROFILE");
+    with.args(["--profile", "mine"]);
+    done(without);
+    done(with);
+    assert!(plain.at("node/profile/client.crt").exists());
+    assert!(naming.at("mine/client.crt").exists() && !naming.at("node/profile").exists());
+}
+
+#[test]
 fn a_setup_that_cannot_work_changes_nothing() {
     let host = Host::new();
     host.refuses(host.install("setup --cluster acme"), 2, "--offline-identity-out");

@@ -73,10 +73,10 @@ impl Administrator {
         Identity::new("any".parse()?, Role::Operator, &name).map_err(|invalid| {
             Failure::new(Exit::Invalid, format!("admin: {}", invalid.expected)).with_hint("give --admin NAME")
         })?;
-        let profile = match host.is_service {
-            true => global.profile.clone().or_else(system::default_profile),
+        let profile = global.profile.clone().or_else(|| match host.is_service {
+            true => system::default_profile(),
             false => Some(host.dir.join("profile")),
-        };
+        });
         let homeless = || {
             Failure::new(Exit::Invalid, "profile: there is no home directory").with_hint("give --profile DIR")
         };
