@@ -91,7 +91,7 @@ impl RevealCommand {
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, matches!(package, Some(Ok(()))), printer.format())?;
+        show(&recovered, self.user.as_ref(), matches!(package, Some(Ok(()))), printer.format())?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -177,7 +177,12 @@ fn is_package(recovered: &RecoveredKey) -> bool {
 
 /// Prints the secret, unless it is a key package that was written to a file. Apart from `keyring open`, no
 /// other code prints secrets.
-fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -> Result<(), Failure> {
+fn show(
+    recovered: &RecoveredKey,
+    caller: Option<&UserName>,
+    package_written: bool,
+    format: OutputFormat,
+) -> Result<(), Failure> {
     let secret = recovered.secret.expose_text().ok_or_else(|| {
         Failure::failed("the node answered a secret that is not text")
             .with_hint("the reveal is on record; check that client and nodes run versions that go together")
@@ -190,7 +195,7 @@ fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -
         }
         OutputFormat::Table => {
             let secret = secret.unwrap_or("the key package is in the file");
-            let details = details_text(&recovered.details);
+            let details = details_text(&recovered.details, caller);
             let mut text = Zeroizing::new(String::with_capacity(secret.len() + 2 + details.len()));
             for part in [secret, "\n\n", &details] {
                 text.push_str(part);
@@ -252,7 +257,7 @@ impl<'a> RevealReport<'a> {
     }
 }
 
-fn details_text(details: &proto::RecoverResponse) -> String {
+fn details_text(details: &proto::RecoverResponse, caller: Option<&UserName>) -> String {
     let state = match details.replaced_by.as_str() {
         "" if details.state == "retired" => "retired: an old key, newer ones were escrowed".to_owned(),
         _ if details.state == "disputed" => "disputed: it may be wrong".to_owned(),
@@ -272,6 +277,11 @@ fn details_text(details: &proto::RecoverResponse) -> String {
     if !details.users.is_empty() {
         let users: Vec<&str> = details.users.iter().rev().take(USERS_SHOWN_MAX).map(String::as_str).collect();
         rows.push(("user", users.join("\n")));
+    }
+    // The advanced help desk gets the key whichever caller it names, also a former owner.
+    let is_listed = |caller| details.users.iter().any(|user| user.parse::<UserName>().as_ref() == Ok(caller));
+    if let Some(caller) = caller.filter(|caller| !is_listed(caller)) {
+        rows.push(("warning", format!("{caller} is not a user of this machine under that name")));
     }
     rows.extend([
         ("state", state),
@@ -389,15 +399,23 @@ mod tests {
     #[test]
     fn what_is_shown_beside_a_secret_says_whose_it_is_how_old_and_whether_it_is_the_current_one() {
         let mut details = retired();
-        let text = details_text(&details);
+        let text = details_text(&details, None);
         assert!(text.contains("2023-11-14T22:13:20.000Z, 3 days before"), "{text}");
         assert!(text.contains("replaced by\n          b0b1c2d3-0000-4000-8000-000000000002"), "{text}");
         assert!(text.contains(r"user5") && !text.contains("user2"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         details.replaced_by.clear();
-        assert!(details_text(&details).contains("newer ones were escrowed"));
+        assert!(details_text(&details, None).contains("newer ones were escrowed"));
         assert_eq!(age(59_999), "less than a minute before");
         assert_eq!(age(3_600_000), "1 hour before");
+    }
+
+    #[test]
+    fn a_caller_who_is_not_among_the_users_is_pointed_out() {
+        let warns =
+            |caller: &str| details_text(&retired(), Some(&caller.parse().unwrap())).contains("warning");
+        assert!(warns(r".\bob") && warns(r"OTHER\user1"));
+        assert!(!warns(r"corp\USER1"), "the first of five, whom the text leaves out");
     }
 
     #[test]
