@@ -174,15 +174,21 @@ fn cells(key: &proto::Key) -> Vec<String> {
 }
 
 /// A table of keys with a few lines for each, so that the whole key id fits in 80 columns. If names are too
-/// long even for that, all values of a key stand below each other.
+/// long even for that, all values of a key stand below each other, with their names.
 pub(super) fn key_table(keys: Vec<Vec<String>>) -> String {
     let text = table(&["KEY ID, KIND", "MACHINE, VOLUME", "STATE, ESCROWED"], &[], keys.clone());
     if text.lines().all(|line| line.chars().count() <= WIDTH) {
         return text;
     }
-    let stacked: Vec<String> =
-        keys.iter().map(|cells| cells.join("\n").replace("\n  ", "\n").replace('\n', "\n  ")).collect();
-    stacked.join("\n\n")
+    let names: [&[&str]; 3] = [&["key", "kind", "remark"], &["machine", "volume"], &["state", "escrowed"]];
+    let stacked = keys.iter().map(|cells| {
+        let pairs = names
+            .iter()
+            .zip(cells)
+            .flat_map(|(names, cell)| names.iter().copied().zip(cell.split("\n  ").map(str::to_owned)));
+        facts(&pairs.collect::<Vec<_>>())
+    });
+    stacked.collect::<Vec<_>>().join("\n\n")
 }
 
 /// The remark about a key: its successor, or why a locked screen may not show it.
@@ -278,7 +284,8 @@ mod tests {
         found.keys.iter_mut().for_each(|key| key.machine = "M".repeat(63));
         found.keys.iter_mut().for_each(|key| key.rotation_owed_since_ms = None);
         let text = text_of(&found);
-        assert!(text.contains(&format!("\n  {}\n", "M".repeat(63))), "{text}");
+        assert!(text.contains(&format!("\nmachine   {}\nvolume    /dev/", "M".repeat(63))), "{text}");
+        assert!(text.contains("\nremark    old: replaced by"), "{text}");
         for line in text.lines() {
             assert!(line.chars().count() <= 80, "{line}");
         }

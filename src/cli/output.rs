@@ -173,11 +173,11 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
     let Some(freshness) = freshness else { return "nothing is known of its freshness".to_owned() };
     let proto::Freshness { node, consistency, applied, leader_known, quorum_age_ms, .. } = freshness;
     let quorum = match quorum_age_ms {
-        Some(age) => format!("quorum seen {age} ms ago"),
+        Some(ms) => format!("quorum seen {} ago", age(*ms)),
         None => "quorum never seen".to_owned(),
     };
     let leader = if *leader_known { "" } else { ", no leader" };
-    format!("{consistency}, node {node} at {applied}; {quorum}{leader}")
+    format!("from node {node} ({consistency}, entry {applied}); {quorum}{leader}")
 }
 
 /// A length of time, rounded down to one unit.
@@ -259,8 +259,8 @@ mod tests {
             quorum_age_ms: None,
         };
         let text = freshness(Some(&answer));
-        assert_eq!(text, "degraded, node 2 at 12345678; quorum never seen, no leader");
+        assert_eq!(text, "from node 2 (degraded, entry 12345678); quorum never seen, no leader");
         answer.quorum_age_ms = Some(86_400_000);
-        assert!(freshness(Some(&answer)).len() <= 70);
+        assert!(freshness(Some(&answer)).ends_with("quorum seen 24 hours ago, no leader"));
     }
 }
