@@ -124,7 +124,9 @@ impl CreateKeyArgs {
                 Failure::failed(format!("out: {error}")).with_hint("make another key; nobody has this one")
             },
         )?;
-        printer.result(&created, || key_block(&created))
+        printer.result(&created, || {
+            format!("{}\n\nthe key is in {}; the cluster keeps no copy", key_block(&created), out.display())
+        })
     }
 }
 
