@@ -287,7 +287,7 @@ impl StateDir {
                 Err(TryLockError::WouldBlock) if std::mem::replace(&mut has_told, true) => {
                     tokio::time::sleep(LOCK_POLL).await
                 }
-                Err(TryLockError::WouldBlock) => tracing::info!("waiting for another agent to finish"),
+                Err(TryLockError::WouldBlock) => tracing::warn!("waiting for another agent to finish"),
             }
         }
     }

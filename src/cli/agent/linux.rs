@@ -110,7 +110,9 @@ impl AgentCommand {
         let is_service =
             matches!(self.action, AgentAction::Run { .. } | AgentAction::Dialog { notice: false });
         if is_service || printer.is_watched() {
-            telemetry::init(LevelFilter::INFO).map_err(|error| Failure::new(Exit::Invalid, chain(&error)))?;
+            // A person gets the result, and needs no line for each step.
+            let level = if is_service { LevelFilter::INFO } else { LevelFilter::WARN };
+            telemetry::init(level).map_err(|error| Failure::new(Exit::Invalid, chain(&error)))?;
         }
         match self.action {
             AgentAction::Answer => answer(&socket).await,
