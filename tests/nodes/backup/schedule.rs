@@ -1,5 +1,7 @@
 //! Scheduled backups and drills, and what the status says about them.
 
+use std::time::{Duration, Instant};
+
 use super::*;
 use crate::membership::steps::escrow;
 
@@ -83,6 +85,25 @@ async fn a_new_certificate_brings_a_backup_before_the_next_is_due() {
     let second =
         until(&test, "another", |status| status.backup.is_some_and(|own| own.index > first.index)).await;
     assert!(second.backup.is_some_and(|own| own.at_ms < first.at_ms + 60_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_certificate_ends_the_pause_after_a_failed_backup() {
+    let mut test = cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '1d'\n").await;
+    let folder = test.dir.path().join("node-1/kept");
+    test.cluster.stop(1).await.expect("stopped");
+    drop(fs::remove_dir_all(&folder));
+    fs::write(&folder, "in the way").expect("written");
+    // The pause begins later than this, and lasts a minute.
+    let pause_ends = Instant::now() + Duration::from_secs(60);
+    test.cluster.start(1).await.expect("started");
+    until(&test, "a warning", |status| warns(status, "the last backup of node 1 failed")).await;
+    fs::remove_file(&folder).expect("removed");
+    let layout = test.cluster.layout();
+    let certificate = layout.nodes[0].dir.join("node.crt");
+    done(&test, &format!("cert renew --dir {} {}", layout.authority().display(), certificate.display()));
+    until(&test, "a backup", |status| status.backup.is_some() && !warns(status, "backup")).await;
+    assert!(Instant::now() < pause_ends);
 }
 
 #[tokio::test(flavor = "multi_thread")]
