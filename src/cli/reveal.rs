@@ -281,7 +281,7 @@ fn details_text(details: &proto::RecoverResponse, caller: Option<&UserName>) -> 
     // The advanced help desk gets the key whichever caller it names, also a former owner.
     let is_listed = |caller| details.users.iter().any(|user| user.parse::<UserName>().as_ref() == Ok(caller));
     if let Some(caller) = caller.filter(|caller| !is_listed(caller)) {
-        rows.push(("warning", format!("{caller} is not a user of this machine under that name")));
+        rows.push(("warning", format!("this key does not go to {caller}, unless by another name")));
     }
     rows.extend([
         ("state", state),

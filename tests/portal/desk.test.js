@@ -291,6 +291,20 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
   await cluster.setPolicy(POLICY);
 });
 
+test("the advanced help desk is warned of a caller who has handed the computer on", async () => {
+  await cluster.escrow(key(11));
+  const page = await signedIn(cluster, "helpdesk-advanced");
+  for (const user of [key(11).user, "user11@corp.example"]) {
+    await ask(page, { ...key(11), user });
+    await says(page, key(11).secret);
+    assert.equal(await page.locator(".note.warn").count(), 0, user);
+  }
+  await cluster.cli("officer", "machine", "user", "remove", key(11).machine, key(11).user);
+  await ask(page, key(11));
+  await says(page, key(11).secret, "is not recorded as a user of this key");
+  await inspect(page, "key-for-a-former-user");
+});
+
 test("an end user waits for the second person too", async () => {
   const page = await signedIn(cluster, await cluster.issue("self-service", "CORP/user21"));
   for (const label of ["PC-0021", "Forgotten PIN", "I keep this key"]) await page.getByLabel(label).check();
