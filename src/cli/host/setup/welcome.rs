@@ -247,6 +247,7 @@ impl Welcome {
                 let command = format!("{program} access invite NAME --role helpdesk");
                 ("Invite the help desk:".to_owned(), Some(command))
             }),
+            (self.origin == Origin::Created).then(|| (BEFORE_REAL_KEYS.to_owned(), None)),
         ];
         let steps = steps.into_iter().flatten().zip(1..).map(|((text, command), number)| {
             let command = command.map(|command| format!("\n\n     {command}")).unwrap_or_default();
@@ -256,6 +257,8 @@ impl Welcome {
     }
 }
 
+const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and so leads to every key. Before you store real \
+    keys, invite two administrators and revoke it: see \"Hardening\" in docs/SECURITY.md.";
 const AFTER_A_COPY: &str = "This copy has a CA of its own. Keep the original's fingerprint in your safe, and point no \
     device here. The copy has every key of the backup, so wipe this disk when you are done.";
 const AFTER_A_RESTORE: &str = "Repeat the revocations, and the changes of policy and recipients, that were made since \
