@@ -5,6 +5,7 @@ use strongroom_domain::filing::{Correction, Filing, Renaming, RowNotes, SealedCo
 use strongroom_domain::ids::UserName;
 use strongroom_domain::inventory::{Description, ImportedMachine};
 use strongroom_domain::sources::{ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal};
+use strongroom_domain::unapplied::Unapplied;
 
 use super::*;
 
@@ -158,4 +159,13 @@ fn audit_events_keep_decoding() {
         AuditEvent::PersonForgotten { name: user(), machines: 2 },
     ];
     check("correction events", &events);
+}
+
+/// Such a file may hold the last copy of a key when the node is upgraded.
+#[test]
+fn a_file_of_cut_off_keys_keeps_decoding() {
+    let mut file = Unapplied { keyrings: vec![keyring()], keys: Vec::new() };
+    file.add(position(), &command(Action::Escrow(escrow())));
+    file.add(position(), &command(Action::Salvage(vec![salvaged_key()])));
+    check("cut-off keys", &file);
 }
