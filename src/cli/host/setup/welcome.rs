@@ -258,7 +258,7 @@ impl Welcome {
 }
 
 const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and so leads to every key. Before you store real \
-    keys, invite two administrators and revoke it: see \"Hardening\" in docs/SECURITY.md.";
+    keys, invite two administrators and revoke it: see \"Hardening\" in the manual's SECURITY.md.";
 const AFTER_A_COPY: &str = "This copy has a CA of its own. Keep the original's fingerprint in your safe, and point no \
     device here. The copy has every key of the backup, so wipe this disk when you are done.";
 const AFTER_A_RESTORE: &str = "Repeat the revocations, and the changes of policy and recipients, that were made since \
