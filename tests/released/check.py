@@ -9,6 +9,7 @@ compares again.
 The nodes listen on the ports they were made with, 31900 to 31922 on the loopback interface. Ends with 0 if everything is there.
 """
 import base64
+import contextlib
 import glob
 import gzip
 import json
@@ -86,6 +87,23 @@ class Cluster:
                 wrong.append(f"node {node} runs on")
         return wrong
 
+    @contextlib.contextmanager
+    def watched(self):
+        """Stops the nodes afterwards, and prints the ends of their logs if a check has failed meanwhile."""
+        earlier = len(failed)
+        try:
+            yield self
+        except Exception as error:
+            check("the check comes to its end", False, repr(error))
+            raise
+        finally:
+            wrong = self.stop(*self.servers)
+            check("the nodes end in order", not wrong, wrong)
+            for node in NODES if failed[earlier:] else []:
+                if os.path.exists(log := self.path(f"node-{node}", "log")):
+                    with open(log, encoding="utf-8") as lines:
+                        print(f"\nnode {node}:\n", *lines.readlines()[-20:], sep="")
+
     def run(self, *arguments, secret=None):
         """The JSON documents that the command printed, and its error if it failed."""
         command = [self.program, *arguments, "--output", "json"]
@@ -123,6 +141,28 @@ class Released(Cluster):
         with open(self.path("EXPECTED.json"), encoding="utf-8") as file:
             self.expected = json.load(file)
         self.keys = self.expected["keys"]
+
+    @classmethod
+    @contextlib.contextmanager
+    def unpacked(cls, program, archive, title):
+        """A fresh copy of the cluster. Its nodes are stopped afterwards."""
+        print(f"-- {title}", flush=True)
+        # Another path than the data was made at, and one with a space.
+        with tempfile.TemporaryDirectory(prefix="strongroom released ") as folder:
+            with tarfile.open(archive) as packed:
+                # Private keys need their modes, which newer Pythons change unless told not to.
+                packed.extraction_filter = lambda member, _: member
+                packed.extractall(folder)
+            with cls(program, folder).watched() as released:
+                yield released
+
+    def unzipped(self, packed):
+        """The path of the backup that is in `packed`."""
+        backup = os.path.join(self.scratch, os.path.basename(packed).removesuffix(".gz"))
+        if not os.path.exists(backup):
+            with gzip.open(packed) as source, open(backup, "wb") as file:
+                shutil.copyfileobj(source, file)
+        return backup
 
     def check_without_nodes(self):
         for node in NODES:
@@ -218,9 +258,7 @@ class Released(Cluster):
 
     def check_restore(self, packed):
         """Replaces the cluster by one that is restored from the backup in `packed`."""
-        backup, identity = os.path.join(self.scratch, "backup"), ["--identity", self.path("offline-identity.txt")]
-        with gzip.open(packed) as source, open(backup, "wb") as file:
-            shutil.copyfileobj(source, file)
+        backup, identity = self.unzipped(packed), ["--identity", self.path("offline-identity.txt")]
         _, error = self.run("backup", "verify", backup, *identity, "--profile", self.path("profiles", "auditor"))
         check(f"{os.path.basename(packed)} verifies, and every key in it opens", not error, error)
         wrong = self.stop(*self.servers)
@@ -250,33 +288,25 @@ class Released(Cluster):
         check("a new key is kept", not error, error)
 
 
-def main(program, archive):
-    # Another path than the data was made at, and one with a space.
-    with tempfile.TemporaryDirectory(prefix="strongroom released ") as folder:
-        with tarfile.open(archive) as packed:
-            # Private keys need their modes, which newer Pythons change unless told not to.
-            packed.extraction_filter = lambda member, _: member
-            packed.extractall(folder)
-        released = Released(program, folder)
-        released.check_without_nodes()
-        try:
-            if released.check_start():
-                released.check_contents()
-            for backup in sorted(glob.glob(glob.escape(archive.removesuffix(".tar.xz")) + ".*.backup.gz")):
-                if released.check_restore(backup):
-                    # A restore draws a new data key.
-                    released.check_contents(changed=["keyring status"])
-        finally:
-            wrong = released.stop(*released.servers)
-            check("the nodes end in order", not wrong, wrong)
-            for node in NODES if failed else []:
-                with open(released.path(f"node-{node}", "log"), encoding="utf-8") as log:
-                    print(f"\nnode {node}:\n", *log.readlines()[-20:], sep="")
+def run_script(checks, usage):
+    """Calls `checks` with the program and the archive of the command line, and exits with the verdict."""
+    if len(sys.argv) != 3:
+        sys.exit(usage)
+    checks(*sys.argv[1:])
     print(f"{len(failed)} failed" if failed else "everything is there")
-    return bool(failed)
+    sys.exit(bool(failed))
+
+
+def main(program, archive):
+    with Released.unpacked(program, archive, "as stored") as released:
+        released.check_without_nodes()
+        if released.check_start():
+            released.check_contents()
+        for backup in sorted(glob.glob(glob.escape(archive.removesuffix(".tar.xz")) + ".*.backup.gz")):
+            if released.check_restore(backup):
+                # A restore draws a new data key.
+                released.check_contents(changed=["keyring status"])
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    sys.exit(main(*sys.argv[1:]))
+    run_script(main, __doc__)

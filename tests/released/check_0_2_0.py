@@ -8,20 +8,18 @@ nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if e
 """
 
 import contextlib
-import gzip
 import json
 import os
 import re
 import shutil
-import sys
 import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import outside
-from check import NODES, PATIENCE_SECONDS, Cluster, check, difference, failed
-from check_5651a1f import SecondRelease, unpacked
+from check import NODES, PATIENCE_SECONDS, Cluster, check, difference, failed, run_script
+from check_5651a1f import SecondRelease
 
 REASON = "forgotten PIN"
 
@@ -99,8 +97,7 @@ def check_files(released: SecondRelease) -> None:
     ca = ["--ca", released.path("ca", "ca.crt")]
     _, error = released.run("audit", "verify", released.path("evidence.json"), *ca)
     check("the signed report holds", not error, error)
-    backup = Path(released.scratch, "for-recipients.backup")
-    backup.write_bytes(gzip.decompress(Path(released.path("cluster.backup.gz")).read_bytes()))
+    backup = released.unzipped(released.path("cluster.backup.gz"))
     opens = {
         name: not released.run("backup", "verify", backup, *ca, "--identity", released.path(f"{name}-identity.txt"))[1]
         for name in ("added", "removed", "waiting")
@@ -139,39 +136,34 @@ def keep_to_some_keys(released: SecondRelease) -> None:
     released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
 
 
-def check_own_ca(program: str, folder: str) -> None:
+def check_own_ca(own: Cluster) -> None:
     """The cluster that `setup` made. Its certificates have expired, so nodes and profiles must renew them."""
-    own = Cluster(program, folder)
     expected = json.loads(Path(own.path("EXPECTED.json")).read_text(encoding="utf-8"))
-    try:
-        own.start(*NODES)
-        status, error = own.settle()
-        check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
-        if not status:
-            return
+    own.start(*NODES)
+    status, error = own.settle()
+    check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
+    if not status:
+        return
+    check_decisions(own, expected)
+    told, error = own.ask("auditor", "audit", "verify")
+    holds = not error and told[0]["expired_to"] == expected["expired_to"]
+    check("the trail holds, and begins where it began", holds, error or told)
+    wrong = own.stop(*NODES)
+    check("the nodes end in order", not wrong, wrong)
+
+    shutil.rmtree(own.path("node-1"))
+    trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
+    place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
+    patience = ["--timeout", str(PATIENCE_SECONDS)]
+    _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
+    check("the backup is restored, with the fingerprint of the first CA", not error, error)
+    if not error:
+        own.start(1)
         check_decisions(own, expected)
-        told, error = own.ask("auditor", "audit", "verify")
-        holds = not error and told[0]["expired_to"] == expected["expired_to"]
-        check("the trail holds, and begins where it began", holds, error or told)
-        wrong = own.stop(*NODES)
-        check("the nodes end in order", not wrong, wrong)
-
-        shutil.rmtree(own.path("node-1"))
-        trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
-        place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
-        patience = ["--timeout", str(PATIENCE_SECONDS)]
-        _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
-        check("the backup is restored, with the fingerprint of the first CA", not error, error)
-        if not error:
-            own.start(1)
-            check_decisions(own, expected)
-    finally:
-        wrong = own.stop(*own.servers)
-        check("the nodes end in order", not wrong, wrong)
 
 
-def main(program: str, archive: str) -> bool:
-    with unpacked(program, archive, "as stored") as released:
+def main(program: str, archive: str) -> None:
+    with SecondRelease.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         check_files(released)
@@ -185,20 +177,17 @@ def main(program: str, archive: str) -> bool:
             if released.check_restore(released.path("cluster.backup.gz")):
                 # A restore draws a new data key.
                 check_running(released, changed=["keyring status"])
-    with unpacked(program, archive, "from the logs") as released:
+    with SecondRelease.unpacked(program, archive, "from the logs") as released:
         released.check_replay()
         if not failed:
             check_decisions(released, released.expected)
-    with unpacked(program, archive, "restored then") as released:
+    with SecondRelease.unpacked(program, archive, "restored then") as released:
         keep_to_some_keys(released)
         released.check_restored_node()
-    with unpacked(program, archive, "with its own CA") as released:
-        check_own_ca(program, released.path("own-ca"))
-    print(f"{len(failed)} failed" if failed else "everything is there")
-    return bool(failed)
+    with SecondRelease.unpacked(program, archive, "with its own CA") as released:
+        with Cluster(program, released.path("own-ca")).watched() as own:
+            check_own_ca(own)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    sys.exit(main(*sys.argv[1:]))
+    run_script(main, __doc__)

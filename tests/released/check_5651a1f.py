@@ -6,18 +6,14 @@ usage: check_5651a1f.py STRONGROOM ARCHIVE
 The nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if everything is there.
 """
 
-import contextlib
-import gzip
 import http.client
 import json
 import os
 import shutil
 import ssl
-import sys
-import tarfile
 import tempfile
 
-from check import NODES, PATIENCE_SECONDS, Released, check, difference, failed
+from check import NODES, PATIENCE_SECONDS, Released, check, difference, run_script
 
 
 class SecondRelease(Released):
@@ -43,9 +39,7 @@ class SecondRelease(Released):
         """The backup and the state of an agent, without a node."""
         ca = ["--ca", self.path("ca", "ca.crt")]
         identity = ["--identity", self.path("offline-identity.txt")]
-        backup = os.path.join(self.scratch, "shown.backup")
-        with gzip.open(self.path("cluster.backup.gz")) as source, open(backup, "wb") as file:
-            shutil.copyfileobj(source, file)
+        backup = self.unzipped(self.path("cluster.backup.gz"))
         now, error = self.run("backup", "verify", backup, *ca, *identity)
         wrong = error or difference(self.expected["backup"], now[0])
         check("the backup says what it said then", not wrong, wrong)
@@ -130,30 +124,8 @@ class SecondRelease(Released):
             self.check_trail()
 
 
-@contextlib.contextmanager
-def unpacked(program, archive, title):
-    """A fresh copy of the cluster. Its nodes are stopped afterwards."""
-    print(f"-- {title}", flush=True)
-    # Another path than the data was made at, and one with a space.
-    with tempfile.TemporaryDirectory(prefix="strongroom released ") as folder:
-        with tarfile.open(archive) as packed:
-            # Private keys need their modes, which newer Pythons change unless told not to.
-            packed.extraction_filter = lambda member, _: member
-            packed.extractall(folder)
-        released = SecondRelease(program, folder)
-        try:
-            yield released
-        finally:
-            wrong = released.stop(*released.servers)
-            check("the nodes end in order", not wrong, wrong)
-            for node in NODES if failed else []:
-                if os.path.exists(log := released.path(f"node-{node}", "log")):
-                    with open(log, encoding="utf-8") as lines:
-                        print(f"\nnode {node}:\n", *lines.readlines()[-20:], sep="")
-
-
 def main(program, archive):
-    with unpacked(program, archive, "as stored") as released:
+    with SecondRelease.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         if released.check_start():
@@ -161,15 +133,11 @@ def main(program, archive):
         if released.check_restore(released.path("cluster.backup.gz")):
             # A restore draws a new data key.
             released.check_contents(changed=["keyring status"])
-    with unpacked(program, archive, "from the logs") as released:
+    with SecondRelease.unpacked(program, archive, "from the logs") as released:
         released.check_replay()
-    with unpacked(program, archive, "restored then") as released:
+    with SecondRelease.unpacked(program, archive, "restored then") as released:
         released.check_restored_node()
-    print(f"{len(failed)} failed" if failed else "everything is there")
-    return bool(failed)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    sys.exit(main(*sys.argv[1:]))
+    run_script(main, __doc__)
