@@ -25,6 +25,8 @@ import time
 # Ends what hangs; no machine is so slow that it needs all of it.
 PATIENCE_SECONDS = 120
 NODES = {1: "127.0.0.1:31900", 2: "127.0.0.1:31910", 3: "127.0.0.1:31920"}
+# The policy in an archive lists this reason for a reveal.
+REASON = "forgotten PIN"
 
 failed = []
 

@@ -18,10 +18,8 @@ from pathlib import Path
 from typing import Any
 
 import outside
-from check import NODES, PATIENCE_SECONDS, Cluster, check, difference, failed, run_script
+from check import NODES, PATIENCE_SECONDS, REASON, Cluster, check, difference, failed, run_script
 from check_5651a1f import SecondRelease
-
-REASON = "forgotten PIN"
 
 
 def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, user: str | None = None) -> str:

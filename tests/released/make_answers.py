@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from make_cluster import VARYING, Making, days_ago, tool, without
+from make_cluster import VARYING, Making, days_ago, without
 
 
 def record(m: Making, profile: str, command: str, *omitted: str) -> Any:
@@ -76,7 +76,6 @@ def record_all(m: Making) -> None:
     purged = {node["id"]: node["purged"] > 0 for node in status["nodes"]}
     assert purged == {1: False, 2: True, 3: False}, f"node 2 alone has cut its log: {purged}"
     m.expected.update(
-        release=tool(m.program, "--version").decode().strip(),
         cluster=status["cluster"],
         applied=status["nodes"][0]["applied"],
         audit={"head": head},

@@ -11,7 +11,7 @@ import urllib.parse
 from pathlib import Path
 from unittest import mock
 
-from check import NODES
+from check import NODES, REASON
 from make_cluster import CERTIFICATE_DAYS, Making, filevault, tool
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -50,7 +50,7 @@ def check_in(m: Making) -> None:
         assert said[0] == 200, said
         key_id = m.keep_found(serial, secret)
         if seen := serial == "C02FLEET0002":
-            m.reveal(key_id, "forgotten PIN")
+            m.reveal(key_id, REASON)
         if not profile:
             m.expected["checkins"][serial] = {"form": form, "rotation_required": seen}
     secret = filevault()

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from check import NODES
+from check import NODES, REASON
 from make_cluster import Making, bitlocker, new_id, tool, until, without
 from make_keys import request_approval
 
@@ -126,7 +126,7 @@ def reveal_alone(m: Making, key_id: str, needs_approval: str) -> None:
     assert not m.stop(1, 2)
     m.reveal(key_id, "alone", nodes=[3])
     m.must("officer", "approval", "grant", request_approval(m, needs_approval, nodes=[3]), nodes=[3])
-    m.reveal(needs_approval, "forgotten PIN", nodes=[3])
+    m.reveal(needs_approval, REASON, nodes=[3])
     m.start(1, 2)
     m.calm()
 

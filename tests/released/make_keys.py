@@ -11,11 +11,11 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from check import NODES
+from check import NODES, REASON
 from make_cluster import Making, bitlocker, filevault, luks, new_id, text, tool
 
 POLICY = {
-    "reasons": {"listed": ["forgotten PIN", "new mainboard"], "min_chars": 3},
+    "reasons": {"listed": [REASON, "new mainboard"], "min_chars": 3},
     "limits": {"person_per_hour": 1000, "cluster_per_day": 5000},
     "groups": {
         "board": ["CEO-*", "CFO-*"],
@@ -55,7 +55,7 @@ def store_keys(m: Making) -> str:
     assert m.ask("importer", "escrow", *again, secret=rival)[1], "another secret under the same id is refused"
     m.keep_found("PC-0002", rival)
 
-    m.reveal(data, "forgotten PIN", "--ticket", "INC0012345", "--receipt-out", os.path.join(receipts, "reveal.json"))
+    m.reveal(data, REASON, "--ticket", "INC0012345", "--receipt-out", os.path.join(receipts, "reveal.json"))
     m.reveal(old, "locked out", "--user", "CORP\\user1", profile="helpdesk")
     m.goes_to("the user of a trusted device", m.rotate("PC-0001", agent), "CORP\\user1", not_to=["CORP\\joined"])
     # Pending; pending and seen; seen before it was confirmed; more pending ones than a device may leave.
@@ -180,7 +180,7 @@ def import_directory(m: Making) -> None:
 
 
 def request_approval(m: Making, key_id: str, profile: str = "helpdesk-advanced", **how: Any) -> str:
-    _, refused = m.ask(profile, "reveal", key_id, "--reason", "forgotten PIN", **how)
+    _, refused = m.ask(profile, "reveal", key_id, "--reason", REASON, **how)
     request = re.search(r"request ([0-9a-f-]{36})", refused)
     assert request, refused
     return request[1]
@@ -193,7 +193,7 @@ def approve(m: Making) -> str:
     for key_id in keys:
         m.needs_approval("the policy names a group of the machine, and no earlier approval counts", key_id)
     m.must("officer", "approval", "grant", request_approval(m, used))
-    m.reveal(used, "forgotten PIN")
+    m.reveal(used, REASON)
     m.must("second-desk", "approval", "reject", request_approval(m, rejected))
     m.must("second-desk", "approval", "grant", request_approval(m, granted))
     request_approval(m, waits, "second-desk")

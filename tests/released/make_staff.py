@@ -6,6 +6,7 @@ import time
 from pathlib import Path
 
 import outside
+from check import REASON
 from make_cluster import Making, now, text, tool, until
 from make_devices import FORM
 
@@ -71,7 +72,7 @@ def revoke_certificate(m: Making) -> None:
 
 def use_the_portal(m: Making, key_id: str) -> None:
     """A reveal with an idempotency key, a sign-in and a sign-out."""
-    reveal = (f"/api/v1/keys/{key_id}/reveal", '{"reason": "forgotten PIN"}', {"Idempotency-Key": "ticket-1"})
+    reveal = (f"/api/v1/keys/{key_id}/reveal", json.dumps({"reason": REASON}), {"Idempotency-Key": "ticket-1"})
     said = m.web(1, "POST", *reveal, "helpdesk-advanced")
     assert said[0] == 200, said
     _, headers, _ = m.web(1, "GET", "/signin/certificate", profile="helpdesk")
@@ -86,7 +87,7 @@ def bind_accounts(m: Making) -> None:
 
     def reveal(account: str, name: str, key_id: str) -> None:
         token = outside.bearer(m.expected["provider"], now(), account, name)
-        said = m.web(1, "POST", f"/api/v1/keys/{key_id}/reveal", json.dumps({"reason": "forgotten PIN"}), token)
+        said = m.web(1, "POST", f"/api/v1/keys/{key_id}/reveal", json.dumps({"reason": REASON}), token)
         assert said[0] == 200, said
 
     m.expected["accounts"] = []
