@@ -4,10 +4,11 @@
 usage: make.py STRONGROOM NAME.tar.xz
 
 It also writes NAME.commands, NAME.node.toml and NAME.agent.toml. It needs root, age-keygen, cryptsetup, curl, faketime,
-openssl, and the ports 31900 to 31933 of the loopback interface. What a new release can store is added in a step here.
+ip, openssl and unshare, and runs in namespaces of its own. What a new release can store is added in a step here.
 """
 
 import contextlib
+import gzip
 import os
 import shutil
 import sys
@@ -31,7 +32,19 @@ import outside
 from make_cluster import AGE_DAYS, Making, set_clock
 
 T = TypeVar("T")
-TOOLS = ("age-keygen", "cryptsetup", "curl", "faketime", "openssl")
+TOOLS = ("age-keygen", "cryptsetup", "curl", "faketime", "ip", "openssl", "unshare")
+UNSHARE = ("unshare", "--net", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child")
+# The ports are free in there, and what the agent reports of its computer is made up.
+MADE_UP_HOST = """
+ip link set lo up
+echo lnx-0042 >/proc/sys/kernel/hostname
+mount -t tmpfs none /dev/shm
+echo 'PRETTY_NAME="Example Linux 1"' >/dev/shm/os-release
+mount --bind /dev/shm/os-release /etc/os-release
+mount --bind /dev/null /proc/cpuinfo
+[ ! -d /sys/class/dmi ] || mount -t tmpfs none /sys/class/dmi
+ON_MADE_UP_HOST=1 exec "$@"
+"""
 
 
 def fill(m: Making) -> None:
@@ -101,14 +114,22 @@ def owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member
 
 
+def assert_nowhere(path: str, folder: str) -> None:
+    for file in filter(Path.is_file, Path(folder).rglob("*")):
+        content = gzip.decompress(file.read_bytes()) if file.suffix == ".gz" else file.read_bytes()
+        assert path.encode() not in content, f"{file} names {path}"
+
+
 def main(program: str, archive: str) -> None:
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
     if missing := [name for name in TOOLS if not shutil.which(name)]:
         sys.exit(f"not on the PATH: {', '.join(missing)}")
     if os.path.exists(archive):
         sys.exit(f"{archive} exists, and the archive of a release is never made again")
     companions.assert_complete()
-    # The agent reports the path of its disk, so TMPDIR would get into the archive.
-    scratch = tempfile.mkdtemp(prefix="release-", dir="/tmp")
+    if "ON_MADE_UP_HOST" not in os.environ:
+        os.execvp("unshare", [*UNSHARE, "sh", "-ec", MADE_UP_HOST, "sh", sys.executable, "-B", *sys.argv])
+    scratch = tempfile.mkdtemp(prefix="release-")
     print(f"working in {scratch}, which stays if a step fails", flush=True)
     folder = os.path.join(scratch, "cluster")
     set_clock(AGE_DAYS)
@@ -116,6 +137,7 @@ def main(program: str, archive: str) -> None:
         fill(m)
     with making(program, os.path.join(folder, "own-ca"), scratch) as m:
         own_ca.fill(m)
+    assert_nowhere(scratch, folder)
     companions.write(m.program, archive.removesuffix(".tar.xz"))
     with tarfile.open(archive, "w:xz", preset=9) as packed:
         packed.add(folder, "cluster", filter=owned_by_root)

@@ -16,6 +16,10 @@ from make_cluster import CERTIFICATE_DAYS, Making, filevault, tool
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+# The agent reports this path. `make.py` has a /dev/shm of its own.
+DISK = "/dev/shm/disk.img"
+# The agent finds no other disk and nobody at the screen, and its questions appear nowhere.
+STUBS = {"lsblk": """echo '{"blockdevices": []}'""", "loginctl": "exit 0", "systemd-ask-password": "exit 1"}
 
 
 def configure(m: Making) -> None:
@@ -137,28 +141,27 @@ def claim_machines(m: Making) -> None:
 
 def run_agent(m: Making) -> None:
     """A real agent enrols, encrypts a file and rotates its key. After a reveal it waits for a new passphrase."""
-    laptop, disk = Path(m.path("profiles", "laptop")), m.file("disk.img", os.urandom(1 << 20))
+    Path(DISK).write_bytes(os.urandom(1 << 20))
+    for name, script in STUBS.items():
+        os.chmod(m.file(name, f"#!/bin/sh\n{script}\n"), 0o700)
+    stubbed = mock.patch.dict(os.environ, PATH=f"{m.scratch}:{os.environ['PATH']}")
+    laptop = Path(m.path("profiles", "laptop"))
     laptop.mkdir(0o700)
     (laptop / "enrolment.key").write_text(enrolment_key(m, "laptop")[1])
     settings = 'machine = "LNX-0042"\nendpoints = ["127.0.0.1:31900"]\nusers = ["CORP\\\\zoe"]\n'
     Path(m.path("agent.toml")).write_text(settings)
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as runtime:
-        config = ["--config", m.file("agent.toml", f'{settings}runtime_dir = "{runtime}"\ndevices = ["{disk}"]\n')]
+    with stubbed, tempfile.TemporaryDirectory(dir="/dev/shm") as runtime:
+        config = ["--config", m.file("agent.toml", f'{settings}runtime_dir = "{runtime}"\ndevices = ["{DISK}"]\n')]
         for step in ("encrypt", "rotate"):
-            m.must("laptop", "agent", step, disk, *config)
+            m.must("laptop", "agent", step, DISK, *config)
         # Only the cluster knows the secrets.
         for key in m.keys_of("LNX-0042"):
             revealed = m.must("helpdesk-advanced", "reveal", key["key_id"], "--reason", "forgotten passphrase")
             m.keep(key["key_id"], "LNX-0042", revealed["secret"])
             if key["state"] == "active":
                 quickly = ["--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000"]
-                files = ["--key-file", m.file("recovery", revealed["secret"]), disk, m.file("passphrase", "forgotten")]
+                files = ["--key-file", m.file("recovery", revealed["secret"]), DISK, m.file("passphrase", "forgotten")]
                 tool("cryptsetup", "luksAddKey", *quickly, *files)
-        # Nobody answers, and no question appears on this machine.
-        os.chmod(m.file("systemd-ask-password", "#!/bin/sh\nexit 1\n"), 0o700)
-        with mock.patch.dict(os.environ, PATH=f"{m.scratch}:{os.environ['PATH']}"):
-            _, error = m.ask("laptop", "agent", "run", "--once", *config)
+        _, error = m.ask("laptop", "agent", "run", "--once", *config)
         assert error and error.startswith("exit code 4"), f"the agent waits for its user: {error}"
-    state = laptop / "agent-state.json"
-    state.write_text(state.read_text().replace(disk, "/srv/disk.img"))
     m.expected["agent"] = m.offline("agent", "status", "--profile", str(laptop), "--config", m.path("agent.toml"))
