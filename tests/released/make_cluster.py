@@ -94,6 +94,8 @@ class Making(Cluster):
         super().__init__(program, folder)
         self.scratch = scratch
         self.keys: dict[str, dict[str, Any]] = {}
+        # What has expired when the check runs. A check whose clock is set to `made_at` can use it.
+        self.expiring: dict[str, Any] = {"enrolment_keys": {}, "invitations": {}, "approvals": {}}
         # It becomes EXPECTED.json.
         self.expected: dict[str, Any] = {"keys": self.keys, "answers": [], "decisions": [], "devices": {}}
 
@@ -127,6 +129,7 @@ class Making(Cluster):
     def save_expected(self) -> None:
         for node in NODES:
             os.remove(self.path(f"node-{node}", "log"))
+        self.expected.update(made_at=days_ago(0), expiring=self.expiring)
         expected = json.dumps(self.expected, indent=1, ensure_ascii=False)
         Path(self.path("EXPECTED.json")).write_text(expected, encoding="utf-8")
 

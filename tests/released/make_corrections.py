@@ -100,4 +100,5 @@ def part_with_machines(m: Making) -> None:
 
     for officer, machine in (("officer", "TO-PURGE"), ("officer", "PURGED"), ("second-officer", "PURGED")):
         m.must(officer, "machine", "purge", machine)
+    m.expiring["purge"] = {"machine": "TO-PURGE", "profile": "officer"}
     m.expected["purged"] = {"key_id": keys["PURGED"], **m.keys.pop(keys["PURGED"])}

@@ -70,7 +70,9 @@ def enrolment_key(m: Making, name: str, *more: str) -> tuple[str, str]:
     """The id and the text of a new enrolment key."""
     path = Path(m.scratch, f"{name}.enrolment")
     created = m.must("officer", "enrolment", "create", "--days", "300", "--out", str(path), *more)
-    return created["id"], path.read_text().strip()
+    key = path.read_text().strip()
+    m.expiring["enrolment_keys"][name] = {"id": created["id"], "key": key, "options": more, "revoked": False}
+    return created["id"], key
 
 
 def signing_request(machine: str, key_file: str) -> str:
@@ -97,6 +99,7 @@ def enrol_devices(m: Making) -> None:
     leaked_id, leaked = enrolment_key(m, "leaked", "--devices", "5")
     enrol(m, "STRANGER-1", leaked, revoked=True)
     m.must("officer", "enrolment", "revoke", leaked_id, "--with-devices")
+    m.expiring["enrolment_keys"]["leaked"]["revoked"] = True
     _, rollout = enrolment_key(m, "rollout", "--devices", "100")
     enrol(m, "DEVICE-1", rollout)
     own = m.escrow("DEVICE-1", "--user", "CORP\\dev", profile="DEVICE-1")

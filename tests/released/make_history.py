@@ -94,7 +94,9 @@ def change_recipients(m: Making) -> None:
         tool("age-keygen", "-o", identity)
         recipient = tool("age-keygen", "-y", identity).decode().strip()
         m.must("officer", "keyring", "recipient", "add", recipient)
-        if name != "waiting":
+        if name == "waiting":
+            m.expiring["recipient"] = {"recipient": recipient, "profile": "officer"}
+        else:
             m.must("second-officer", "keyring", "recipient", "add", recipient)
         if name == "removed":
             m.must("officer", "keyring", "recipient", "remove", recipient)
@@ -125,7 +127,8 @@ def reveal_alone(m: Making, key_id: str, needs_approval: str) -> None:
     m.settle()
     assert not m.stop(1, 2)
     m.reveal(key_id, "alone", nodes=[3])
-    m.must("officer", "approval", "grant", request_approval(m, needs_approval, nodes=[3]), nodes=[3])
+    request = request_approval(m, needs_approval, "used without a quorum", nodes=[3])
+    m.must("officer", "approval", "grant", request, nodes=[3])
     m.reveal(needs_approval, REASON, nodes=[3])
     m.start(1, 2)
     m.calm()

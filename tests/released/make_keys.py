@@ -179,10 +179,12 @@ def import_directory(m: Making) -> None:
     m.must("importer", "import", "ldif", m.file("directory.ldf", "\r\n".join(lines)))
 
 
-def request_approval(m: Making, key_id: str, profile: str = "helpdesk-advanced", **how: Any) -> str:
+def request_approval(m: Making, key_id: str, fate: str, profile: str = "helpdesk-advanced", **how: Any) -> str:
+    """Returns the id of the request, and notes it under the `fate` that the caller gives it."""
     _, refused = m.ask(profile, "reveal", key_id, "--reason", REASON, **how)
     request = re.search(r"request ([0-9a-f-]{36})", refused)
     assert request, refused
+    m.expiring["approvals"][fate] = {"id": request[1], "key": key_id, "profile": profile}
     return request[1]
 
 
@@ -192,17 +194,18 @@ def approve(m: Making) -> str:
     used, rejected, granted, waits, untouched = keys = [m.escrow(f"CEO-{n}") for n in range(5)]
     for key_id in keys:
         m.needs_approval("the policy names a group of the machine, and no earlier approval counts", key_id)
-    m.must("officer", "approval", "grant", request_approval(m, used))
+    m.must("officer", "approval", "grant", request_approval(m, used, "used"))
     m.reveal(used, REASON)
-    m.must("second-desk", "approval", "reject", request_approval(m, rejected))
-    m.must("second-desk", "approval", "grant", request_approval(m, granted))
-    request_approval(m, waits, "second-desk")
+    m.must("second-desk", "approval", "reject", request_approval(m, rejected, "rejected"))
+    m.must("second-desk", "approval", "grant", request_approval(m, granted, "granted"))
+    request_approval(m, waits, "waiting", "second-desk")
     return untouched
 
 
 def deny_often(m: Making, key_id: str) -> None:
     """More often than a person may be denied."""
     m.issue("helpdesk", "denied-often")
+    m.expiring["denied_often"] = {"profile": "denied-often", "key": key_id}
     for _ in range(103):
         said = m.web(1, "POST", f"/api/v1/keys/{key_id}/reveal", '{"reason": "let me in"}', profile="denied-often")
         assert said[0] in (403, 429), said

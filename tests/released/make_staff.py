@@ -52,8 +52,11 @@ def invite(m: Making) -> None:
         m.decides("the machine is in the desk's group", own, "shown", name)
         m.decides("the machine is in another group", other, "denied", name)
     m.decides("the person is revoked", berlin, "denied", "rita")
-    m.must("officer", "access", "invite", "waits", "--role", "helpdesk")
-    m.must("officer", "access", "withdraw", m.must("officer", "access", "invite", "wrong", "--role", "auditor")["id"])
+    for name, role, withdrawn in (("waits", "helpdesk", False), ("wrong", "auditor", True)):
+        invitation = m.must("officer", "access", "invite", name, "--role", role)
+        if withdrawn:
+            m.must("officer", "access", "withdraw", invitation["id"])
+        m.expiring["invitations"][name] = {"id": invitation["id"], "token": invitation["token"], "withdrawn": withdrawn}
 
 
 def revoke_certificate(m: Making) -> None:
@@ -72,8 +75,13 @@ def revoke_certificate(m: Making) -> None:
 
 def use_the_portal(m: Making, key_id: str) -> None:
     """A reveal with an idempotency key, a sign-in and a sign-out."""
-    reveal = (f"/api/v1/keys/{key_id}/reveal", json.dumps({"reason": REASON}), {"Idempotency-Key": "ticket-1"})
-    said = m.web(1, "POST", *reveal, "helpdesk-advanced")
+    m.expiring["repeatable"] = reveal = {
+        "path": f"/api/v1/keys/{key_id}/reveal",
+        "body": json.dumps({"reason": REASON}),
+        "headers": {"Idempotency-Key": "ticket-1"},
+        "profile": "helpdesk-advanced",
+    }
+    said = m.web(1, "POST", **reveal)
     assert said[0] == 200, said
     _, headers, _ = m.web(1, "GET", "/signin/certificate", profile="helpdesk")
     cookie = {"Cookie": "; ".join(line.split(";")[0] for line in headers.get_all("Set-Cookie"))}
