@@ -13,6 +13,7 @@ import os
 import re
 import shutil
 import time
+import uuid
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -62,8 +63,10 @@ def check_access(released: SecondRelease) -> None:
 
     served = [[is_served(node, profile) for profile in ("auditor", "leaver")] for node in released.servers]
     check("the stored revocation list counts", all(pair == [True, False] for pair in served), served)
-    said = released.web(1, "POST", "/api/v1/enrolments", json.dumps(expected["used_certificate"]), profile="computer")
-    check("a computer certificate does not enrol again", said[0] in (403, 409), said[::2])
+    request = json.dumps(expected["computer_enrolment"])
+    for profile, status, what in (("computer", 403, "does not enrol again"), ("unused-computer", 200, "enrols once")):
+        said = released.web(1, "POST", "/api/v1/enrolments", request, profile=profile)
+        check(f"a computer certificate {what}", said[0] == status, said[::2])
 
 
 def check_changes(released: SecondRelease) -> None:
@@ -75,9 +78,13 @@ def check_changes(released: SecondRelease) -> None:
     _, error = released.ask("officer", "machine", "reactivate", retired["machine"])
     back = outcome(released, keys, "helpdesk", retired["key"], retired["user"])
     check("a retired machine comes back with its user", back == "shown", error or back)
+    fresh = {"machine": "FRESH", "key_id": str(uuid.uuid4()), "secret": "-".join(["000121"] * 8)}
+    rows = ("{machine},C:,{key_id},{secret}\n".format(**row) for row in (purged, fresh))
     table = Path(released.scratch, "purged.csv")
-    table.write_text("machine,volume,key_id,secret\n{machine},C:,{key_id},{secret}\n".format(**purged))
+    table.write_text("machine,volume,key_id,secret\n" + "".join(rows))
     _, error = released.ask("importer", "import", "csv", str(table))
+    kept = outcome(released, {fresh["key_id"]: fresh}, "helpdesk-advanced", fresh["key_id"])
+    check("an import keeps the row after a purged one", kept == "shown", error or kept)
     _, gone = released.ask("helpdesk-advanced", "recover", purged["key_id"], "--reason", REASON)
     check("an import does not bring a purged key back", not error and "exit code 3:" in str(gone), error or gone)
 

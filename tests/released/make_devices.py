@@ -35,12 +35,13 @@ def configure(m: Making) -> None:
     tool(*certify, *NEW_KEY, "-subj", "/CN=Company", "-keyout", key, "-out", ca)
     for node in NODES:
         shutil.copy(ca, m.path(f"node-{node}", "agent-ca.crt"))
-    profile = m.path("profiles", "computer")
-    os.mkdir(profile, 0o700)
-    computer = ["-subj", "/CN=computer", "-keyout", f"{profile}/client.key", "-out", f"{profile}/client.crt"]
-    for extension in ("subjectAltName=DNS:dom-1.corp.example", "extendedKeyUsage=clientAuth"):
-        computer += ["-addext", extension]
-    tool(*certify, *NEW_KEY, *computer, "-addext", "basicConstraints=CA:FALSE", "-CA", ca, "-CAkey", key)
+    # Both have one name. The unused one comes last, because an older certificate would be refused too.
+    for profile in (m.path("profiles", name) for name in ("computer", "unused-computer")):
+        os.mkdir(profile, 0o700)
+        computer = ["-subj", "/CN=computer", "-keyout", f"{profile}/client.key", "-out", f"{profile}/client.crt"]
+        for extension in ("subjectAltName=DNS:dom-1.corp.example", "extendedKeyUsage=clientAuth"):
+            computer += ["-addext", extension]
+        tool(*certify, *NEW_KEY, *computer, "-addext", "basicConstraints=CA:FALSE", "-CA", ca, "-CAkey", key)
 
 
 def check_in(m: Making) -> None:
@@ -115,7 +116,7 @@ def enrol_devices(m: Making) -> None:
 
     enrol(m, "dom-1.corp.example", None)
     again = signing_request("dom-1.corp.example", os.path.join(m.scratch, "another.key"))
-    m.expected["used_certificate"] = {"machine": "dom-1.corp.example", "request": again}
+    m.expected["computer_enrolment"] = {"machine": "dom-1.corp.example", "request": again}
 
 
 def claim_machines(m: Making) -> None:
