@@ -120,6 +120,11 @@ class Cluster:
         patience = str(PATIENCE_SECONDS)
         return self.run(*arguments, "--endpoints", endpoints, "--profile", profile, "--timeout", patience, secret=secret)
 
+    def voters(self):
+        """Their ids in order; none if no node tells."""
+        said, _ = self.ask("operator", "member", "list")
+        return sorted(member["id"] for answer in said for member in answer["members"] if member["voter"])
+
     def settle(self):
         """Waits until all nodes stand at one state, and what was in their journals is on record; their status, or an error."""
         deadline, status, error = time.monotonic() + PATIENCE_SECONDS, None, None

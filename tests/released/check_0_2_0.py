@@ -149,6 +149,8 @@ def check_own_ca(own: Cluster) -> None:
     check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
     if not status:
         return
+    voters = own.voters()
+    check("all three vote", voters == list(NODES), voters)
     check_decisions(own, expected)
     told, error = own.ask("auditor", "audit", "verify")
     holds = not error and told[0]["expired_to"] == expected["expired_to"]

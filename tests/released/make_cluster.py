@@ -117,6 +117,11 @@ class Making(Cluster):
         assert not error, (arguments, error)
         return documents[0]
 
+    def agree(self) -> None:
+        """Waits until all nodes stand at one state."""
+        _, error = self.settle()
+        assert not error, error
+
     def calm(self) -> Any:
         """The status once nothing is left to be done. The receiver of notifications may be away."""
 

@@ -92,7 +92,7 @@ def enrol(m: Making, machine: str, key: str | None, revoked: bool = False) -> No
     (profile / "client.crt").write_text("".join(map(ssl.DER_cert_to_PEM_cert, chain)))
     shutil.copy(m.path("ca", "ca.crt"), profile)
     m.expected["devices"][machine] = {"request": request, "revoked": revoked}
-    m.settle()
+    m.agree()
 
 
 def enrol_devices(m: Making) -> None:

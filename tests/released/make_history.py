@@ -124,7 +124,7 @@ def admit_and_remove(m: Making) -> None:
 
 def reveal_alone(m: Making, key_id: str, needs_approval: str) -> None:
     """A reveal and an approval at node 3 alone, which come on record afterwards."""
-    m.settle()
+    m.agree()
     assert not m.stop(1, 2)
     m.reveal(key_id, "alone", nodes=[3])
     request = request_approval(m, needs_approval, "used without a quorum", nodes=[3])

@@ -31,8 +31,8 @@ def set_up(m: Making) -> None:
     for node in (2, 3):
         m.offline("join", created["join_token"], *place(m, node))
         m.start(node)
-        until("it votes", lambda: all(n["voter"] for n in m.must("operator", "member", "list")["members"]))
-    m.settle()
+        until(f"node {node} votes", lambda last=node: m.voters() == list(range(1, last + 1)))
+    m.agree()
 
 
 def fill(m: Making) -> None:
@@ -42,7 +42,7 @@ def fill(m: Making) -> None:
     for name in ("asleep", "revoked"):
         m.invite(name, "--role", "helpdesk-advanced")
     keep_audit(m, 30)
-    m.settle()
+    m.agree()
     assert not m.stop(*NODES)
 
     set_clock(AGE_DAYS)
@@ -60,6 +60,6 @@ def fill(m: Making) -> None:
     m.decides("the person is revoked", old, "denied", "revoked")
     m.must("operator", "backup", "create", m.path("cluster.backup"))
     m.expected["expired_to"] = m.must("auditor", "audit", "verify")["expired_to"]
-    m.settle()
+    m.agree()
     assert not m.stop(*NODES)
     m.save_expected()

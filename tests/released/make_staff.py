@@ -104,7 +104,7 @@ def bind_accounts(m: Making) -> None:
         if former:
             reveal(former, name, key_id)
             m.must("officer", "person", "release", name, "--keep-machines")
-            m.settle()
+            m.agree()
         reveal(holder, name, key_id)
         m.expected["accounts"].append({"name": name, "key": key_id, "holder": holder, "other": former or "stranger"})
 
