@@ -141,9 +141,22 @@ def keep_to_some_keys(released: SecondRelease) -> None:
     released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
 
 
+def certificate_of(own: Cluster, profile: str) -> bytes:
+    return Path(own.path("profiles", profile, "client.crt")).read_bytes()
+
+
+def is_renewed(own: Cluster, profile: str, stored: bytes) -> bool:
+    """A profile tries after each command, and gives up soon."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while certificate_of(own, profile) == stored and time.monotonic() < deadline:
+        own.ask(profile, "approval", "list")
+    return certificate_of(own, profile) != stored
+
+
 def check_own_ca(own: Cluster) -> None:
     """The cluster that `setup` made. Its certificates have expired, so nodes and profiles must renew them."""
     expected = json.loads(Path(own.path("EXPECTED.json")).read_text(encoding="utf-8"))
+    certificates = {profile: certificate_of(own, profile) for profile in ("operator", "desk", "asleep")}
     own.start(*NODES)
     status, error = own.settle()
     check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
@@ -152,6 +165,8 @@ def check_own_ca(own: Cluster) -> None:
     voters = own.voters()
     check("all three vote", voters == list(NODES), voters)
     check_decisions(own, expected)
+    for profile, stored in certificates.items():
+        check(f"the profile {profile} renews its certificate", is_renewed(own, profile, stored))
     told, error = own.ask("auditor", "audit", "verify")
     holds = not error and told[0]["expired_to"] == expected["expired_to"]
     check("the trail holds, and begins where it began", holds, error or told)
