@@ -97,18 +97,37 @@ def check_notifications(released: SecondRelease, received: list[int]) -> None:
     check("the receiver gets the message that waited, and no earlier one", is_next, received)
 
 
-def check_files(released: SecondRelease) -> None:
-    """Without a node: the signed report, and which offline identities open the backup."""
-    ca = ["--ca", released.path("ca", "ca.crt")]
-    _, error = released.run("audit", "verify", released.path("evidence.json"), *ca)
-    check("the signed report holds", not error, error)
-    backup = released.unzipped(released.path("cluster.backup.gz"))
-    opens = {
-        name: not released.run("backup", "verify", backup, *ca, "--identity", released.path(f"{name}-identity.txt"))[1]
+def recipients_in_force(cluster: Cluster) -> list[str]:
+    said, _ = cluster.ask("officer", "keyring", "recipient", "list")
+    return sorted(one["recipient"] for answer in said for one in answer["recipients"] if not one.get("waits_until_ms"))
+
+
+def check_identities(released: SecondRelease, what: str, backup: str) -> None:
+    verify = ["backup", "verify", backup, "--ca", released.path("ca", "ca.crt"), "--identity"]
+    errors = {
+        name: released.run(*verify, released.path(f"{name}-identity.txt"))[1]
         for name in ("added", "removed", "waiting")
     }
-    holds = opens == {"added": True, "removed": False, "waiting": False}
-    check("of the further offline identities, only the added one opens the backup", holds, opens)
+    opens = [name for name, error in errors.items() if not error]
+    check(f"of the further offline identities, only the added one opens {what}", opens == ["added"], errors)
+
+
+def check_recipients(released: SecondRelease) -> None:
+    now = recipients_in_force(released)
+    check("the same offline recipients are in force", now == released.expected["recipients"], now)
+    backup = os.path.join(released.scratch, "new.backup")
+    # The stored data key is already sealed for the right recipients.
+    _, error = released.ask("operator", "keyring", "rotate", nodes=[1])
+    error = error or released.ask("operator", "backup", "create", backup, nodes=[1])[1]
+    check("a new data key and a new backup are made", not error, error)
+    check_identities(released, "a new backup", backup)
+
+
+def check_files(released: SecondRelease) -> None:
+    """Without a node: the signed report, and which offline identities open the backup."""
+    _, error = released.run("audit", "verify", released.path("evidence.json"), "--ca", released.path("ca", "ca.crt"))
+    check("the signed report holds", not error, error)
+    check_identities(released, "the backup", released.unzipped(released.path("cluster.backup.gz")))
 
 
 def check_settings(released: SecondRelease, name: str) -> None:
@@ -194,6 +213,7 @@ def main(program: str, archive: str) -> None:
             if released.check_start():
                 check_running(released)
                 check_notifications(released, received)
+                check_recipients(released)
             print("-- restored now", flush=True)
             keep_to_some_keys(released)
             if released.check_restore(released.path("cluster.backup.gz")):

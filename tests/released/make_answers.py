@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from check_0_2_0 import recipients_in_force
 from make_cluster import VARYING, Making, days_ago, without
 
 
@@ -29,10 +30,11 @@ def record_rules(m: Making) -> None:
     record(m, "operator", "member list")
     record(m, "operator", "keyring status")
     record(m, "officer", "access list", "invitations")
+    m.expected["recipients"] = recipients_in_force(m)
+    assert len(m.expected["recipients"]) == 2, m.expected["recipients"]
     # These change with the time: they are to answer.
     for profile, command in (
         ("officer", "approval list"),
-        ("officer", "keyring recipient list"),
         ("importer", "rotation owed --machine PC-0002"),
     ):
         m.expected["answers"].append({"profile": profile, "command": command})
