@@ -89,6 +89,17 @@ def check_changes(released: SecondRelease) -> None:
     check("an import does not bring a purged key back", not error and "exit code 3:" in str(gone), error or gone)
 
 
+def check_census(released: SecondRelease) -> None:
+    """A report of the present comes from the census that the node has saved, and one with `--at` from its rows."""
+    for node in NODES:
+        report = ("auditor", "report", "enterprise")
+        kept, wrong = released.ask(*report, nodes=[node])
+        if not wrong:
+            counted, error = released.ask(*report, "--at", kept[0]["header"]["at"], nodes=[node])
+            wrong = error or difference(counted[1:], kept[1:])
+        check(f"node {node}: the census agrees with a new count", not wrong, wrong)
+
+
 def check_notifications(released: SecondRelease, received: list[int]) -> None:
     deadline = time.monotonic() + PATIENCE_SECONDS
     while not received and time.monotonic() < deadline:
@@ -211,6 +222,7 @@ def main(program: str, archive: str) -> None:
         check_settings(released, archive.removesuffix(".tar.xz"))
         with outside.serving(released.folder, released.expected["provider"]) as received:
             if released.check_start():
+                check_census(released)
                 check_running(released)
                 check_notifications(released, received)
                 check_recipients(released)
