@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import outside
-from check import NODES, PATIENCE_SECONDS, REASON, Cluster, check, difference, failed, run_script
+from check import NODES, PATIENCE_SECONDS, REASON, Cluster, check, difference, run_script
 from check_5651a1f import SecondRelease
 
 
@@ -232,12 +232,12 @@ def main(program: str, archive: str) -> None:
                 # A restore draws a new data key.
                 check_running(released, changed=["keyring status"])
     with SecondRelease.unpacked(program, archive, "from the logs") as released:
-        released.check_replay()
-        if not failed:
+        if released.check_replay():
             check_decisions(released, released.expected)
     with SecondRelease.unpacked(program, archive, "restored then") as released:
         keep_to_some_keys(released)
-        released.check_restored_node()
+        if released.check_restored_node():
+            check_decisions(released, released.expected)
     with SecondRelease.unpacked(program, archive, "with its own CA") as released:
         with Cluster(program, released.path("own-ca")).watched() as own:
             check_own_ca(own)

@@ -94,7 +94,7 @@ class SecondRelease(Released):
         self.check_escrow()
 
     def check_restored_node(self):
-        """The data directory that `backup restore` made then."""
+        """The data directory that `backup restore` made then. Returns whether its node runs."""
         for node in NODES:
             shutil.rmtree(self.path(f"node-{node}", "data"))
         shutil.move(self.path("restored-data"), self.path("node-1", "data"))
@@ -112,16 +112,21 @@ class SecondRelease(Released):
             now, error = self.ask("auditor", "audit", "export")
             events = [line.get("event") for line in now]
             check("its trail says that it was restored", events.count("cluster-restored") == 1, error or events[-5:])
+        return bool(status)
 
     def check_replay(self):
-        """Without their databases the nodes apply all stored entries again, and node 2 reads its snapshot."""
+        """Without their databases the nodes apply all stored entries again, and node 2 reads its snapshot.
+
+        Returns whether they run.
+        """
         for node in NODES:
             shutil.rmtree(self.path(f"node-{node}", "data", "base"))
             if node != 2:
                 shutil.rmtree(self.path(f"node-{node}", "data", "snapshots"))
-        if self.check_start():
+        if started := self.check_start():
             self.check_answers(())
             self.check_trail()
+        return started
 
 
 def main(program, archive):
