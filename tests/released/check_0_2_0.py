@@ -10,7 +10,6 @@ nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if e
 import contextlib
 import json
 import os
-import re
 import shutil
 import time
 import uuid
@@ -24,20 +23,25 @@ from check_5651a1f import SecondRelease
 
 
 def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, user: str | None = None) -> str:
-    """`shown`, `denied`, `approval` if the reveal waits for a second person, or else what went wrong."""
+    """`shown`, `denied`, or else what went wrong."""
     named = ["--user", user] if user else []
     revealed, error = cluster.ask(profile, "recover", key_id, "--reason", REASON, *named)
     if not error:
         return "shown" if revealed[0]["secret"] == keys[key_id]["secret"] else "another secret"
-    if not error.startswith("exit code 4:"):
-        return str(error)
-    return "approval" if re.search(r"request [0-9a-f-]{36}", error) else "denied"
+    return "denied" if error.startswith("exit code 4:") else str(error)
 
 
 def check_decisions(cluster: Cluster, expected: dict[str, Any]) -> None:
-    for decision in expected["decisions"]:
+    decisions = expected["decisions"]
+    outcomes = [outcome(cluster, expected["keys"], one["profile"], one["key"], one["user"]) for one in decisions]
+    # A reveal that needs a second person has the exit code of a denial, and leaves a request.
+    listed, error = cluster.ask("officer", "approval", "list", "--consistency", "quorum")
+    check("the requests for approval are listed", not error, error)
+    waiting = {(one["key_id"], one["asked_by"].split("/")[-1]) for answer in listed for one in answer["approvals"]}
+    for decision, now in zip(decisions, outcomes, strict=True):
         profile, user = decision["profile"], decision["user"]
-        now = outcome(cluster, expected["keys"], profile, decision["key"], user)
+        if now == "denied" and (decision["key"], profile) in waiting:
+            now = "approval"
         who = f"{profile} for {user}" if user else profile
         check(f"{decision['why']}: {who}: {decision['outcome']}", now == decision["outcome"], now)
 
