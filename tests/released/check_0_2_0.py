@@ -114,7 +114,7 @@ def check_notifications(released: SecondRelease, received: list[int]) -> None:
 
 def recipients_in_force(cluster: Cluster) -> list[str]:
     said, _ = cluster.ask("officer", "keyring", "recipient", "list")
-    return sorted(one["recipient"] for answer in said for one in answer["recipients"] if not one.get("waits_until_ms"))
+    return sorted(one["recipient"] for answer in said for one in answer["recipients"] if not one["waits_until"])
 
 
 def check_identities(released: SecondRelease, what: str, backup: str) -> None:
