@@ -95,13 +95,13 @@ def check_changes(released: SecondRelease) -> None:
 
 def check_census(released: SecondRelease) -> None:
     """A report of the present comes from the census that the node has saved, and one with `--at` from its rows."""
-    for node in NODES:
-        report = ("auditor", "report", "enterprise")
+    for node, name in ((1, "enterprise"), (2, "enterprise --details"), (3, "findings")):
+        report = ("auditor", "report", *name.split())
         kept, wrong = released.ask(*report, nodes=[node])
         if not wrong:
             counted, error = released.ask(*report, "--at", kept[0]["header"]["at"], nodes=[node])
             wrong = error or difference(counted[1:], kept[1:])
-        check(f"node {node}: the census agrees with a new count", not wrong, wrong)
+        check(f"report {name}: the census of node {node} agrees with a new count", not wrong, wrong)
 
 
 def check_notifications(released: SecondRelease, received: list[int]) -> None:
