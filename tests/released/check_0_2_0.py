@@ -94,7 +94,7 @@ def check_changes(released: SecondRelease) -> None:
 
 
 def check_census(released: SecondRelease) -> None:
-    """A report of the present comes from the census that the node has saved, and one with `--at` from its rows."""
+    """A node resumes its saved census and counts it again. A plain report uses the result, one with `--at` not."""
     for node, name in ((1, "enterprise"), (2, "enterprise --details"), (3, "findings")):
         report = ("auditor", "report", *name.split())
         kept, wrong = released.ask(*report, nodes=[node])
