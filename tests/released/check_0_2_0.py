@@ -8,39 +8,40 @@ nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if e
 """
 
 import contextlib
-import gzip
 import json
 import os
-import re
 import shutil
-import sys
 import time
+import uuid
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 import outside
-from check import NODES, PATIENCE_SECONDS, Cluster, check, difference, failed
-from check_5651a1f import SecondRelease, unpacked
-
-REASON = "forgotten PIN"
+from check import NODES, PATIENCE_SECONDS, REASON, Cluster, check, difference, run_script
+from check_5651a1f import SecondRelease
 
 
 def outcome(cluster: Cluster, keys: dict[str, Any], profile: str, key_id: str, user: str | None = None) -> str:
-    """`shown`, `denied`, `approval` if the reveal waits for a second person, or else what went wrong."""
+    """`shown`, `denied`, or else what went wrong."""
     named = ["--user", user] if user else []
     revealed, error = cluster.ask(profile, "recover", key_id, "--reason", REASON, *named)
     if not error:
         return "shown" if revealed[0]["secret"] == keys[key_id]["secret"] else "another secret"
-    if not error.startswith("exit code 4:"):
-        return str(error)
-    return "approval" if re.search(r"request [0-9a-f-]{36}", error) else "denied"
+    return "denied" if error.startswith("exit code 4:") else str(error)
 
 
 def check_decisions(cluster: Cluster, expected: dict[str, Any]) -> None:
-    for decision in expected["decisions"]:
+    decisions = expected["decisions"]
+    outcomes = [outcome(cluster, expected["keys"], one["profile"], one["key"], one["user"]) for one in decisions]
+    # A reveal that needs a second person has the exit code of a denial, and leaves a request.
+    listed, error = cluster.ask("officer", "approval", "list", "--consistency", "quorum")
+    check("the requests for approval are listed", not error, error)
+    waiting = {(one["key_id"], one["asked_by"].split("/")[-1]) for answer in listed for one in answer["approvals"]}
+    for decision, now in zip(decisions, outcomes, strict=True):
         profile, user = decision["profile"], decision["user"]
-        now = outcome(cluster, expected["keys"], profile, decision["key"], user)
+        if now == "denied" and (decision["key"], profile) in waiting:
+            now = "approval"
         who = f"{profile} for {user}" if user else profile
         check(f"{decision['why']}: {who}: {decision['outcome']}", now == decision["outcome"], now)
 
@@ -66,8 +67,10 @@ def check_access(released: SecondRelease) -> None:
 
     served = [[is_served(node, profile) for profile in ("auditor", "leaver")] for node in released.servers]
     check("the stored revocation list counts", all(pair == [True, False] for pair in served), served)
-    said = released.web(1, "POST", "/api/v1/enrolments", json.dumps(expected["used_certificate"]), profile="computer")
-    check("a computer certificate does not enrol again", said[0] in (403, 409), said[::2])
+    request = json.dumps(expected["computer_enrolment"])
+    for profile, status, what in (("computer", 403, "does not enrol again"), ("unused-computer", 200, "enrols once")):
+        said = released.web(1, "POST", "/api/v1/enrolments", request, profile=profile)
+        check(f"a computer certificate {what}", said[0] == status, said[::2])
 
 
 def check_changes(released: SecondRelease) -> None:
@@ -79,11 +82,26 @@ def check_changes(released: SecondRelease) -> None:
     _, error = released.ask("officer", "machine", "reactivate", retired["machine"])
     back = outcome(released, keys, "helpdesk", retired["key"], retired["user"])
     check("a retired machine comes back with its user", back == "shown", error or back)
+    fresh = {"machine": "FRESH", "key_id": str(uuid.uuid4()), "secret": "-".join(["000121"] * 8)}
+    rows = ("{machine},C:,{key_id},{secret}\n".format(**row) for row in (purged, fresh))
     table = Path(released.scratch, "purged.csv")
-    table.write_text("machine,volume,key_id,secret\n{machine},C:,{key_id},{secret}\n".format(**purged))
+    table.write_text("machine,volume,key_id,secret\n" + "".join(rows))
     _, error = released.ask("importer", "import", "csv", str(table))
+    kept = outcome(released, {fresh["key_id"]: fresh}, "helpdesk-advanced", fresh["key_id"])
+    check("an import keeps the row after a purged one", kept == "shown", error or kept)
     _, gone = released.ask("helpdesk-advanced", "recover", purged["key_id"], "--reason", REASON)
     check("an import does not bring a purged key back", not error and "exit code 3:" in str(gone), error or gone)
+
+
+def check_census(released: SecondRelease) -> None:
+    """A node resumes its saved census and counts it again. A plain report uses the result, one with `--at` not."""
+    for node, name in ((1, "enterprise"), (2, "enterprise --details"), (3, "findings")):
+        report = ("auditor", "report", *name.split())
+        kept, wrong = released.ask(*report, nodes=[node])
+        if not wrong:
+            counted, error = released.ask(*report, "--at", kept[0]["header"]["at"], nodes=[node])
+            wrong = error or difference(counted[1:], kept[1:])
+        check(f"report {name}: the census of node {node} agrees with a new count", not wrong, wrong)
 
 
 def check_notifications(released: SecondRelease, received: list[int]) -> None:
@@ -94,19 +112,37 @@ def check_notifications(released: SecondRelease, received: list[int]) -> None:
     check("the receiver gets the message that waited, and no earlier one", is_next, received)
 
 
-def check_files(released: SecondRelease) -> None:
-    """Without a node: the signed report, and which offline identities open the backup."""
-    ca = ["--ca", released.path("ca", "ca.crt")]
-    _, error = released.run("audit", "verify", released.path("evidence.json"), *ca)
-    check("the signed report holds", not error, error)
-    backup = Path(released.scratch, "for-recipients.backup")
-    backup.write_bytes(gzip.decompress(Path(released.path("cluster.backup.gz")).read_bytes()))
-    opens = {
-        name: not released.run("backup", "verify", backup, *ca, "--identity", released.path(f"{name}-identity.txt"))[1]
+def recipients_in_force(cluster: Cluster) -> list[str]:
+    said, _ = cluster.ask("officer", "keyring", "recipient", "list")
+    return sorted(one["recipient"] for answer in said for one in answer["recipients"] if not one["waits_until"])
+
+
+def check_identities(released: SecondRelease, what: str, backup: str) -> None:
+    verify = ["backup", "verify", backup, "--ca", released.path("ca", "ca.crt"), "--identity"]
+    errors = {
+        name: released.run(*verify, released.path(f"{name}-identity.txt"))[1]
         for name in ("added", "removed", "waiting")
     }
-    holds = opens == {"added": True, "removed": False, "waiting": False}
-    check("of the further offline identities, only the added one opens the backup", holds, opens)
+    opens = [name for name, error in errors.items() if not error]
+    check(f"of the further offline identities, only the added one opens {what}", opens == ["added"], errors)
+
+
+def check_recipients(released: SecondRelease) -> None:
+    now = recipients_in_force(released)
+    check("the same offline recipients are in force", now == released.expected["recipients"], now)
+    backup = os.path.join(released.scratch, "new.backup")
+    # The stored data key is already sealed for the right recipients.
+    _, error = released.ask("operator", "keyring", "rotate", nodes=[1])
+    error = error or released.ask("operator", "backup", "create", backup, nodes=[1])[1]
+    check("a new data key and a new backup are made", not error, error)
+    check_identities(released, "a new backup", backup)
+
+
+def check_files(released: SecondRelease) -> None:
+    """Without a node: the signed report, and which offline identities open the backup."""
+    _, error = released.run("audit", "verify", released.path("evidence.json"), "--ca", released.path("ca", "ca.crt"))
+    check("the signed report holds", not error, error)
+    check_identities(released, "the backup", released.unzipped(released.path("cluster.backup.gz")))
 
 
 def check_settings(released: SecondRelease, name: str) -> None:
@@ -139,66 +175,77 @@ def keep_to_some_keys(released: SecondRelease) -> None:
     released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
 
 
-def check_own_ca(program: str, folder: str) -> None:
+def certificate_of(own: Cluster, profile: str) -> bytes:
+    return Path(own.path("profiles", profile, "client.crt")).read_bytes()
+
+
+def is_renewed(own: Cluster, profile: str, stored: bytes) -> bool:
+    """A profile tries after each command, and gives up soon."""
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while certificate_of(own, profile) == stored and time.monotonic() < deadline:
+        own.ask(profile, "approval", "list")
+    return certificate_of(own, profile) != stored
+
+
+def check_own_ca(own: Cluster) -> None:
     """The cluster that `setup` made. Its certificates have expired, so nodes and profiles must renew them."""
-    own = Cluster(program, folder)
     expected = json.loads(Path(own.path("EXPECTED.json")).read_text(encoding="utf-8"))
-    try:
-        own.start(*NODES)
-        status, error = own.settle()
-        check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
-        if not status:
-            return
+    certificates = {profile: certificate_of(own, profile) for profile in ("operator", "desk", "asleep")}
+    own.start(*NODES)
+    status, error = own.settle()
+    check("the nodes start and agree", status and status["cluster"] == expected["cluster"], error or status)
+    if not status:
+        return
+    voters = own.voters()
+    check("all three vote", voters == list(NODES), voters)
+    check_decisions(own, expected)
+    for profile, stored in certificates.items():
+        check(f"the profile {profile} renews its certificate", is_renewed(own, profile, stored))
+    told, error = own.ask("auditor", "audit", "verify")
+    holds = not error and told[0]["expired_to"] == expected["expired_to"]
+    check("the trail holds, and begins where it began", holds, error or told)
+    wrong = own.stop(*NODES)
+    check("the nodes end in order", not wrong, wrong)
+
+    shutil.rmtree(own.path("node-1"))
+    trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
+    place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
+    patience = ["--timeout", str(PATIENCE_SECONDS)]
+    _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
+    check("the backup is restored, with the fingerprint of the first CA", not error, error)
+    if not error:
+        own.start(1)
         check_decisions(own, expected)
-        told, error = own.ask("auditor", "audit", "verify")
-        holds = not error and told[0]["expired_to"] == expected["expired_to"]
-        check("the trail holds, and begins where it began", holds, error or told)
-        wrong = own.stop(*NODES)
-        check("the nodes end in order", not wrong, wrong)
-
-        shutil.rmtree(own.path("node-1"))
-        trust = ["--identity", own.path("offline-identity.txt"), "--fingerprint", expected["fingerprint"]]
-        place = ["--dir", own.path("node-1"), "--address", "127.0.0.1", "--base-port", "31900"]
-        patience = ["--timeout", str(PATIENCE_SECONDS)]
-        _, error = own.run("setup", "--restore", own.path("cluster.backup"), *trust, *place, *patience)
-        check("the backup is restored, with the fingerprint of the first CA", not error, error)
-        if not error:
-            own.start(1)
-            check_decisions(own, expected)
-    finally:
-        wrong = own.stop(*own.servers)
-        check("the nodes end in order", not wrong, wrong)
 
 
-def main(program: str, archive: str) -> bool:
-    with unpacked(program, archive, "as stored") as released:
+def main(program: str, archive: str) -> None:
+    with SecondRelease.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         check_files(released)
         check_settings(released, archive.removesuffix(".tar.xz"))
         with outside.serving(released.folder, released.expected["provider"]) as received:
             if released.check_start():
+                check_census(released)
                 check_running(released)
                 check_notifications(released, received)
+                check_recipients(released)
             print("-- restored now", flush=True)
             keep_to_some_keys(released)
             if released.check_restore(released.path("cluster.backup.gz")):
                 # A restore draws a new data key.
                 check_running(released, changed=["keyring status"])
-    with unpacked(program, archive, "from the logs") as released:
-        released.check_replay()
-        if not failed:
+    with SecondRelease.unpacked(program, archive, "from the logs") as released:
+        if released.check_replay():
             check_decisions(released, released.expected)
-    with unpacked(program, archive, "restored then") as released:
+    with SecondRelease.unpacked(program, archive, "restored then") as released:
         keep_to_some_keys(released)
-        released.check_restored_node()
-    with unpacked(program, archive, "with its own CA") as released:
-        check_own_ca(program, released.path("own-ca"))
-    print(f"{len(failed)} failed" if failed else "everything is there")
-    return bool(failed)
+        if released.check_restored_node():
+            check_decisions(released, released.expected)
+    with SecondRelease.unpacked(program, archive, "with its own CA") as released:
+        with Cluster(program, released.path("own-ca")).watched() as own:
+            check_own_ca(own)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    sys.exit(main(*sys.argv[1:]))
+    run_script(main, __doc__)

@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from make_cluster import VARYING, Making, days_ago, tool, without
+from check_0_2_0 import recipients_in_force
+from make_cluster import VARYING, Making, days_ago, without
 
 
 def record(m: Making, profile: str, command: str, *omitted: str) -> Any:
@@ -29,10 +30,11 @@ def record_rules(m: Making) -> None:
     record(m, "operator", "member list")
     record(m, "operator", "keyring status")
     record(m, "officer", "access list", "invitations")
+    m.expected["recipients"] = recipients_in_force(m)
+    assert len(m.expected["recipients"]) == 2, m.expected["recipients"]
     # These change with the time: they are to answer.
     for profile, command in (
         ("officer", "approval list"),
-        ("officer", "keyring recipient list"),
         ("importer", "rotation owed --machine PC-0002"),
     ):
         m.expected["answers"].append({"profile": profile, "command": command})
@@ -76,7 +78,6 @@ def record_all(m: Making) -> None:
     purged = {node["id"]: node["purged"] > 0 for node in status["nodes"]}
     assert purged == {1: False, 2: True, 3: False}, f"node 2 alone has cut its log: {purged}"
     m.expected.update(
-        release=tool(m.program, "--version").decode().strip(),
         cluster=status["cluster"],
         applied=status["nodes"][0]["applied"],
         audit={"head": head},

@@ -11,11 +11,15 @@ import urllib.parse
 from pathlib import Path
 from unittest import mock
 
-from check import NODES
+from check import NODES, REASON
 from make_cluster import CERTIFICATE_DAYS, Making, filevault, tool
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 NEW_KEY = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+# The agent reports this path. `make.py` has a /dev/shm of its own.
+DISK = "/dev/shm/disk.img"
+# The agent finds no other disk and nobody at the screen, and its questions appear nowhere.
+STUBS = {"lsblk": """echo '{"blockdevices": []}'""", "loginctl": "exit 0", "systemd-ask-password": "exit 1"}
 
 
 def configure(m: Making) -> None:
@@ -31,12 +35,13 @@ def configure(m: Making) -> None:
     tool(*certify, *NEW_KEY, "-subj", "/CN=Company", "-keyout", key, "-out", ca)
     for node in NODES:
         shutil.copy(ca, m.path(f"node-{node}", "agent-ca.crt"))
-    profile = m.path("profiles", "computer")
-    os.mkdir(profile, 0o700)
-    computer = ["-subj", "/CN=computer", "-keyout", f"{profile}/client.key", "-out", f"{profile}/client.crt"]
-    for extension in ("subjectAltName=DNS:dom-1.corp.example", "extendedKeyUsage=clientAuth"):
-        computer += ["-addext", extension]
-    tool(*certify, *NEW_KEY, *computer, "-addext", "basicConstraints=CA:FALSE", "-CA", ca, "-CAkey", key)
+    # Both have one name. The unused one comes last, because an older certificate would be refused too.
+    for profile in (m.path("profiles", name) for name in ("computer", "unused-computer")):
+        os.mkdir(profile, 0o700)
+        computer = ["-subj", "/CN=computer", "-keyout", f"{profile}/client.key", "-out", f"{profile}/client.crt"]
+        for extension in ("subjectAltName=DNS:dom-1.corp.example", "extendedKeyUsage=clientAuth"):
+            computer += ["-addext", extension]
+        tool(*certify, *NEW_KEY, *computer, "-addext", "basicConstraints=CA:FALSE", "-CA", ca, "-CAkey", key)
 
 
 def check_in(m: Making) -> None:
@@ -50,7 +55,7 @@ def check_in(m: Making) -> None:
         assert said[0] == 200, said
         key_id = m.keep_found(serial, secret)
         if seen := serial == "C02FLEET0002":
-            m.reveal(key_id, "forgotten PIN")
+            m.reveal(key_id, REASON)
         if not profile:
             m.expected["checkins"][serial] = {"form": form, "rotation_required": seen}
     secret = filevault()
@@ -66,7 +71,9 @@ def enrolment_key(m: Making, name: str, *more: str) -> tuple[str, str]:
     """The id and the text of a new enrolment key."""
     path = Path(m.scratch, f"{name}.enrolment")
     created = m.must("officer", "enrolment", "create", "--days", "300", "--out", str(path), *more)
-    return created["id"], path.read_text().strip()
+    key = path.read_text().strip()
+    m.expiring["enrolment_keys"][name] = {"id": created["id"], "key": key, "options": more, "revoked": False}
+    return created["id"], key
 
 
 def signing_request(machine: str, key_file: str) -> str:
@@ -85,7 +92,7 @@ def enrol(m: Making, machine: str, key: str | None, revoked: bool = False) -> No
     (profile / "client.crt").write_text("".join(map(ssl.DER_cert_to_PEM_cert, chain)))
     shutil.copy(m.path("ca", "ca.crt"), profile)
     m.expected["devices"][machine] = {"request": request, "revoked": revoked}
-    m.settle()
+    m.agree()
 
 
 def enrol_devices(m: Making) -> None:
@@ -93,6 +100,7 @@ def enrol_devices(m: Making) -> None:
     leaked_id, leaked = enrolment_key(m, "leaked", "--devices", "5")
     enrol(m, "STRANGER-1", leaked, revoked=True)
     m.must("officer", "enrolment", "revoke", leaked_id, "--with-devices")
+    m.expiring["enrolment_keys"]["leaked"]["revoked"] = True
     _, rollout = enrolment_key(m, "rollout", "--devices", "100")
     enrol(m, "DEVICE-1", rollout)
     own = m.escrow("DEVICE-1", "--user", "CORP\\dev", profile="DEVICE-1")
@@ -108,7 +116,7 @@ def enrol_devices(m: Making) -> None:
 
     enrol(m, "dom-1.corp.example", None)
     again = signing_request("dom-1.corp.example", os.path.join(m.scratch, "another.key"))
-    m.expected["used_certificate"] = {"machine": "dom-1.corp.example", "request": again}
+    m.expected["computer_enrolment"] = {"machine": "dom-1.corp.example", "request": again}
 
 
 def claim_machines(m: Making) -> None:
@@ -137,28 +145,27 @@ def claim_machines(m: Making) -> None:
 
 def run_agent(m: Making) -> None:
     """A real agent enrols, encrypts a file and rotates its key. After a reveal it waits for a new passphrase."""
-    laptop, disk = Path(m.path("profiles", "laptop")), m.file("disk.img", os.urandom(1 << 20))
+    Path(DISK).write_bytes(os.urandom(1 << 20))
+    for name, script in STUBS.items():
+        os.chmod(m.file(name, f"#!/bin/sh\n{script}\n"), 0o700)
+    stubbed = mock.patch.dict(os.environ, PATH=f"{m.scratch}:{os.environ['PATH']}")
+    laptop = Path(m.path("profiles", "laptop"))
     laptop.mkdir(0o700)
     (laptop / "enrolment.key").write_text(enrolment_key(m, "laptop")[1])
     settings = 'machine = "LNX-0042"\nendpoints = ["127.0.0.1:31900"]\nusers = ["CORP\\\\zoe"]\n'
     Path(m.path("agent.toml")).write_text(settings)
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as runtime:
-        config = ["--config", m.file("agent.toml", f'{settings}runtime_dir = "{runtime}"\ndevices = ["{disk}"]\n')]
+    with stubbed, tempfile.TemporaryDirectory(dir="/dev/shm") as runtime:
+        config = ["--config", m.file("agent.toml", f'{settings}runtime_dir = "{runtime}"\ndevices = ["{DISK}"]\n')]
         for step in ("encrypt", "rotate"):
-            m.must("laptop", "agent", step, disk, *config)
+            m.must("laptop", "agent", step, DISK, *config)
         # Only the cluster knows the secrets.
         for key in m.keys_of("LNX-0042"):
             revealed = m.must("helpdesk-advanced", "reveal", key["key_id"], "--reason", "forgotten passphrase")
             m.keep(key["key_id"], "LNX-0042", revealed["secret"])
             if key["state"] == "active":
                 quickly = ["--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000"]
-                files = ["--key-file", m.file("recovery", revealed["secret"]), disk, m.file("passphrase", "forgotten")]
+                files = ["--key-file", m.file("recovery", revealed["secret"]), DISK, m.file("passphrase", "forgotten")]
                 tool("cryptsetup", "luksAddKey", *quickly, *files)
-        # Nobody answers, and no question appears on this machine.
-        os.chmod(m.file("systemd-ask-password", "#!/bin/sh\nexit 1\n"), 0o700)
-        with mock.patch.dict(os.environ, PATH=f"{m.scratch}:{os.environ['PATH']}"):
-            _, error = m.ask("laptop", "agent", "run", "--once", *config)
+        _, error = m.ask("laptop", "agent", "run", "--once", *config)
         assert error and error.startswith("exit code 4"), f"the agent waits for its user: {error}"
-    state = laptop / "agent-state.json"
-    state.write_text(state.read_text().replace(disk, "/srv/disk.img"))
     m.expected["agent"] = m.offline("agent", "status", "--profile", str(laptop), "--config", m.path("agent.toml"))

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from check import NODES
+from check import NODES, REASON
 from make_cluster import Making, bitlocker, new_id, tool, until, without
 from make_keys import request_approval
 
@@ -94,7 +94,9 @@ def change_recipients(m: Making) -> None:
         tool("age-keygen", "-o", identity)
         recipient = tool("age-keygen", "-y", identity).decode().strip()
         m.must("officer", "keyring", "recipient", "add", recipient)
-        if name != "waiting":
+        if name == "waiting":
+            m.expiring["recipient"] = {"recipient": recipient, "profile": "officer"}
+        else:
             m.must("second-officer", "keyring", "recipient", "add", recipient)
         if name == "removed":
             m.must("officer", "keyring", "recipient", "remove", recipient)
@@ -122,11 +124,12 @@ def admit_and_remove(m: Making) -> None:
 
 def reveal_alone(m: Making, key_id: str, needs_approval: str) -> None:
     """A reveal and an approval at node 3 alone, which come on record afterwards."""
-    m.settle()
+    m.agree()
     assert not m.stop(1, 2)
     m.reveal(key_id, "alone", nodes=[3])
-    m.must("officer", "approval", "grant", request_approval(m, needs_approval, nodes=[3]), nodes=[3])
-    m.reveal(needs_approval, "forgotten PIN", nodes=[3])
+    request = request_approval(m, needs_approval, "used without a quorum", nodes=[3])
+    m.must("officer", "approval", "grant", request, nodes=[3])
+    m.reveal(needs_approval, REASON, nodes=[3])
     m.start(1, 2)
     m.calm()
 
