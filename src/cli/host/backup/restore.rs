@@ -189,6 +189,7 @@ impl RestoreReport {
                 contents.audit.sequence
             ),
             "Later revocations, enrolments, exemptions and policies, and all open approvals.".to_owned(),
+            "Later changes of assignments: a user who was removed since gets the keys again.".to_owned(),
             "Later changes of the offline recipients: one that was removed since opens new backups again."
                 .to_owned(),
         ];
