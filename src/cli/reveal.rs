@@ -6,7 +6,8 @@ use std::str::FromStr;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_client::{Client, RecoveredKey};
+use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
@@ -83,8 +84,10 @@ impl RevealCommand {
         // Problems with the files must show up before the reveal is recorded.
         let package_out = self.package_out.as_deref().map(package_file).transpose()?;
         let receipt_out = self.receipt_out.as_deref().map(receipt::prepare).transpose()?;
-        let recovered =
-            client.recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some()).await?;
+        let recovered = client
+            .recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some())
+            .await
+            .map_err(explained)?;
         if let Some(warning) = warning(&recovered.details).filter(|_| printer.is_watched()) {
             printer.note(&warning);
         }
@@ -132,6 +135,17 @@ impl RevealCommand {
         };
         Ok(Failure::new(Exit::Invalid, message)
             .with_hint("compare machine, volume and user, and repeat the command with the whole id"))
+    }
+}
+
+/// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
+fn explained(error: ClientError) -> Failure {
+    let failure = Failure::from(error);
+    match DenialCause::of(&failure.message) {
+        Some(DenialCause::User | DenialCause::NoUsers) => failure.with_hint(
+            r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
+        ),
+        _ => failure,
     }
 }
 
@@ -416,6 +430,13 @@ mod tests {
             |caller: &str| details_text(&retired(), Some(&caller.parse().unwrap())).contains("warning");
         assert!(warns(r".\bob") && warns(r"OTHER\user1"));
         assert!(!warns(r"corp\USER1"), "the first of five, whom the text leaves out");
+    }
+
+    #[test]
+    fn only_a_denial_for_the_user_says_how_to_add_one() {
+        let hint = |denial: &str| explained(ClientError::Denied(denial.into())).hint.unwrap_or_default();
+        assert!(hint("no user is on record for this machine yet").contains("machine user add"));
+        assert!(!hint("role auditor may not reveal keys").contains("machine user add"));
     }
 
     #[test]
