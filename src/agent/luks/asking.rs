@@ -127,7 +127,8 @@ pub(super) fn reason(volume: &ManagedVolume) -> String {
             return "The TPM no longer opens this disk, and must be enrolled again".to_owned();
         }
         (Some(Topic::NewPassphrase | Topic::EnrolTpmWithPin), ..) => {
-            return "The recovery key of this disk was used, and its user may know no other".to_owned();
+            return "The recovery key of this disk must be replaced, and its user may know no other"
+                .to_owned();
         }
         (_, Some(_), Some(next)) => {
             return format!(
@@ -137,7 +138,7 @@ pub(super) fn reason(volume: &ManagedVolume) -> String {
         }
         _ if volume.key.is_none() => "Your organisation has no recovery key for this disk yet",
         _ if volume.has_failed_proof() => "Your organisation's recovery key no longer opens this disk",
-        _ => "The recovery key of this disk was used, or is due to be replaced",
+        _ => "The recovery key of this disk must be replaced",
     };
     format!("{need}, and a new one needs the disk's passphrase")
 }
