@@ -217,6 +217,13 @@ texts! {
         "No hay ninguna pregunta pendiente.",
         "回答が必要な質問はありません。",
     ];
+    OPTIONAL = [
+        "Go on only if you need a new passphrase.",
+        "Fahren Sie nur fort, wenn Sie eine neue Passphrase brauchen.",
+        "Ne continuez que s’il vous faut une nouvelle phrase secrète.",
+        "Continúe solo si necesita una frase de contraseña nueva.",
+        "新しいパスフレーズが必要な場合のみ、続けてください。",
+    ];
     NOTICE_AUTHORISE = [
         "{organisation} needs the disk’s passphrase to keep a recovery key for this computer.",
         "{organisation} braucht die Passphrase der Festplatte, um einen Wiederherstellungsschlüssel zu verwahren.",

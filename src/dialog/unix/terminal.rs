@@ -49,6 +49,9 @@ pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
         terminal.say(language.of(linux::NOTHING))?;
     }
     let Some(question) = offer.open.or(offer.change_of_pin) else { return Ok(None) };
+    if is_on_demand {
+        terminal.say(language.of(linux::OPTIONAL))?;
+    }
     let page = &Page { question, language };
     let mut conversation = Conversation { screen: terminal, page, is_on_demand };
     match conversation.hold(async |answer| socket::submit(socket, answer).await).await? {
