@@ -143,13 +143,26 @@ class Life:
         def reveal_for(user, key_id):
             return f"reveal {key_id} --user '.\\{user}' --reason 'locked out' --profile hanna"
 
+        def type_passphrase(shown):
+            if shown.endswith(("echo) ", "passphrase: ", "key: ")):
+                return "passphrase" if "current passphrase" in shown else "carol"
+
         # Unlike the advanced help desk, this role gets only the keys of the user that it names.
         token = ask(self.one, "access invite hanna --role helpdesk")["token"]
         self.desk.run(f"strongroom login {token} --profile hanna")
         key_of_bob = self.next_key_id()
+        self.laptop.run("printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -")
         wait_for("the laptop has reported its user", lambda: "bob" in self.one.run("strongroom machine show laptop"))
         self.manual.follow("officers", "Hand a laptop on")
-        self.key_id = self.next_key_id(after=key_of_bob)
+        replaced = self.next_key_id(after=key_of_bob)
+        expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
+        self.manual.words["DEVICE"] = "disk.img"
+        self.manual.follow("officers", "Lock the former user out", type_passphrase)
+        for known in "passphrase", "forgotten", self.key:
+            expect(not self.opens_laptop(known), f"{known} still opens the disk")
+        expect(self.opens_laptop("carol"), "the new user's passphrase opens the disk")
+        self.laptop.write("disk.key", "carol")
+        self.key_id = self.next_key_id(after=replaced)
         for key_id in key_of_bob, self.key_id:
             code, said = self.desk.attempt(f"strongroom {reveal_for('bob', key_id)}")
             expect(code == 4, f"the former user is denied: {said}")
