@@ -6,7 +6,7 @@ use std::str::FromStr;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_client::{Client, ClientError, RecoveredKey};
+use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
@@ -139,8 +139,8 @@ impl RevealCommand {
 }
 
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
-fn explained(error: ClientError) -> Failure {
-    let failure = Failure::from(error);
+fn explained(error: impl Into<Failure>) -> Failure {
+    let failure = error.into();
     match DenialCause::of(&failure.message) {
         Some(DenialCause::User | DenialCause::NoUsers) => failure.with_hint(
             r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
@@ -434,7 +434,7 @@ mod tests {
 
     #[test]
     fn only_a_denial_for_the_user_says_how_to_add_one() {
-        let hint = |denial: &str| explained(ClientError::Denied(denial.into())).hint.unwrap_or_default();
+        let hint = |denial: &str| explained(Failure::new(Exit::Denied, denial)).hint.unwrap_or_default();
         assert!(hint("no user is on record for this machine yet").contains("machine user add"));
         assert!(!hint("role auditor may not reveal keys").contains("machine user add"));
     }
