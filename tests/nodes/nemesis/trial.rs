@@ -23,7 +23,7 @@ use crate::nemesis::changes;
 use crate::nemesis::clients::{At, Clients};
 use crate::nemesis::history::Seen;
 use crate::nemesis::namespaces::Namespaces;
-use crate::nemesis::plan::Plan;
+use crate::nemesis::plan::{Event, Plan};
 use crate::nemesis::record::Reveal;
 use crate::nemesis::shim::{Shim, program_with_faults};
 use crate::nemesis::wires::Wires;
@@ -134,6 +134,7 @@ impl Trial {
         changes::lead(&self.test, &self.members, plan.leader).await;
         let clients = Clients::new(seed);
         let tasks = clients.start(&self.test, &self.members);
+        let has_clone = plan.events.iter().any(|(_, event)| matches!(event, Event::Clone(_)));
         let began = Instant::now();
         for (at, event) in plan.events {
             sleep_until(began + at).await;
@@ -143,6 +144,9 @@ impl Trial {
         let healed = Instant::now();
         self.takes_a_key(&clients, &self.running()).await;
         let progress = healed.elapsed();
+        if has_clone {
+            self.notices_clone().await;
+        }
         self.settle_members().await;
         for node in self.members.clone() {
             self.takes_a_key(&clients, &[node]).await;
