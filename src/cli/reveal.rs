@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
 use strongroom_domain::secret::Secret;
@@ -87,14 +87,18 @@ impl RevealCommand {
         let recovered = client
             .recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some())
             .await
-            .map_err(explained)?;
+            .map_err(|error| if self.user.is_some() { explained(error.into()) } else { error.into() })?;
         if let Some(warning) = warning(&recovered.details).filter(|_| printer.is_watched()) {
             printer.note(&warning);
         }
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
+        // Only the advanced help desk gets a key whichever caller it names. For others, the node has checked the name.
+        let is_advanced =
+            recovered.receipt.as_ref().is_some_and(|signed| signed.to.role == Role::HelpdeskAdvanced);
+        let caller = self.user.as_ref().filter(|_| is_advanced);
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, self.user.as_ref(), matches!(package, Some(Ok(()))), printer.format())?;
+        show(&recovered, caller, matches!(package, Some(Ok(()))), printer.format())?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -139,8 +143,7 @@ impl RevealCommand {
 }
 
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
-fn explained(error: impl Into<Failure>) -> Failure {
-    let failure = error.into();
+fn explained(failure: Failure) -> Failure {
     match DenialCause::of(&failure.message) {
         Some(DenialCause::User | DenialCause::NoUsers) => failure.with_hint(
             r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
@@ -292,7 +295,6 @@ fn details_text(details: &proto::RecoverResponse, caller: Option<&UserName>) -> 
         let users: Vec<&str> = details.users.iter().rev().take(USERS_SHOWN_MAX).map(String::as_str).collect();
         rows.push(("user", users.join("\n")));
     }
-    // The advanced help desk gets the key whichever caller it names, also a former owner.
     let is_listed = |caller| details.users.iter().any(|user| user.parse::<UserName>().as_ref() == Ok(caller));
     if let Some(caller) = caller.filter(|caller| !is_listed(caller)) {
         rows.push(("warning", format!("this key does not go to {caller}, unless by another name")));
