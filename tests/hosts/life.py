@@ -157,12 +157,15 @@ class Life:
         replaced = self.next_key_id(after=key_of_bob)
         expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
         self.manual.words["DEVICE"] = "disk.img"
-        self.manual.follow("officers", "Lock the former user out", type_passphrase)
-        for known in "passphrase", "forgotten", self.key:
+        slots = self.manual.follow("officers", "Lock the former user out", type_passphrase)[-1]
+        expect(sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"], f"Carol's and the escrowed: {slots}")
+        for known in "passphrase", "forgotten":
             expect(not self.opens_laptop(known), f"{known} still opens the disk")
         expect(self.opens_laptop("carol"), "the new user's passphrase opens the disk")
+        # This laptop has nobody to ask in later rotations.
         self.laptop.write("disk.key", "carol")
         self.key_id = self.next_key_id(after=replaced)
+        expect(not self.opens_laptop(ask(self.desk, reveal_for("carol", replaced))["secret"]), "the old key is gone")
         for key_id in key_of_bob, self.key_id:
             code, said = self.desk.attempt(f"strongroom {reveal_for('bob', key_id)}")
             expect(code == 4, f"the former user is denied: {said}")
