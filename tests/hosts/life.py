@@ -22,7 +22,11 @@ LATE_KEY = "000000-000011-000022-000033-000044-000055-000066-000077"
 
 
 def ask(host, command):
-    return json.loads(host.run(f"strongroom {command} --output json 2>errors || {{ cat errors; false; }}"))
+    return json.loads(
+        host.run(
+            f"strongroom {command} --output json 2>errors || {{ cat errors; false; }}"
+        )
+    )
 
 
 def carry(source, name, target, new_name=None):
@@ -37,8 +41,18 @@ def process_of(node):
 class Life:
     def __init__(self, debian, package, folder):
         self.package = package
-        self.hosts = Network(debian, folder, "host-1 host-2 host-3 host-4 portal desk laptop".split()).hosts
-        self.one, self.two, self.three, self.four, self.portal, self.desk, self.laptop = self.hosts.values()
+        self.hosts = Network(
+            debian, folder, "host-1 host-2 host-3 host-4 portal desk laptop".split()
+        ).hosts
+        (
+            self.one,
+            self.two,
+            self.three,
+            self.four,
+            self.portal,
+            self.desk,
+            self.laptop,
+        ) = self.hosts.values()
         self.manual = Manual(self.hosts)
         self.nodes = [self.one, self.two, self.three]
 
@@ -46,7 +60,10 @@ class Life:
         for host in hosts:
             host.install_debian(tpm)
             shutil.copy(self.package, host.path("strongroom.deb"))
-            shutil.copy(self.package.replace("/strongroom_", "/strongroom-agent_"), host.path("strongroom-agent.deb"))
+            shutil.copy(
+                self.package.replace("/strongroom_", "/strongroom-agent_"),
+                host.path("strongroom-agent.deb"),
+            )
             host.boot()
 
     def wait_until_healthy(self, flags=""):
@@ -64,7 +81,10 @@ class Life:
         if shown.endswith("Offline identity (it is not shown): "):
             return self.offline_identity
         if shown.endswith("Type yes: "):
-            expect(self.fingerprint in shown, f"setup printed another fingerprint of the CA: {shown}")
+            expect(
+                self.fingerprint in shown,
+                f"setup printed another fingerprint of the CA: {shown}",
+            )
             return "yes"
 
     def certificate_of(self, node, part):
@@ -76,32 +96,52 @@ class Life:
 
         def look():
             keys = ask(self.desk, "find --machine laptop")["keys"]
-            return [key["key_id"] for key in keys if key["state"] == "active" and key["key_id"] != after]
+            return [
+                key["key_id"]
+                for key in keys
+                if key["state"] == "active" and key["key_id"] != after
+            ]
 
         return wait_for("the laptop has a new key", look)[0]
 
     def opens_laptop(self, key):
-        return self.laptop.attempt(f"printf %s {key} | cryptsetup open --test-passphrase --key-file - disk.img")[0] == 0
+        return (
+            self.laptop.attempt(
+                f"printf %s {key} | cryptsetup open --test-passphrase --key-file - disk.img"
+            )[0]
+            == 0
+        )
 
     def reveal(self, at):
         """Asks one host for the laptop's key, as the person at the desk. Returns whatever comes back."""
         url = f"https://{at.dns_name}:7443/api/v1/keys/{self.key_id}/reveal"
         body = json.dumps({"reason": f"locked out, asking {at.name}"})
-        return self.desk.attempt(f"{AS_PERSON} {url} -H 'Idempotency-Key: {time.time_ns()}' -d '{body}'")[1]
+        return self.desk.attempt(
+            f"{AS_PERSON} {url} -H 'Idempotency-Key: {time.time_ns()}' -d '{body}'"
+        )[1]
 
     def expect_reveals(self, *hosts):
         for host in hosts:
             wait_for(
-                f"{host.name} reveals", lambda host=host: expect(self.key in (said := self.reveal(host)), said) or 1
+                f"{host.name} reveals",
+                lambda host=host: (
+                    expect(self.key in (said := self.reveal(host)), said) or 1
+                ),
             )
 
     def expect_profile_revoked(self):
-        code, said = self.desk.attempt(f"strongroom reveal {self.key_id} --reason 'one more try'")
+        code, said = self.desk.attempt(
+            f"strongroom reveal {self.key_id} --reason 'one more try'"
+        )
         expect(code == 4 and "revoked" in said, said)
 
     def six_commands_make_a_cluster(self):
         def copy_identity(shown):
-            if asked := re.search(r"(AGE-SECRET-KEY-\w+).*Type the last (\d+) characters.*: $", shown, re.DOTALL):
+            if asked := re.search(
+                r"(AGE-SECRET-KEY-\w+).*Type the last (\d+) characters.*: $",
+                shown,
+                re.DOTALL,
+            ):
                 self.offline_identity = asked[1]
                 return asked[1][-int(asked[2]) :]
 
@@ -111,12 +151,19 @@ class Life:
         self.wait_until_healthy()
         self.fingerprint = re.search(r"^CA +(\S+)", welcome, re.MULTILINE)[1]
         link = re.search(r"https://\S+", welcome)[0]
-        page = self.one.run(f"{CURL} --fail --location --cookie '' --cacert {PROFILE}/ca.crt '{link}'")
+        page = self.one.run(
+            f"{CURL} --fail --location --cookie '' --cacert {PROFILE}/ca.crt '{link}'"
+        )
         expect("<form" in page, f"the link of setup leads to the portal: {page}")
         for node in self.nodes:
-            found = node.attempt("grep -rls AGE-SECRET-KEY- /etc /var/lib/strongroom /var/log /root/.config")[1].split()
+            found = node.attempt(
+                "grep -rls AGE-SECRET-KEY- /etc /var/lib/strongroom /var/log /root/.config"
+            )[1].split()
             plain = [] if node.tpm else ["/var/lib/strongroom/identity.key"]
-            expect(found == plain, f"{node.name} has identities in {found}, and should have them in {plain}")
+            expect(
+                found == plain,
+                f"{node.name} has identities in {found}, and should have them in {plain}",
+            )
 
     def an_invited_person_gets_the_key_of_an_enrolled_laptop(self):
         def give_laptop_a_disk():
@@ -130,14 +177,23 @@ class Life:
 
         self.buy(self.desk, self.laptop)
         self.manual.follow("install", "Invite a person")
-        before = {"install -D": lambda: carry(self.one, "rollout.key", self.laptop), "systemctl": give_laptop_a_disk}
+        before = {
+            "install -D": lambda: carry(self.one, "rollout.key", self.laptop),
+            "systemctl": give_laptop_a_disk,
+        }
         self.manual.follow("install", "Enrol devices", before=before)
-        wait_for("the laptop is protected", lambda: "opens the disk" in self.laptop.run("strongroom agent status"))
+        wait_for(
+            "the laptop is protected",
+            lambda: "opens the disk" in self.laptop.run("strongroom agent status"),
+        )
         self.key_id = self.manual.words["KEY_ID"] = self.next_key_id()
         _, found, revealed = self.manual.follow("install", "Recover the first key")
         expect(self.key_id in found, f"find shows the whole id: {found}")
         self.key = revealed.splitlines()[0]
-        expect(self.opens_laptop(self.key), f"the first line of the answer opens the disk: {revealed}")
+        expect(
+            self.opens_laptop(self.key),
+            f"the first line of the answer opens the disk: {revealed}",
+        )
 
     def a_laptop_is_handed_on(self):
         def reveal_for(user, key_id):
@@ -151,21 +207,38 @@ class Life:
         token = ask(self.one, "access invite hanna --role helpdesk")["token"]
         self.desk.run(f"strongroom login {token} --profile hanna")
         key_of_bob = self.next_key_id()
-        self.laptop.run("printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -")
-        wait_for("the laptop has reported its user", lambda: "bob" in self.one.run("strongroom machine show laptop"))
+        self.laptop.run(
+            "printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -"
+        )
+        wait_for(
+            "the laptop has reported its user",
+            lambda: "bob" in self.one.run("strongroom machine show laptop"),
+        )
         self.manual.follow("officers", "Hand a laptop on")
         replaced = self.next_key_id(after=key_of_bob)
-        expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
+        expect(
+            self.opens_laptop("forgotten"), "the former user has a second passphrase"
+        )
         self.manual.words["DEVICE"] = "disk.img"
-        slots = self.manual.follow("officers", "Lock the former user out", type_passphrase)[-1]
-        expect(sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"], f"Carol's and the escrowed: {slots}")
+        slots = self.manual.follow(
+            "officers", "Lock the former user out", type_passphrase
+        )[-1]
+        expect(
+            sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"],
+            f"Carol's and the escrowed: {slots}",
+        )
         for known in "passphrase", "forgotten":
             expect(not self.opens_laptop(known), f"{known} still opens the disk")
         expect(self.opens_laptop("carol"), "the new user's passphrase opens the disk")
         # This laptop has nobody to ask in later rotations.
         self.laptop.write("disk.key", "carol")
         self.key_id = self.next_key_id(after=replaced)
-        expect(not self.opens_laptop(ask(self.desk, reveal_for("carol", replaced))["secret"]), "the old key is gone")
+        expect(
+            not self.opens_laptop(
+                ask(self.desk, reveal_for("carol", replaced))["secret"]
+            ),
+            "the old key is gone",
+        )
         for key_id in key_of_bob, self.key_id:
             code, said = self.desk.attempt(f"strongroom {reveal_for('bob', key_id)}")
             expect(code == 4, f"the former user is denied: {said}")
@@ -174,12 +247,19 @@ class Life:
 
     def each_node_makes_a_backup_by_itself(self):
         for node in self.nodes:
-            wait_for(f"{node.name} has a backup", lambda node=node: node.run("ls /var/backups/strongroom/*.backup"))
+            wait_for(
+                f"{node.name} has a backup",
+                lambda node=node: node.run("ls /var/backups/strongroom/*.backup"),
+            )
 
     def a_backup_is_made_tested_and_read(self):
-        verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
+        verified = self.manual.follow(
+            "backup", "Make and verify a backup", self.open_the_safe
+        )[-1]
         expect("every key opens" in verified, verified)
-        shown = self.manual.follow("backup", "One key out of a backup", self.open_the_safe)[-1]
+        shown = self.manual.follow(
+            "backup", "One key out of a backup", self.open_the_safe
+        )[-1]
         expect(self.key in shown, f"the backup has the laptop's key: {shown}")
         self.manual.follow("backup", "Drills")
         self.manual.follow("backup", "Backup software")
@@ -187,8 +267,13 @@ class Life:
     def a_restore_is_tried_beside_the_cluster(self):
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
-        welcome, found, _ = self.manual.follow("backup", "Try a restore", self.open_the_safe)
-        expect("a copy" in welcome and "Point devices" not in welcome, f"setup says that it made a copy: {welcome}")
+        welcome, found, _ = self.manual.follow(
+            "backup", "Try a restore", self.open_the_safe
+        )
+        expect(
+            "a copy" in welcome and "Point devices" not in welcome,
+            f"setup says that it made a copy: {welcome}",
+        )
         expect(self.key_id in found, f"the copy has the laptop's key: {found}")
         self.four.destroy()
         self.wait_until_healthy()
@@ -219,53 +304,86 @@ class Life:
         before = [(node, issuer(node), process_of(node)) for node in self.nodes]
         self.manual.follow("certificates", "Change it")
         for node, old_issuer, process in before:
-            wait_for(f"{node.name} has a new certificate", lambda node=node, old=old_issuer: issuer(node) != old)
+            wait_for(
+                f"{node.name} has a new certificate",
+                lambda node=node, old=old_issuer: issuer(node) != old,
+            )
             expect(process_of(node) == process, f"{node.name} was restarted")
         self.expect_reveals(*self.nodes)
-        wait_for("the laptop has the new CA", lambda: "1 of 1" in self.one.run("strongroom cert status"))
+        wait_for(
+            "the laptop has the new CA",
+            lambda: "1 of 1" in self.one.run("strongroom cert status"),
+        )
         self.wait_until_healthy()
 
     def the_last_survivor_reveals_behind_haproxy(self):
         def pool():
             rows = self.portal.run(f"{CURL} 'http://127.0.0.1:8404/;csv'").splitlines()
-            return {row[1] for row in (row.split(",") for row in rows) if row[0] == "web" and row[17] == "UP"}
+            return {
+                row[1]
+                for row in (row.split(",") for row in rows)
+                if row[0] == "web" and row[17] == "UP"
+            }
 
         self.buy(self.portal)
         config = (REPOSITORY / "cluster/haproxy/haproxy.cfg").read_text()
         for number, node in enumerate(self.nodes, 1):
             config = config.replace(f"strongroom-{number}.{DOMAIN}", node.dns_name)
             settings = node.path(CONFIG).read_text()
-            settings = settings.replace("[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n')
-            node.write(CONFIG, f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n')
+            settings = settings.replace(
+                "[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n'
+            )
+            node.write(
+                CONFIG,
+                f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n',
+            )
             self.manual.follow("hosts", "systemd", on=node)
         statistics = "listen statistics\n    bind 127.0.0.1:8404\n    mode http\n    stats uri /\n"
         self.portal.write("/etc/haproxy/haproxy.cfg", config + statistics)
         self.portal.run("systemctl start haproxy")
         self.expect_reveals(self.portal)
-        ask(self.desk, f"reveal {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420")
+        ask(
+            self.desk,
+            f"reveal {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420",
+        )
 
         self.one.cut_power()
         self.three.cut_power()
-        wait_for("the survivor has no leader", lambda: self.four.attempt("strongroom health")[0])
-        wait_for("the survivor alone is in the pool", lambda: pool() == {"strongroom-3", "BACKEND"})
+        wait_for(
+            "the survivor has no leader",
+            lambda: self.four.attempt("strongroom health")[0],
+        )
+        wait_for(
+            "the survivor alone is in the pool",
+            lambda: pool() == {"strongroom-3", "BACKEND"},
+        )
         expect(self.key in (said := self.reveal(self.portal)), said)
         self.one.boot()
         self.three.boot()
         self.wait_until_healthy()
 
         def reveals():
-            records = map(json.loads, self.one.run("strongroom audit export 2>/dev/null").splitlines())
+            records = map(
+                json.loads,
+                self.one.run("strongroom audit export 2>/dev/null").splitlines(),
+            )
             found = [record for record in records if "asking portal" in str(record)]
             return any("decided_at" in str(record) for record in found) and found
 
         for record in wait_for("the survivor's reveal is audited", reveals):
-            expect(f"'{self.desk.address}" in str(record), f"the record lacks the address of the desk: {record}")
+            expect(
+                f"'{self.desk.address}" in str(record),
+                f"the record lacks the address of the desk: {record}",
+            )
 
     def a_host_that_was_down_refuses_a_revoked_person(self):
         self.expect_reveals(*self.nodes)
         browse = f"{CURL} --location --cookie cookies --cookie-jar cookies --cacert {PROFILE}/ca.crt"
         link = self.desk.run("strongroom portal").strip()
-        expect("Sign out" in self.desk.run(f"{browse} '{link}'"), "the link signs the person in")
+        expect(
+            "Sign out" in self.desk.run(f"{browse} '{link}'"),
+            "the link signs the person in",
+        )
         self.three.cut_power()
         self.manual.follow("officers", "A leaver")
         self.three.boot()
@@ -281,7 +399,9 @@ class Life:
             wait_for(f"{node.name} refuses", lambda node=node: refuses(node))
         self.expect_profile_revoked()
         page = self.desk.run(f"{browse} https://{self.portal.dns_name}:7443/")
-        expect("Sign out" not in page, f"the session has outlived the revocation: {page}")
+        expect(
+            "Sign out" not in page, f"the session has outlived the revocation: {page}"
+        )
         self.wait_until_healthy()
 
     def browsers_get_a_certificate_of_another_ca(self):
@@ -290,14 +410,18 @@ class Life:
                 -subj /CN=portal -addext subjectAltName=DNS:{self.one.dns_name} -addext basicConstraints=CA:FALSE""")
 
         def is_served():
-            return self.one.run(f"{CURL} --fail --cacert portal.crt https://{self.one.dns_name}:7443/health")
+            return self.one.run(
+                f"{CURL} --fail --cacert portal.crt https://{self.one.dns_name}:7443/health"
+            )
 
         issue()
         self.manual.follow("install", "A certificate for browsers")
         wait_for("the certificate is served", is_served)
         process = process_of(self.one)
         issue()
-        self.one.run(self.manual.sections["install", "A certificate for browsers"][0][1])
+        self.one.run(
+            self.manual.sections["install", "A certificate for browsers"][0][1]
+        )
         wait_for("the next certificate is served", is_served)
         expect(process_of(self.one) == process, "the node was restarted")
 
@@ -323,17 +447,30 @@ class Life:
 
     def one_survivor_and_an_old_disk_have_every_key(self):
         nodes = ask(self.one, "status")["nodes"]
-        self.lost_ids = [node["id"] for node in nodes if not node["api"].startswith(self.one.dns_name)]
+        self.lost_ids = [
+            node["id"]
+            for node in nodes
+            if not node["api"].startswith(self.one.dns_name)
+        ]
         carry(self.one, PROFILE, self.two, "admin")
         self.one.cut_power()
         escrow = f"strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
-        wait_for("two nodes store a key", lambda: self.two.run(f"echo {LATE_KEY} | {escrow} --profile admin"))
+        wait_for(
+            "two nodes store a key",
+            lambda: self.two.run(f"echo {LATE_KEY} | {escrow} --profile admin"),
+        )
         self.two.cut_power()
         self.three.cut_power()
         self.one.boot()
-        carry(self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom")
-        wait_for("the survivor runs", lambda: self.one.run("systemctl is-active strongroom"))
-        shown = self.manual.follow("disks", "Nothing is left but a disk", self.open_the_safe)[-1]
+        carry(
+            self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom"
+        )
+        wait_for(
+            "the survivor runs", lambda: self.one.run("systemctl is-active strongroom")
+        )
+        shown = self.manual.follow(
+            "disks", "Nothing is left but a disk", self.open_the_safe
+        )[-1]
         expect(self.key in shown, f"the old disk has the laptop's key: {shown}")
 
         self.manual.follow("recovery", "1. Choose the survivor")
@@ -341,7 +478,10 @@ class Life:
         self.one.run("systemctl stop strongroom")
         self.manual.follow("recovery", "1. Choose the survivor")
         of_root = self.one.run("find /var/lib/strongroom ! -user strongroom")
-        expect(not of_root, f"the trial has left files that the service cannot use: {of_root}")
+        expect(
+            not of_root,
+            f"the trial has left files that the service cannot use: {of_root}",
+        )
         self.one.run("systemctl start strongroom")
         self.manual.follow("recovery", "2. Begin the new cluster")
         self.buy(self.two, self.three)
@@ -349,17 +489,24 @@ class Life:
         self.wait_until_healthy()
         self.expect_reveals(*self.nodes)
 
-        lacking = self.manual.follow("disks", "Keys that only an old disk has", self.open_the_safe)[0]
+        lacking = self.manual.follow(
+            "disks", "Keys that only an old disk has", self.open_the_safe
+        )[0]
         expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
         revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
         expect(revealed["secret"] == LATE_KEY, revealed)
 
     def the_first_administrator_is_replaced(self):
         # The checklist of install.md and the last step of recovery.md give these commands in words.
-        token = ask(self.one, "access invite olga --role operator,officer,auditor,importer")["token"]
+        token = ask(
+            self.one, "access invite olga --role operator,officer,auditor,importer"
+        )["token"]
         self.desk.run(f"strongroom login {token} --profile olga")
         self.desk.run("strongroom access revoke admin --profile olga")
-        wait_for("the profile on the host is refused", lambda: self.one.attempt("strongroom access list")[0] == 4)
+        wait_for(
+            "the profile on the host is refused",
+            lambda: self.one.attempt("strongroom access list")[0] == 4,
+        )
         for node_id in self.lost_ids:
             self.desk.run(f"strongroom member revoke {node_id} --profile olga")
         self.wait_until_healthy("--profile olga")
@@ -374,27 +521,40 @@ class Life:
         example = (REPOSITORY / "cluster/package/node.toml").read_text() + "[web]\n"
         for number, node in enumerate(self.nodes, 1):
             carry(self.desk, f"tls-{number}", node, "tls")
-            settings = example.replace("node_id = 1", f"node_id = {number}").replace("strongroom-1", node.name)
+            settings = example.replace("node_id = 1", f"node_id = {number}").replace(
+                "strongroom-1", node.name
+            )
             node.write("node.toml", settings)
             self.manual.follow("own-ca", "Prepare each host", on=node)
         self.manual.follow("own-ca", "Start the cluster")
         self.wait_until_healthy(AS_OPERATOR)
-        self.desk.run(f"{CURL} --fail --cacert ca/ca.crt https://{self.three.dns_name}:7443/health")
+        self.desk.run(
+            f"{CURL} --fail --cacert ca/ca.crt https://{self.three.dns_name}:7443/health"
+        )
 
     def its_certificates_are_renewed(self):
         serial = self.certificate_of(self.one, "-serial")
         before = {"install -m 644": lambda: carry(self.desk, "tls-1", self.one, "tls")}
         self.manual.follow("certificates", "Renew", before=before)
-        expect(self.certificate_of(self.one, "-serial") != serial, "the node serves the renewed certificate")
+        expect(
+            self.certificate_of(self.one, "-serial") != serial,
+            "the node serves the renewed certificate",
+        )
         self.wait_until_healthy(AS_OPERATOR)
 
     def its_backup_is_restored(self):
-        self.offline_identity = self.desk.run("grep ^AGE-SECRET-KEY- offline-identity.txt").strip()
-        old_cluster = ask(self.desk, f"backup create acme.backup {AS_OPERATOR}")["cluster"]
+        self.offline_identity = self.desk.run(
+            "grep ^AGE-SECRET-KEY- offline-identity.txt"
+        ).strip()
+        old_cluster = ask(self.desk, f"backup create acme.backup {AS_OPERATOR}")[
+            "cluster"
+        ]
         carry(self.desk, "acme.backup", self.one)
         self.two.destroy()
         self.three.destroy()
-        self.manual.follow("backup", "Restore with a CA of your own", self.open_the_safe)
+        self.manual.follow(
+            "backup", "Restore with a CA of your own", self.open_the_safe
+        )
         status = ask(self.desk, f"status {AS_OPERATOR}")
         expect(status["cluster"] != old_cluster and status["leader"] == 1, status)
 
@@ -430,7 +590,9 @@ def main():
         life.manual.expect_all_run()
     except (Failure, RuntimeError) as failure:
         for host in (host for host in life.hosts.values() if host.init):
-            journal = host.attempt(f"journalctl --no-pager -u 'strongroom*' -u haproxy -n {JOURNAL_LINES}")[1]
+            journal = host.attempt(
+                f"journalctl --no-pager -u 'strongroom*' -u haproxy -n {JOURNAL_LINES}"
+            )[1]
             print(f"--- {host.name}\n{journal}", file=sys.stderr)
         sys.exit(f"FAILED: tests/hosts: {failure}")
     print(f"hosts: ok, in {time.monotonic() - start:.0f} seconds")
