@@ -345,7 +345,7 @@ fn refused(desk: &Desk) {
         (&["list", "--since", "yesterday"], "time"),
         (&["list", "--key-id", "1234567"], "key_id"),
         (&["list", "--machine", "a/b"], "machine"),
-        (&["list", "--user", "user1"], "user"),
+        (&["list", "--user", r"a\b\c"], "user"),
         (&["list", "--outcome", "maybe"], "outcome"),
         (&["list", "--source", "rumour"], "source"),
         (&["list", "--limit", "0"], "limit"),
