@@ -364,7 +364,8 @@ async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     let copied = Command::new("cp").arg("-a").arg(before.join(".")).arg(&data).status();
     assert!(copied.expect("cp").success(), "to another disk");
     test.cluster.start(1).await.expect("goes on from there");
-    let outcomes = test.client("importer", &ALL).put_compliance_many(&documents(100)).await;
+    let importer = test.cluster.client_within("importer", &ALL, UPLOAD_TIMEOUT).expect("a client");
+    let outcomes = importer.put_compliance_many(&documents(100)).await;
     assert_all_taken(&outcomes.expect("taken"), 100);
     test.cluster.wait_settled(&ALL).await.expect("all have it");
     let officer = test.client("officer", &[1]);
