@@ -19,7 +19,7 @@ use crate::nemesis::plan::Change;
 /// Longest it may take, everything healed, until a change that is repeated is made.
 const SETTLES: Duration = Duration::from_secs(120);
 /// Longest until the leader takes out a member that had left when an earlier leader died: it looks every half second.
-const TAKEN_OUT: Duration = Duration::from_secs(10);
+pub const TAKEN_OUT: Duration = Duration::from_secs(10);
 /// Between two attempts at a change.
 const POLL: Duration = Duration::from_millis(100);
 

@@ -35,8 +35,9 @@ const CONFIG: &str = "[recovery]\nquorum_timeout_ms = 500\n\n[raft]\nsnapshot_lo
 const PROGRESS: Duration = Duration::from_secs(120);
 /// Longest that a change may go on after the heal.
 const CHANGE_ENDS: Duration = Duration::from_secs(90);
-/// How long the members may take to settle before it is looked whether one has ended.
-const SUPERVISED_EVERY: Duration = Duration::from_secs(10);
+/// How long the members may take to settle before it is looked whether one has ended. Settling then begins anew, so
+/// this must outlast its wait for a member that has left.
+const SUPERVISED_EVERY: Duration = changes::TAKEN_OUT.saturating_mul(3);
 /// How many questions are asked at once when everything is read back.
 const AT_ONCE: usize = 16;
 /// How many keys are revealed at each node when everything is read back; all of them are looked up.
