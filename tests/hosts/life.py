@@ -22,11 +22,7 @@ LATE_KEY = "000000-000011-000022-000033-000044-000055-000066-000077"
 
 
 def ask(host, command):
-    return json.loads(
-        host.run(
-            f"strongroom {command} --output json 2>errors || {{ cat errors; false; }}"
-        )
-    )
+    return json.loads(host.run(f"strongroom {command} --output json 2>errors || {{ cat errors; false; }}"))
 
 
 def carry(source, name, target, new_name=None):
@@ -41,9 +37,7 @@ def process_of(node):
 class Life:
     def __init__(self, debian, package, folder):
         self.package = package
-        self.hosts = Network(
-            debian, folder, "host-1 host-2 host-3 host-4 portal desk laptop".split()
-        ).hosts
+        self.hosts = Network(debian, folder, "host-1 host-2 host-3 host-4 portal desk laptop".split()).hosts
         (
             self.one,
             self.two,
@@ -96,43 +90,28 @@ class Life:
 
         def look():
             keys = ask(self.desk, "find --machine laptop")["keys"]
-            return [
-                key["key_id"]
-                for key in keys
-                if key["state"] == "active" and key["key_id"] != after
-            ]
+            return [key["key_id"] for key in keys if key["state"] == "active" and key["key_id"] != after]
 
         return wait_for("the laptop has a new key", look)[0]
 
     def opens_laptop(self, key):
-        return (
-            self.laptop.attempt(
-                f"printf %s {key} | cryptsetup open --test-passphrase --key-file - disk.img"
-            )[0]
-            == 0
-        )
+        return self.laptop.attempt(f"printf %s {key} | cryptsetup open --test-passphrase --key-file - disk.img")[0] == 0
 
     def reveal(self, at):
         """Asks one host for the laptop's key, as the person at the desk. Returns whatever comes back."""
         url = f"https://{at.dns_name}:7443/api/v1/keys/{self.key_id}/reveal"
         body = json.dumps({"reason": f"locked out, asking {at.name}"})
-        return self.desk.attempt(
-            f"{AS_PERSON} {url} -H 'Idempotency-Key: {time.time_ns()}' -d '{body}'"
-        )[1]
+        return self.desk.attempt(f"{AS_PERSON} {url} -H 'Idempotency-Key: {time.time_ns()}' -d '{body}'")[1]
 
     def expect_reveals(self, *hosts):
         for host in hosts:
             wait_for(
                 f"{host.name} reveals",
-                lambda host=host: (
-                    expect(self.key in (said := self.reveal(host)), said) or 1
-                ),
+                lambda host=host: expect(self.key in (said := self.reveal(host)), said) or 1,
             )
 
     def expect_profile_revoked(self):
-        code, said = self.desk.attempt(
-            f"strongroom reveal {self.key_id} --reason 'one more try'"
-        )
+        code, said = self.desk.attempt(f"strongroom reveal {self.key_id} --reason 'one more try'")
         expect(code == 4 and "revoked" in said, said)
 
     def six_commands_make_a_cluster(self):
@@ -151,14 +130,10 @@ class Life:
         self.wait_until_healthy()
         self.fingerprint = re.search(r"^CA +(\S+)", welcome, re.MULTILINE)[1]
         link = re.search(r"https://\S+", welcome)[0]
-        page = self.one.run(
-            f"{CURL} --fail --location --cookie '' --cacert {PROFILE}/ca.crt '{link}'"
-        )
+        page = self.one.run(f"{CURL} --fail --location --cookie '' --cacert {PROFILE}/ca.crt '{link}'")
         expect("<form" in page, f"the link of setup leads to the portal: {page}")
         for node in self.nodes:
-            found = node.attempt(
-                "grep -rls AGE-SECRET-KEY- /etc /var/lib/strongroom /var/log /root/.config"
-            )[1].split()
+            found = node.attempt("grep -rls AGE-SECRET-KEY- /etc /var/lib/strongroom /var/log /root/.config")[1].split()
             plain = [] if node.tpm else ["/var/lib/strongroom/identity.key"]
             expect(
                 found == plain,
@@ -207,22 +182,16 @@ class Life:
         token = ask(self.one, "access invite hanna --role helpdesk")["token"]
         self.desk.run(f"strongroom login {token} --profile hanna")
         key_of_bob = self.next_key_id()
-        self.laptop.run(
-            "printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -"
-        )
+        self.laptop.run("printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -")
         wait_for(
             "the laptop has reported its user",
             lambda: "bob" in self.one.run("strongroom machine show laptop"),
         )
         self.manual.follow("officers", "Hand a laptop on")
         replaced = self.next_key_id(after=key_of_bob)
-        expect(
-            self.opens_laptop("forgotten"), "the former user has a second passphrase"
-        )
+        expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
         self.manual.words["DEVICE"] = "disk.img"
-        slots = self.manual.follow(
-            "officers", "Lock the former user out", type_passphrase
-        )[-1]
+        slots = self.manual.follow("officers", "Lock the former user out", type_passphrase)[-1]
         expect(
             sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"],
             f"Carol's and the escrowed: {slots}",
@@ -234,9 +203,7 @@ class Life:
         self.laptop.write("disk.key", "carol")
         self.key_id = self.next_key_id(after=replaced)
         expect(
-            not self.opens_laptop(
-                ask(self.desk, reveal_for("carol", replaced))["secret"]
-            ),
+            not self.opens_laptop(ask(self.desk, reveal_for("carol", replaced))["secret"]),
             "the old key is gone",
         )
         for key_id in key_of_bob, self.key_id:
@@ -253,13 +220,9 @@ class Life:
             )
 
     def a_backup_is_made_tested_and_read(self):
-        verified = self.manual.follow(
-            "backup", "Make and verify a backup", self.open_the_safe
-        )[-1]
+        verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
         expect("every key opens" in verified, verified)
-        shown = self.manual.follow(
-            "backup", "One key out of a backup", self.open_the_safe
-        )[-1]
+        shown = self.manual.follow("backup", "One key out of a backup", self.open_the_safe)[-1]
         expect(self.key in shown, f"the backup has the laptop's key: {shown}")
         self.manual.follow("backup", "Drills")
         self.manual.follow("backup", "Backup software")
@@ -267,9 +230,7 @@ class Life:
     def a_restore_is_tried_beside_the_cluster(self):
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
-        welcome, found, _ = self.manual.follow(
-            "backup", "Try a restore", self.open_the_safe
-        )
+        welcome, found, _ = self.manual.follow("backup", "Try a restore", self.open_the_safe)
         expect(
             "a copy" in welcome and "Point devices" not in welcome,
             f"setup says that it made a copy: {welcome}",
@@ -319,20 +280,14 @@ class Life:
     def the_last_survivor_reveals_behind_haproxy(self):
         def pool():
             rows = self.portal.run(f"{CURL} 'http://127.0.0.1:8404/;csv'").splitlines()
-            return {
-                row[1]
-                for row in (row.split(",") for row in rows)
-                if row[0] == "web" and row[17] == "UP"
-            }
+            return {row[1] for row in (row.split(",") for row in rows) if row[0] == "web" and row[17] == "UP"}
 
         self.buy(self.portal)
         config = (REPOSITORY / "cluster/haproxy/haproxy.cfg").read_text()
         for number, node in enumerate(self.nodes, 1):
             config = config.replace(f"strongroom-{number}.{DOMAIN}", node.dns_name)
             settings = node.path(CONFIG).read_text()
-            settings = settings.replace(
-                "[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n'
-            )
+            settings = settings.replace("[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n')
             node.write(
                 CONFIG,
                 f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n',
@@ -399,9 +354,7 @@ class Life:
             wait_for(f"{node.name} refuses", lambda node=node: refuses(node))
         self.expect_profile_revoked()
         page = self.desk.run(f"{browse} https://{self.portal.dns_name}:7443/")
-        expect(
-            "Sign out" not in page, f"the session has outlived the revocation: {page}"
-        )
+        expect("Sign out" not in page, f"the session has outlived the revocation: {page}")
         self.wait_until_healthy()
 
     def browsers_get_a_certificate_of_another_ca(self):
@@ -410,18 +363,14 @@ class Life:
                 -subj /CN=portal -addext subjectAltName=DNS:{self.one.dns_name} -addext basicConstraints=CA:FALSE""")
 
         def is_served():
-            return self.one.run(
-                f"{CURL} --fail --cacert portal.crt https://{self.one.dns_name}:7443/health"
-            )
+            return self.one.run(f"{CURL} --fail --cacert portal.crt https://{self.one.dns_name}:7443/health")
 
         issue()
         self.manual.follow("install", "A certificate for browsers")
         wait_for("the certificate is served", is_served)
         process = process_of(self.one)
         issue()
-        self.one.run(
-            self.manual.sections["install", "A certificate for browsers"][0][1]
-        )
+        self.one.run(self.manual.sections["install", "A certificate for browsers"][0][1])
         wait_for("the next certificate is served", is_served)
         expect(process_of(self.one) == process, "the node was restarted")
 
@@ -447,11 +396,7 @@ class Life:
 
     def one_survivor_and_an_old_disk_have_every_key(self):
         nodes = ask(self.one, "status")["nodes"]
-        self.lost_ids = [
-            node["id"]
-            for node in nodes
-            if not node["api"].startswith(self.one.dns_name)
-        ]
+        self.lost_ids = [node["id"] for node in nodes if not node["api"].startswith(self.one.dns_name)]
         carry(self.one, PROFILE, self.two, "admin")
         self.one.cut_power()
         escrow = f"strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
@@ -462,15 +407,9 @@ class Life:
         self.two.cut_power()
         self.three.cut_power()
         self.one.boot()
-        carry(
-            self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom"
-        )
-        wait_for(
-            "the survivor runs", lambda: self.one.run("systemctl is-active strongroom")
-        )
-        shown = self.manual.follow(
-            "disks", "Nothing is left but a disk", self.open_the_safe
-        )[-1]
+        carry(self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom")
+        wait_for("the survivor runs", lambda: self.one.run("systemctl is-active strongroom"))
+        shown = self.manual.follow("disks", "Nothing is left but a disk", self.open_the_safe)[-1]
         expect(self.key in shown, f"the old disk has the laptop's key: {shown}")
 
         self.manual.follow("recovery", "1. Choose the survivor")
@@ -489,18 +428,14 @@ class Life:
         self.wait_until_healthy()
         self.expect_reveals(*self.nodes)
 
-        lacking = self.manual.follow(
-            "disks", "Keys that only an old disk has", self.open_the_safe
-        )[0]
+        lacking = self.manual.follow("disks", "Keys that only an old disk has", self.open_the_safe)[0]
         expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
         revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
         expect(revealed["secret"] == LATE_KEY, revealed)
 
     def the_first_administrator_is_replaced(self):
         # The checklist of install.md and the last step of recovery.md give these commands in words.
-        token = ask(
-            self.one, "access invite olga --role operator,officer,auditor,importer"
-        )["token"]
+        token = ask(self.one, "access invite olga --role operator,officer,auditor,importer")["token"]
         self.desk.run(f"strongroom login {token} --profile olga")
         self.desk.run("strongroom access revoke admin --profile olga")
         wait_for(
@@ -521,16 +456,12 @@ class Life:
         example = (REPOSITORY / "cluster/package/node.toml").read_text() + "[web]\n"
         for number, node in enumerate(self.nodes, 1):
             carry(self.desk, f"tls-{number}", node, "tls")
-            settings = example.replace("node_id = 1", f"node_id = {number}").replace(
-                "strongroom-1", node.name
-            )
+            settings = example.replace("node_id = 1", f"node_id = {number}").replace("strongroom-1", node.name)
             node.write("node.toml", settings)
             self.manual.follow("own-ca", "Prepare each host", on=node)
         self.manual.follow("own-ca", "Start the cluster")
         self.wait_until_healthy(AS_OPERATOR)
-        self.desk.run(
-            f"{CURL} --fail --cacert ca/ca.crt https://{self.three.dns_name}:7443/health"
-        )
+        self.desk.run(f"{CURL} --fail --cacert ca/ca.crt https://{self.three.dns_name}:7443/health")
 
     def its_certificates_are_renewed(self):
         serial = self.certificate_of(self.one, "-serial")
@@ -543,18 +474,12 @@ class Life:
         self.wait_until_healthy(AS_OPERATOR)
 
     def its_backup_is_restored(self):
-        self.offline_identity = self.desk.run(
-            "grep ^AGE-SECRET-KEY- offline-identity.txt"
-        ).strip()
-        old_cluster = ask(self.desk, f"backup create acme.backup {AS_OPERATOR}")[
-            "cluster"
-        ]
+        self.offline_identity = self.desk.run("grep ^AGE-SECRET-KEY- offline-identity.txt").strip()
+        old_cluster = ask(self.desk, f"backup create acme.backup {AS_OPERATOR}")["cluster"]
         carry(self.desk, "acme.backup", self.one)
         self.two.destroy()
         self.three.destroy()
-        self.manual.follow(
-            "backup", "Restore with a CA of your own", self.open_the_safe
-        )
+        self.manual.follow("backup", "Restore with a CA of your own", self.open_the_safe)
         status = ask(self.desk, f"status {AS_OPERATOR}")
         expect(status["cluster"] != old_cluster and status["leader"] == 1, status)
 
@@ -590,9 +515,7 @@ def main():
         life.manual.expect_all_run()
     except (Failure, RuntimeError) as failure:
         for host in (host for host in life.hosts.values() if host.init):
-            journal = host.attempt(
-                f"journalctl --no-pager -u 'strongroom*' -u haproxy -n {JOURNAL_LINES}"
-            )[1]
+            journal = host.attempt(f"journalctl --no-pager -u 'strongroom*' -u haproxy -n {JOURNAL_LINES}")[1]
             print(f"--- {host.name}\n{journal}", file=sys.stderr)
         sys.exit(f"FAILED: tests/hosts: {failure}")
     print(f"hosts: ok, in {time.monotonic() - start:.0f} seconds")
