@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName};
+use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
 use strongroom_domain::secret::Secret;
@@ -93,12 +93,8 @@ impl RevealCommand {
         }
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
-        // Only the advanced help desk gets a key whichever caller it names. For others, the node has checked the name.
-        let is_advanced =
-            recovered.receipt.as_ref().is_some_and(|signed| signed.to.role == Role::HelpdeskAdvanced);
-        let caller = self.user.as_ref().filter(|_| is_advanced);
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, caller, matches!(package, Some(Ok(()))), printer.format())?;
+        show(&recovered, matches!(package, Some(Ok(()))), printer.format())?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -194,12 +190,7 @@ fn is_package(recovered: &RecoveredKey) -> bool {
 
 /// Prints the secret, unless it is a key package that was written to a file. Apart from `keyring open`, no
 /// other code prints secrets.
-fn show(
-    recovered: &RecoveredKey,
-    caller: Option<&UserName>,
-    package_written: bool,
-    format: OutputFormat,
-) -> Result<(), Failure> {
+fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -> Result<(), Failure> {
     let secret = recovered.secret.expose_text().ok_or_else(|| {
         Failure::failed("the node answered a secret that is not text")
             .with_hint("the reveal is on record; check that client and nodes run versions that go together")
@@ -212,7 +203,7 @@ fn show(
         }
         OutputFormat::Table => {
             let secret = secret.unwrap_or("the key package is in the file");
-            let details = details_text(&recovered.details, caller);
+            let details = details_text(&recovered.details);
             let mut text = Zeroizing::new(String::with_capacity(secret.len() + 2 + details.len()));
             for part in [secret, "\n\n", &details] {
                 text.push_str(part);
@@ -274,7 +265,7 @@ impl<'a> RevealReport<'a> {
     }
 }
 
-fn details_text(details: &proto::RecoverResponse, caller: Option<&UserName>) -> String {
+fn details_text(details: &proto::RecoverResponse) -> String {
     let state = match details.replaced_by.as_str() {
         "" if details.state == "retired" => "retired: an old key, newer ones were escrowed".to_owned(),
         _ if details.state == "disputed" => "disputed: it may be wrong".to_owned(),
@@ -295,9 +286,8 @@ fn details_text(details: &proto::RecoverResponse, caller: Option<&UserName>) -> 
         let users: Vec<&str> = details.users.iter().rev().take(USERS_SHOWN_MAX).map(String::as_str).collect();
         rows.push(("user", users.join("\n")));
     }
-    let is_listed = |caller| details.users.iter().any(|user| user.parse::<UserName>().as_ref() == Ok(caller));
-    if let Some(caller) = caller.filter(|caller| !is_listed(caller)) {
-        rows.push(("warning", format!("this key does not go to {caller}, unless by another name")));
+    if !details.stranger.is_empty() {
+        rows.push(("warning", format!("{} is not recorded as a user of this key", details.stranger)));
     }
     rows.extend([
         ("state", state),
@@ -415,23 +405,15 @@ mod tests {
     #[test]
     fn what_is_shown_beside_a_secret_says_whose_it_is_how_old_and_whether_it_is_the_current_one() {
         let mut details = retired();
-        let text = details_text(&details, None);
+        let text = details_text(&details);
         assert!(text.contains("2023-11-14T22:13:20.000Z, 3 days before"), "{text}");
         assert!(text.contains("replaced by\n          b0b1c2d3-0000-4000-8000-000000000002"), "{text}");
         assert!(text.contains(r"user5") && !text.contains("user2"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         details.replaced_by.clear();
-        assert!(details_text(&details, None).contains("newer ones were escrowed"));
+        assert!(details_text(&details).contains("newer ones were escrowed"));
         assert_eq!(age(59_999), "less than a minute before");
         assert_eq!(age(3_600_000), "1 hour before");
-    }
-
-    #[test]
-    fn a_caller_who_is_not_among_the_users_is_pointed_out() {
-        let warns =
-            |caller: &str| details_text(&retired(), Some(&caller.parse().unwrap())).contains("warning");
-        assert!(warns(r".\bob") && warns(r"OTHER\user1"));
-        assert!(!warns(r"corp\USER1"), "the first of five, whom the text leaves out");
     }
 
     #[test]

@@ -54,7 +54,7 @@ debug_without_secrets!(
 );
 debug_without_secrets!(
     RecoverResponse: key_id, machine, volume, kind, state, escrowed_at_ms, audit_sequence, freshness, journal,
-    journal_sequence, users, receipt, revealed_at_ms, replaced_by
+    journal_sequence, users, receipt, revealed_at_ms, replaced_by, stranger
 );
 
 #[cfg(test)]

@@ -294,15 +294,18 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
 test("the advanced help desk is warned of a caller who has handed the computer on", async () => {
   await cluster.escrow(key(11));
   const page = await signedIn(cluster, "helpdesk-advanced");
+  const reveal = (user) => cluster.cli("helpdesk-advanced", "reveal", key(11).key_id, "--reason", "call", "--user", user);
   for (const user of [key(11).user, "user11@corp.example"]) {
     await ask(page, { ...key(11), user });
     await says(page, key(11).secret);
     assert.equal(await page.locator(".note.warn").count(), 0, user);
+    assert.doesNotMatch(await reveal(user), /warning/);
   }
   await cluster.cli("officer", "machine", "user", "remove", key(11).machine, key(11).user);
   await ask(page, key(11));
   await says(page, key(11).secret, "is not recorded as a user of this key");
   await inspect(page, "key-for-a-former-user");
+  assert.match(await reveal(key(11).user), /warning +\S+user11 is not recorded as a user of this key/);
 });
 
 test("an end user waits for the second person too", async () => {

@@ -4,8 +4,9 @@
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::command::Reveal;
 use strongroom_domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
-use strongroom_domain::ids::{Identity, Timestamp, UserName};
+use strongroom_domain::ids::{Identity, Role, Timestamp, UserName};
 use strongroom_domain::lookup;
+use strongroom_domain::people::UserNames;
 use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
 use strongroom_domain::rotation::MachineKeyState;
 use strongroom_domain::scope::Members;
@@ -87,6 +88,8 @@ impl Service {
         let (secret, package) = (sealed.open()?, sealed.package_if(allowed.wants_package)?);
         let key = sealed.key;
         let (shown, own, has_assignments) = (key.clone(), allowed.by.user(), self.has_assignments());
+        // For other roles, the reveal would have been denied.
+        let unchecked = allowed.reveal.user.clone().filter(|_| allowed.by.role == Role::HelpdeskAdvanced);
         let read = move |node: &Consensus| {
             let view = node.view()?;
             let machine: MachineRecord = view.required(&shown.machine.row_key())?;
@@ -97,13 +100,18 @@ impl Service {
             let gets_it = |user: &UserName| {
                 holders.as_ref().is_none_or(|holders| holders.iter().any(|one| one.user == *user))
             };
-            let users = machine
-                .users
-                .iter()
-                .filter(|user| gets_it(user) && own.as_ref().is_none_or(|own| own == *user));
-            Ok((users.cloned().collect::<Vec<_>>(), shown.history))
+            let is_shown = |user: &&UserName| gets_it(user) && own.as_ref().is_none_or(|own| own == *user);
+            let users: Vec<_> = machine.users.iter().filter(is_shown).cloned().collect();
+            let stranger = match unchecked {
+                Some(named) => {
+                    let names = UserNames::of(&view, &lookup::policy(&view)?.domains, &named)?;
+                    (!users.iter().any(|user| names.contains(user))).then_some(named)
+                }
+                None => None,
+            };
+            Ok((users, stranger, shown.history))
         };
-        let (users, history) = self.node.read_briefly(read).await?;
+        let (users, stranger, history) = self.node.read_briefly(read).await?;
         let (audit_sequence, journal, journal_sequence) = match allowed.on_record {
             OnRecord::Audit(sequence) => (sequence, String::new(), 0),
             OnRecord::Journal(place) => (0, place.journal.to_string(), place.sequence),
@@ -121,6 +129,7 @@ impl Service {
             journal,
             journal_sequence,
             users: users.iter().map(ToString::to_string).collect(),
+            stranger: stranger.map(|user| user.to_string()).unwrap_or_default(),
             package,
             revealed_at_ms: allowed.at.0,
             replaced_by: history.replaced_by.map(|id| id.to_string()).unwrap_or_default(),

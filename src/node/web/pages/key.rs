@@ -9,9 +9,8 @@ use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp, UserName, VolumeId};
+use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::lookup;
-use strongroom_domain::people::UserNames;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::SecretKind;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
@@ -148,18 +147,6 @@ impl KeyPage<'_> {
         self.render_into(&mut html).map_err(unrendered)?;
         let page = Html(Secret::from(html).into_bytes()).into_response();
         Ok(with_header(page, "refresh", &format!("{}; url=/", (SHOWN_MINUTES + 1) * 60)))
-    }
-
-    /// The named caller, if the key does not go to that person. Only the advanced help desk gets a key for such a one.
-    fn stranger(&self) -> Option<&UserName> {
-        let caller = self.asked.user.as_ref().filter(|_| self.to.role == Role::HelpdeskAdvanced)?;
-        let view = self.v.service().node.view().ok();
-        let names =
-            view.and_then(|view| UserNames::of(&view, &lookup::policy(&view).ok()?.domains, caller).ok());
-        let mut users = self.key.users.iter().filter_map(|user| user.parse::<UserName>().ok());
-        let is_listed =
-            users.any(|user| user == *caller || names.as_ref().is_some_and(|names| names.contains(&user)));
-        (!is_listed).then_some(caller)
     }
 
     /// The file in which Windows takes a TPM owner password. Base64 needs no escaping in XML.
