@@ -45,11 +45,11 @@ pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
     let offer = socket::offer(socket).await?;
     let is_on_demand = offer.open.is_none()
         && offer.change_of_pin.as_ref().is_none_or(|question| question.topic == Topic::NewPassphrase);
+    let Some(question) = offer.open.or(offer.change_of_pin) else {
+        return terminal.say(language.of(linux::NOTHING)).map(|()| None);
+    };
     if is_on_demand {
         terminal.say(language.of(linux::NOTHING))?;
-    }
-    let Some(question) = offer.open.or(offer.change_of_pin) else { return Ok(None) };
-    if is_on_demand {
         terminal.say(language.of(linux::OPTIONAL))?;
     }
     let page = &Page { question, language };
