@@ -33,7 +33,7 @@
 //! | local reads | a read is at least as fresh as requested and as it claims. It shows no key that nobody has sent, and claims no quorum contact that the node cannot have had ([`record`]) |
 //! | the heal | within a deadline, each member accepts a new key, unfinished changes are settled, and unanswered requests get an answer |
 //! | every member | it has every acknowledged key, and can decrypt a sample; digests are equal at equal indexes |
-//! | the audit trail | it is the same everywhere and its chain is intact. It has every shown reveal once, and none that nobody requested |
+//! | the audit trail | it is the same everywhere and its chain is intact. It has every shown reveal once, or twice across a clock jump, and none that nobody requested |
 //! | processes | a node exits only if its disk is full or fails, and then it gives that reason |
 //!
 //! Separate tests prove that these checks can fail: the checker rejects histories that are not linearizable, and a

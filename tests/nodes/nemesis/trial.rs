@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::{Path, PathBuf};
+use std::slice;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use strongroom::domain::audit::{self, ChainHead};
+use strongroom::domain::disclosure::REPEAT_MAX_MS;
 use strongroom::domain::ids::NodeId;
+use strongroom::domain::records::AuditRecord;
 use strongroom::local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -23,7 +26,7 @@ use crate::nemesis::changes;
 use crate::nemesis::clients::{At, Clients};
 use crate::nemesis::history::Seen;
 use crate::nemesis::namespaces::Namespaces;
-use crate::nemesis::plan::{Event, Plan};
+use crate::nemesis::plan::Plan;
 use crate::nemesis::record::Reveal;
 use crate::nemesis::shim::{Shim, program_with_faults};
 use crate::nemesis::wires::Wires;
@@ -130,12 +133,16 @@ impl Trial {
 
     /// One plan, from a cluster that has settled to one that has settled again.
     pub async fn run(&mut self, plan: Plan) {
+        self.run_with(plan, async |_| {}).await;
+    }
+
+    /// As [`Trial::run`], with a step between the heal and the stop of nodes that are no members.
+    pub async fn run_with(&mut self, plan: Plan, step: impl AsyncFnOnce(&Self)) {
         let seed = plan.seed;
         eprintln!("{plan}");
         changes::lead(&self.test, &self.members, plan.leader).await;
         let clients = Clients::new(seed);
         let tasks = clients.start(&self.test, &self.members);
-        let has_clone = plan.events.iter().any(|(_, event)| matches!(event, Event::Clone(_)));
         let began = Instant::now();
         for (at, event) in plan.events {
             sleep_until(began + at).await;
@@ -145,9 +152,7 @@ impl Trial {
         let healed = Instant::now();
         self.takes_a_key(&clients, &self.running()).await;
         let progress = healed.elapsed();
-        if has_clone {
-            self.notices_clone().await;
-        }
+        step(self).await;
         self.settle_members().await;
         for node in self.members.clone() {
             self.takes_a_key(&clients, &[node]).await;
@@ -256,6 +261,7 @@ impl Trial {
         let record = clients.record();
         for (reason, how) in record.reveals() {
             let times = on_record.get(reason).copied().unwrap_or(0);
+            let times = if times == 2 && is_split_by_a_clock(&records, reason) { 1 } else { times };
             let fits = match how {
                 Reveal::Shown | Reveal::ShownAlone => times == 1,
                 Reveal::Unknown => times <= 1,
@@ -280,6 +286,13 @@ impl Trial {
     pub(crate) fn running(&self) -> Vec<NodeId> {
         (1..=NODES_MAX).filter(|node| self.test.cluster.pid(*node).is_some()).collect()
     }
+}
+
+/// Whether a clock jump has put the second copy of a reveal beyond the time for repeats, where it gets its own record.
+fn is_split_by_a_clock(records: &[AuditRecord], reason: &str) -> bool {
+    let is_copy = |record: &&AuditRecord| shown(slice::from_ref(record)).contains_key(reason);
+    let times: Vec<u64> = records.iter().filter(is_copy).map(|record| record.at.0).collect();
+    times[0].abs_diff(times[1]) > REPEAT_MAX_MS
 }
 
 /// A disk for each node, if this process may mount one.

@@ -36,7 +36,7 @@ impl Trial {
     }
 
     /// Waits until a member reports the clone. That takes two of its calls, which can outlast a short plan.
-    pub(super) async fn notices_clone(&self) {
+    async fn notices_clone(&self) {
         let noticed = async {
             while !self.members.iter().any(|node| self.test.log(*node).contains(CLONE)) {
                 sleep(Duration::from_millis(100)).await;
@@ -51,7 +51,7 @@ impl Trial {
 async fn answers_to_clients_stay_consistent_beside_a_clone() {
     for seed in cases(1..=12, 1) {
         let mut trial = Trial::without_disks("").await;
-        trial.run(Plan::with_clone(seed, &trial.members)).await;
+        trial.run_with(Plan::with_clone(seed, &trial.members), Trial::notices_clone).await;
     }
 }
 
