@@ -5,7 +5,7 @@
 //! There the environment variable [`VARIABLE`] selects one for a process and its children. In any other build
 //! the compiler removes them, and nothing reads the variable.
 //!
-//! `tests/mutations` runs the tests that should catch each mutation; the table in `tests/README.md` lists
+//! `tests/mutations` runs the tests that should catch each mutation; the table in `tests/proofs.md` lists
 //! them.
 
 #[cfg(feature = "mutations")]
@@ -173,11 +173,11 @@ mod tests {
 
     #[test]
     fn the_documentation_names_a_test_for_each_mutation() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/README.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/proofs.md");
         let table = std::fs::read_to_string(path).unwrap();
         for mutation in Mutation::ALL {
             let row = format!("\n| `{}` |", mutation.name());
-            assert!(table.contains(&row), "tests/README.md has no row of {}", mutation.name());
+            assert!(table.contains(&row), "tests/proofs.md has no row of {}", mutation.name());
         }
     }
 }

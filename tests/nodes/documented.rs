@@ -1,4 +1,4 @@
-//! Checks that the tests named in `tests/README.md` and `docs/SECURITY.md` exist, and that each threat names one.
+//! Checks that the tests named in `tests/proofs.md` and `docs/SECURITY.md` exist, and that each threat names one.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ fn named_tests(text: &str) -> Vec<(&str, &str)> {
 
 #[test]
 fn every_test_that_is_named_exists() {
-    for page in ["tests/README.md", SECURITY] {
+    for page in ["tests/proofs.md", SECURITY] {
         let text = read(page);
         let named = named_tests(&text);
         assert!(named.len() > 20, "{page}: {named:?}");

@@ -70,7 +70,7 @@ fn no_page_is_too_long() {
 fn every_link_of_a_page_leads_somewhere() {
     let mut broken = Vec::new();
     let readmes = ["benches", "cluster", "tests"].into_iter().flat_map(|folder| files(&root().join(folder)));
-    let readmes = readmes.filter(|path| path.ends_with("README.md"));
+    let readmes = readmes.filter(|path| path.ends_with("README.md") || path.ends_with("proofs.md"));
     for path in pages().into_iter().chain(readmes).chain([root().join("README.md")]) {
         // A link may be wrapped between its words, never between its brackets.
         let text = prose(&read(&path)).collect::<Vec<_>>().join("\n");
