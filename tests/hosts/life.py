@@ -38,15 +38,7 @@ class Life:
     def __init__(self, debian, package, folder):
         self.package = package
         self.hosts = Network(debian, folder, "host-1 host-2 host-3 host-4 portal desk laptop".split()).hosts
-        (
-            self.one,
-            self.two,
-            self.three,
-            self.four,
-            self.portal,
-            self.desk,
-            self.laptop,
-        ) = self.hosts.values()
+        (self.one, self.two, self.three, self.four, self.portal, self.desk, self.laptop) = self.hosts.values()
         self.manual = Manual(self.hosts)
         self.nodes = [self.one, self.two, self.three]
 
@@ -54,10 +46,7 @@ class Life:
         for host in hosts:
             host.install_debian(tpm)
             shutil.copy(self.package, host.path("strongroom.deb"))
-            shutil.copy(
-                self.package.replace("/strongroom_", "/strongroom-agent_"),
-                host.path("strongroom-agent.deb"),
-            )
+            shutil.copy(self.package.replace("/strongroom_", "/strongroom-agent_"), host.path("strongroom-agent.deb"))
             host.boot()
 
     def wait_until_healthy(self, flags=""):
@@ -75,10 +64,7 @@ class Life:
         if shown.endswith("Offline identity (it is not shown): "):
             return self.offline_identity
         if shown.endswith("Type yes: "):
-            expect(
-                self.fingerprint in shown,
-                f"setup printed another fingerprint of the CA: {shown}",
-            )
+            expect(self.fingerprint in shown, f"setup printed another fingerprint of the CA: {shown}")
             return "yes"
 
     def certificate_of(self, node, part):
@@ -106,8 +92,7 @@ class Life:
     def expect_reveals(self, *hosts):
         for host in hosts:
             wait_for(
-                f"{host.name} reveals",
-                lambda host=host: expect(self.key in (said := self.reveal(host)), said) or 1,
+                f"{host.name} reveals", lambda host=host: expect(self.key in (said := self.reveal(host)), said) or 1
             )
 
     def expect_profile_revoked(self):
@@ -116,11 +101,7 @@ class Life:
 
     def six_commands_make_a_cluster(self):
         def copy_identity(shown):
-            if asked := re.search(
-                r"(AGE-SECRET-KEY-\w+).*Type the last (\d+) characters.*: $",
-                shown,
-                re.DOTALL,
-            ):
+            if asked := re.search(r"(AGE-SECRET-KEY-\w+).*Type the last (\d+) characters.*: $", shown, re.DOTALL):
                 self.offline_identity = asked[1]
                 return asked[1][-int(asked[2]) :]
 
@@ -135,10 +116,7 @@ class Life:
         for node in self.nodes:
             found = node.attempt("grep -rls AGE-SECRET-KEY- /etc /var/lib/strongroom /var/log /root/.config")[1].split()
             plain = [] if node.tpm else ["/var/lib/strongroom/identity.key"]
-            expect(
-                found == plain,
-                f"{node.name} has identities in {found}, and should have them in {plain}",
-            )
+            expect(found == plain, f"{node.name} has identities in {found}, and should have them in {plain}")
 
     def an_invited_person_gets_the_key_of_an_enrolled_laptop(self):
         def give_laptop_a_disk():
@@ -152,23 +130,14 @@ class Life:
 
         self.buy(self.desk, self.laptop)
         self.manual.follow("install", "Invite a person")
-        before = {
-            "install -D": lambda: carry(self.one, "rollout.key", self.laptop),
-            "systemctl": give_laptop_a_disk,
-        }
+        before = {"install -D": lambda: carry(self.one, "rollout.key", self.laptop), "systemctl": give_laptop_a_disk}
         self.manual.follow("install", "Enrol devices", before=before)
-        wait_for(
-            "the laptop is protected",
-            lambda: "opens the disk" in self.laptop.run("strongroom agent status"),
-        )
+        wait_for("the laptop is protected", lambda: "opens the disk" in self.laptop.run("strongroom agent status"))
         self.key_id = self.manual.words["KEY_ID"] = self.next_key_id()
         _, found, revealed = self.manual.follow("install", "Recover the first key")
         expect(self.key_id in found, f"find shows the whole id: {found}")
         self.key = revealed.splitlines()[0]
-        expect(
-            self.opens_laptop(self.key),
-            f"the first line of the answer opens the disk: {revealed}",
-        )
+        expect(self.opens_laptop(self.key), f"the first line of the answer opens the disk: {revealed}")
 
     def a_laptop_is_handed_on(self):
         def reveal_for(user, key_id):
@@ -183,18 +152,14 @@ class Life:
         self.desk.run(f"strongroom login {token} --profile hanna")
         key_of_bob = self.next_key_id()
         self.laptop.run("printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -")
-        wait_for(
-            "the laptop has reported its user",
-            lambda: "bob" in self.one.run("strongroom machine show laptop"),
-        )
+        wait_for("the laptop has reported its user", lambda: "bob" in self.one.run("strongroom machine show laptop"))
         self.manual.follow("officers", "Hand a laptop on")
         replaced = self.next_key_id(after=key_of_bob)
         expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
         self.manual.words["DEVICE"] = "disk.img"
         slots = self.manual.follow("officers", "Lock the former user out", type_passphrase)[-1]
         expect(
-            sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"],
-            f"Carol's and the escrowed: {slots}",
+            sorted(re.findall(r"\d+ (\w+)", slots)) == ["password", "recovery"], f"Carol's and the escrowed: {slots}"
         )
         for known in "passphrase", "forgotten":
             expect(not self.opens_laptop(known), f"{known} still opens the disk")
@@ -202,10 +167,7 @@ class Life:
         # This laptop has nobody to ask in later rotations.
         self.laptop.write("disk.key", "carol")
         self.key_id = self.next_key_id(after=replaced)
-        expect(
-            not self.opens_laptop(ask(self.desk, reveal_for("carol", replaced))["secret"]),
-            "the old key is gone",
-        )
+        expect(not self.opens_laptop(ask(self.desk, reveal_for("carol", replaced))["secret"]), "the old key is gone")
         for key_id in key_of_bob, self.key_id:
             code, said = self.desk.attempt(f"strongroom {reveal_for('bob', key_id)}")
             expect(code == 4, f"the former user is denied: {said}")
@@ -214,10 +176,7 @@ class Life:
 
     def each_node_makes_a_backup_by_itself(self):
         for node in self.nodes:
-            wait_for(
-                f"{node.name} has a backup",
-                lambda node=node: node.run("ls /var/backups/strongroom/*.backup"),
-            )
+            wait_for(f"{node.name} has a backup", lambda node=node: node.run("ls /var/backups/strongroom/*.backup"))
 
     def a_backup_is_made_tested_and_read(self):
         verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
@@ -231,10 +190,7 @@ class Life:
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
         welcome, found, _ = self.manual.follow("backup", "Try a restore", self.open_the_safe)
-        expect(
-            "a copy" in welcome and "Point devices" not in welcome,
-            f"setup says that it made a copy: {welcome}",
-        )
+        expect("a copy" in welcome and "Point devices" not in welcome, f"setup says that it made a copy: {welcome}")
         expect(self.key_id in found, f"the copy has the laptop's key: {found}")
         self.four.destroy()
         self.wait_until_healthy()
@@ -265,16 +221,10 @@ class Life:
         before = [(node, issuer(node), process_of(node)) for node in self.nodes]
         self.manual.follow("certificates", "Change it")
         for node, old_issuer, process in before:
-            wait_for(
-                f"{node.name} has a new certificate",
-                lambda node=node, old=old_issuer: issuer(node) != old,
-            )
+            wait_for(f"{node.name} has a new certificate", lambda node=node, old=old_issuer: issuer(node) != old)
             expect(process_of(node) == process, f"{node.name} was restarted")
         self.expect_reveals(*self.nodes)
-        wait_for(
-            "the laptop has the new CA",
-            lambda: "1 of 1" in self.one.run("strongroom cert status"),
-        )
+        wait_for("the laptop has the new CA", lambda: "1 of 1" in self.one.run("strongroom cert status"))
         self.wait_until_healthy()
 
     def the_last_survivor_reveals_behind_haproxy(self):
@@ -288,57 +238,36 @@ class Life:
             config = config.replace(f"strongroom-{number}.{DOMAIN}", node.dns_name)
             settings = node.path(CONFIG).read_text()
             settings = settings.replace("[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n')
-            node.write(
-                CONFIG,
-                f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n',
-            )
+            node.write(CONFIG, f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n')
             self.manual.follow("hosts", "systemd", on=node)
         statistics = "listen statistics\n    bind 127.0.0.1:8404\n    mode http\n    stats uri /\n"
         self.portal.write("/etc/haproxy/haproxy.cfg", config + statistics)
         self.portal.run("systemctl start haproxy")
         self.expect_reveals(self.portal)
-        ask(
-            self.desk,
-            f"reveal {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420",
-        )
+        ask(self.desk, f"reveal {self.key_id} --reason 'asking portal by gRPC' --endpoints {self.portal.dns_name}:7420")
 
         self.one.cut_power()
         self.three.cut_power()
-        wait_for(
-            "the survivor has no leader",
-            lambda: self.four.attempt("strongroom health")[0],
-        )
-        wait_for(
-            "the survivor alone is in the pool",
-            lambda: pool() == {"strongroom-3", "BACKEND"},
-        )
+        wait_for("the survivor has no leader", lambda: self.four.attempt("strongroom health")[0])
+        wait_for("the survivor alone is in the pool", lambda: pool() == {"strongroom-3", "BACKEND"})
         expect(self.key in (said := self.reveal(self.portal)), said)
         self.one.boot()
         self.three.boot()
         self.wait_until_healthy()
 
         def reveals():
-            records = map(
-                json.loads,
-                self.one.run("strongroom audit export 2>/dev/null").splitlines(),
-            )
+            records = map(json.loads, self.one.run("strongroom audit export 2>/dev/null").splitlines())
             found = [record for record in records if "asking portal" in str(record)]
             return any("decided_at" in str(record) for record in found) and found
 
         for record in wait_for("the survivor's reveal is audited", reveals):
-            expect(
-                f"'{self.desk.address}" in str(record),
-                f"the record lacks the address of the desk: {record}",
-            )
+            expect(f"'{self.desk.address}" in str(record), f"the record lacks the address of the desk: {record}")
 
     def a_host_that_was_down_refuses_a_revoked_person(self):
         self.expect_reveals(*self.nodes)
         browse = f"{CURL} --location --cookie cookies --cookie-jar cookies --cacert {PROFILE}/ca.crt"
         link = self.desk.run("strongroom portal").strip()
-        expect(
-            "Sign out" in self.desk.run(f"{browse} '{link}'"),
-            "the link signs the person in",
-        )
+        expect("Sign out" in self.desk.run(f"{browse} '{link}'"), "the link signs the person in")
         self.three.cut_power()
         self.manual.follow("officers", "A leaver")
         self.three.boot()
@@ -400,10 +329,7 @@ class Life:
         carry(self.one, PROFILE, self.two, "admin")
         self.one.cut_power()
         escrow = f"strongroom escrow --machine PC-0001 --volume C: --kind bitlocker-password --key-id {LATE_KEY_ID}"
-        wait_for(
-            "two nodes store a key",
-            lambda: self.two.run(f"echo {LATE_KEY} | {escrow} --profile admin"),
-        )
+        wait_for("two nodes store a key", lambda: self.two.run(f"echo {LATE_KEY} | {escrow} --profile admin"))
         self.two.cut_power()
         self.three.cut_power()
         self.one.boot()
@@ -417,10 +343,7 @@ class Life:
         self.one.run("systemctl stop strongroom")
         self.manual.follow("recovery", "1. Choose the survivor")
         of_root = self.one.run("find /var/lib/strongroom ! -user strongroom")
-        expect(
-            not of_root,
-            f"the trial has left files that the service cannot use: {of_root}",
-        )
+        expect(not of_root, f"the trial has left files that the service cannot use: {of_root}")
         self.one.run("systemctl start strongroom")
         self.manual.follow("recovery", "2. Begin the new cluster")
         self.buy(self.two, self.three)
@@ -438,10 +361,7 @@ class Life:
         token = ask(self.one, "access invite olga --role operator,officer,auditor,importer")["token"]
         self.desk.run(f"strongroom login {token} --profile olga")
         self.desk.run("strongroom access revoke admin --profile olga")
-        wait_for(
-            "the profile on the host is refused",
-            lambda: self.one.attempt("strongroom access list")[0] == 4,
-        )
+        wait_for("the profile on the host is refused", lambda: self.one.attempt("strongroom access list")[0] == 4)
         for node_id in self.lost_ids:
             self.desk.run(f"strongroom member revoke {node_id} --profile olga")
         self.wait_until_healthy("--profile olga")
@@ -467,10 +387,7 @@ class Life:
         serial = self.certificate_of(self.one, "-serial")
         before = {"install -m 644": lambda: carry(self.desk, "tls-1", self.one, "tls")}
         self.manual.follow("certificates", "Renew", before=before)
-        expect(
-            self.certificate_of(self.one, "-serial") != serial,
-            "the node serves the renewed certificate",
-        )
+        expect(self.certificate_of(self.one, "-serial") != serial, "the node serves the renewed certificate")
         self.wait_until_healthy(AS_OPERATOR)
 
     def its_backup_is_restored(self):
