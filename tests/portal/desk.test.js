@@ -294,7 +294,8 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
 test("the advanced help desk is warned of a caller who has handed the computer on", async () => {
   await cluster.escrow(key(11));
   const page = await signedIn(cluster, "helpdesk-advanced");
-  const reveal = (user) => cluster.cli("helpdesk-advanced", "reveal", key(11).key_id, "--reason", "call", "--user", user);
+  const reveal = (user, ...more) =>
+    cluster.cli("helpdesk-advanced", "reveal", key(11).key_id, "--reason", "call", "--user", user, ...more);
   for (const user of [key(11).user, "user11@corp.example"]) {
     await ask(page, { ...key(11), user });
     await says(page, key(11).secret);
@@ -306,6 +307,7 @@ test("the advanced help desk is warned of a caller who has handed the computer o
   await says(page, key(11).secret, "is not recorded as a user of this key");
   await inspect(page, "key-for-a-former-user");
   assert.match(await reveal(key(11).user), /warning +\S+user11 is not recorded as a user of this key/);
+  assert.match(JSON.parse(await reveal(key(11).user, "--output", "json")).stranger, /user11$/);
 });
 
 test("an end user waits for the second person too", async () => {

@@ -6,7 +6,6 @@ use strongroom_domain::command::Reveal;
 use strongroom_domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::ids::{Identity, Role, Timestamp, UserName};
 use strongroom_domain::lookup;
-use strongroom_domain::people::UserNames;
 use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
 use strongroom_domain::rotation::MachineKeyState;
 use strongroom_domain::scope::Members;
@@ -88,7 +87,7 @@ impl Service {
         let (secret, package) = (sealed.open()?, sealed.package_if(allowed.wants_package)?);
         let key = sealed.key;
         let (shown, own, has_assignments) = (key.clone(), allowed.by.user(), self.has_assignments());
-        // For other roles, the reveal would have been denied.
+        // Other roles are denied a key that does not go to the user whom they name.
         let unchecked = allowed.reveal.user.clone().filter(|_| allowed.by.role == Role::HelpdeskAdvanced);
         let read = move |node: &Consensus| {
             let view = node.view()?;
@@ -102,13 +101,13 @@ impl Service {
             };
             let is_shown = |user: &&UserName| gets_it(user) && own.as_ref().is_none_or(|own| own == *user);
             let users: Vec<_> = machine.users.iter().filter(is_shown).cloned().collect();
-            let stranger = match unchecked {
-                Some(named) => {
-                    let names = UserNames::of(&view, &lookup::policy(&view)?.domains, &named)?;
-                    (!users.iter().any(|user| names.contains(user))).then_some(named)
-                }
-                None => None,
+            let is_stranger = |named: &UserName| {
+                let since = lookup::policy(&view)
+                    .and_then(|policy| rules::assigned_since(&view, &policy, &shown.key, named, now()));
+                // The reveal is on record, so a row that cannot be read must not withhold the key.
+                since.map_or_else(|_| !users.contains(named), |since| since.is_none())
             };
+            let stranger = unchecked.filter(is_stranger);
             Ok((users, stranger, shown.history))
         };
         let (users, stranger, history) = self.node.read_briefly(read).await?;

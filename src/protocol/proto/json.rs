@@ -15,6 +15,9 @@ pub struct RevealDetails<'a> {
     machine: &'a str,
     volume: &'a str,
     users: &'a [String],
+    /// The user whom the advanced help desk has named, if the key does not go to that person.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stranger: Option<&'a str>,
     kind: &'a str,
     state: &'a str,
     replaced_by: Option<&'a str>,
@@ -36,6 +39,7 @@ impl<'a> RevealDetails<'a> {
             machine: &details.machine,
             volume: &details.volume,
             users: &details.users,
+            stranger: known(&details.stranger),
             kind: &details.kind,
             state: &details.state,
             replaced_by: known(&details.replaced_by),
