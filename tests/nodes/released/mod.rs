@@ -60,6 +60,11 @@ fn the_data_of_5651a1f_opens_whole() {
     assert_opens_whole("5651a1f.tar.xz", "check_5651a1f.py");
 }
 
+#[test]
+fn the_data_of_0_2_0_opens_whole() {
+    assert_opens_whole("0.2.0.tar.xz", "check_0_2_0.py");
+}
+
 /// Fails, and names them on standard error, if commands or options of `list` are gone.
 fn check_commands(list: &Path) -> Output {
     let mut check = without_settings("python3");
@@ -78,7 +83,7 @@ fn every_command_and_option_of_a_release_is_still_there() {
             lists += 1;
         }
     }
-    assert!(lists >= 2, "a release has no list of its commands");
+    assert!(lists >= 3, "a release has no list of its commands");
 }
 
 #[test]
