@@ -294,8 +294,12 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
 test("the advanced help desk is warned of a caller who has handed the computer on", async () => {
   await cluster.escrow(key(11));
   const page = await signedIn(cluster, "helpdesk-advanced");
+  /**
+   * @param {string} user
+   * @param {string[]} more
+   */
   const reveal = (user, ...more) =>
-    cluster.cli("helpdesk-advanced", "reveal", key(11).key_id, "--reason", "call", "--user", user, ...more);
+    cluster.cli("helpdesk-advanced", "reveal", key(11).key_id, "--reason", "a call", "--user", user, ...more);
   for (const user of [key(11).user, "user11@corp.example"]) {
     await ask(page, { ...key(11), user });
     await says(page, key(11).secret);
