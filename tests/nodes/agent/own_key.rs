@@ -1,5 +1,7 @@
 //! A laptop's user is asked once. From then on the agent has a key of its own.
 
+use std::fs;
+
 use serde_json::json;
 
 use super::crashes::kill;
@@ -154,7 +156,7 @@ async fn no_key_of_a_swap_volume_is_stored_on_the_system_volume() {
     let volumes = [("disk", "system", "/"), ("swap", "swap", "[SWAP]")].map(|(name, uuid, at)| {
         json!({"name": device.path(name), "fstype": "crypto_LUKS", "children": [{"uuid": uuid, "mountpoints": [at]}]})
     });
-    std::fs::write(device.path("listed"), json!({ "blockdevices": volumes }).to_string()).unwrap();
+    fs::write(device.path("listed"), json!({ "blockdevices": volumes }).to_string()).unwrap();
     device.agent("take-over --unlock-key-file own", 0);
     device.agent("take-over swap --unlock-key-file own", 2);
     device.agent("rotate --unlock-key-file own", 0);
@@ -177,4 +179,31 @@ async fn machines_that_share_a_disk_keep_their_own_keys() {
     assert_eq!(first.slots(), 5);
     first.agent("remove-other-keys disk", 0);
     assert_eq!(first.slots(), 3);
+}
+
+/// The commands are those of "Lock the former user out" in `docs/officers.md`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hand_over_removes_every_passphrase_and_spares_the_agents_keys() {
+    if std::process::Command::new("systemd-cryptenroll").arg("--version").output().is_err() {
+        return eprintln!("SKIPPED: systemd-cryptenroll is not installed");
+    }
+    let test = one_node().await;
+    let device = taken_over(&test, "LNX-1", "luks2");
+    fs::write(device.path("second"), NEW_PASSPHRASE).expect("written");
+    device.sh(&format!("cryptsetup luksAddKey -q {FAST} -d own disk second"));
+    let known = device.recover(&test).await;
+
+    device.sh(
+        "PASSWORD=$(cat revealed) NEWPASSWORD=carol systemd-cryptenroll disk --password --wipe-slot=password",
+    );
+    assert!(device.opens("revealed"), "A PROMISE WAS BROKEN");
+    device.agent("rotate", 0);
+    let types = device.sh("systemd-cryptenroll disk | awk 'NR > 1 { print $2 }' | sort");
+    assert_eq!((types.as_str(), device.questions()), ("other\npassword\nrecovery\n", 0));
+
+    for former in [PASSPHRASE, NEW_PASSPHRASE, &known] {
+        assert!(!device.opens_with(former), "A PROMISE WAS BROKEN");
+    }
+    device.reveal(&test, "key").await;
+    assert!(device.opens("revealed") && device.opens_with("carol"), "A PROMISE WAS BROKEN");
 }
