@@ -165,6 +165,14 @@ test("after a rename a user has the computers of both names", async () => {
   const person = { sub: "renamed", preferred_username: "user5@corp.example", roles: ["Staff"] };
   await says(await signIn(person), "PC-0005");
   await says(await signIn({ ...person, preferred_username: "user6@corp.example" }), "PC-0005", "PC-0006");
+
+  // The former name still means the renamed person, who has no right to the computer of its next holder.
+  const body = { reason: "locked out", user: person.preferred_username };
+  await cluster.escrow({ ...key(15), user: body.user });
+  const own = await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(5).key_id}/reveal`, { body });
+  const other = await cluster.ok("helpdesk-advanced", `/api/v1/keys/${key(15).key_id}/reveal`, { body });
+  assert.ok(!own.stranger, own.stranger);
+  assert.deepEqual([other.users.length, other.stranger], [1, other.users[0]]);
 });
 
 test("without a majority a new colleague signs in and reveals, and is bound once there is one", async () => {
