@@ -2,6 +2,7 @@
 //!
 //! Each device has its own certificate and connections, and uses the agent's calls and pauses. It has no disk.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -14,9 +15,13 @@ use strongroom::domain::ids::Role;
 use strongroom::domain::secrets::luks;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use strongroom_testing as common;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use self::common::*;
+
+/// A device connects to all three nodes, and reads its profile.
+const FILES_PER_DEVICE: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_that_come_back_together_are_all_served() {
@@ -41,13 +46,18 @@ async fn devices_that_come_back_together_are_all_served() {
     }));
     test.cluster.form().await.expect("back again");
 
+    // All devices share the open files of this one process. Those that find none left wait for their turn.
+    let together = maximum.map_or(usize::MAX, |files| (files / FILES_PER_DEVICE) as usize).min(agents.len());
+    let turns = Arc::new(Semaphore::new(together));
+
     let began = Instant::now();
-    let devices: JoinSet<u32> = (0..).zip(agents).map(|(number, agent)| device(number, agent)).collect();
+    let devices: JoinSet<u32> =
+        (0..).zip(agents).map(|(number, agent)| device(number, agent, turns.clone())).collect();
     let rounds =
         tokio::time::timeout(Duration::from_secs(1_800), devices.join_all()).await.expect("all are served");
     let (at_once, most) = (rounds.iter().filter(|rounds| **rounds == 1).count(), rounds.iter().max());
     println!(
-        "{} devices in {:.0?}: {at_once} in their first round, at most {most:?} rounds",
+        "{} devices, {together} together, in {:.0?}: {at_once} in their first round, at most {most:?} rounds",
         rounds.len(),
         began.elapsed()
     );
@@ -61,9 +71,9 @@ async fn devices_that_come_back_together_are_all_served() {
 }
 
 /// Returns how many rounds the device needed. The only error allowed is that no node was available.
-async fn device(number: u64, agent: Agent) -> u32 {
+async fn device(number: u64, agent: Agent, turns: Arc<Semaphore>) -> u32 {
     let mut rounds = 1;
-    while let Err(problem) = round(number, &agent).await {
+    while let Err(problem) = round(number, &agent, &turns).await {
         assert_eq!(problem.kind, AgentErrorKind::Away, "{problem}");
         tokio::time::sleep(agent.pause(&[problem], rounds)).await;
         rounds += 1;
@@ -71,7 +81,8 @@ async fn device(number: u64, agent: Agent) -> u32 {
     rounds
 }
 
-async fn round(number: u64, agent: &Agent) -> Result<(), AgentError> {
+async fn round(number: u64, agent: &Agent, turns: &Semaphore) -> Result<(), AgentError> {
+    let _turn = turns.acquire().await.expect("never closed");
     let uplink = Uplink::new(agent);
     let receipt =
         uplink.escrow("root".parse()?, key(number), luks::from_bytes([number as u8; 32]), None).await?;
