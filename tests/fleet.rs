@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 
 use self::common::*;
 
-/// A device connects to all three nodes, and reads its profile.
+/// A device connects to all three nodes. The fourth file is a reserve, for profiles and for the test itself.
 const FILES_PER_DEVICE: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
