@@ -9,7 +9,8 @@ use crate::features::FeatureLevel;
 use crate::filing::{Correction, Filing};
 use crate::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
 use crate::invitations::{
-    INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, NodeKeyRecord, ProfileRecord, Seat,
+    INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
+    ProfileRecord, Seat,
 };
 use crate::records::{AuditEvent, AuditRecord, KeyringRecord};
 use crate::state::Rows as _;
@@ -381,4 +382,43 @@ fn invitations_that_have_ended_make_room() {
         cluster.replica.state.rows::<InvitationRecord>(&[], None, usize::MAX).unwrap().len(),
         INVITATIONS_MAX
     );
+}
+
+#[test]
+fn a_node_keeps_the_seat_of_its_invitation_until_it_has_joined() {
+    for seat in [Seat::Voter, Seat::Learner, Seat::Replaces(1)] {
+        let mut cluster = Cluster::new();
+        let seats = |cluster: &Cluster| -> Vec<Seat> {
+            let nodes: Vec<NodeKeyRecord> = cluster.replica.state.all().unwrap();
+            nodes.into_iter().filter_map(|node| Some(node.joining?.seat)).collect()
+        };
+        cluster.invite(operator(), 1, Invitee::Nodes { count: 1, seat }).unwrap();
+        cluster.redeem(1, 7).unwrap();
+        cluster.admit(2, 2);
+        assert_eq!(seats(&cluster), [seat]);
+        cluster.send(identity(Role::Node, "2"), InvitationAction::Joined).unwrap();
+        assert_eq!((seats(&cluster), cluster.node_keys()), (vec![], vec![(2, 7)]));
+    }
+}
+
+#[test]
+fn only_members_note_the_ca_that_a_holder_knows_and_the_newest_one_stays() {
+    let mut cluster = Cluster::new();
+    let known = |key_version| KnownAuthority { holder: DeviceId::of(&[7; 32]), key_version };
+    for version in [2, 3, 1] {
+        cluster.send(identity(Role::Node, "1"), InvitationAction::NoteAuthority(known(version))).unwrap();
+    }
+    assert_refused(cluster.send(operator(), InvitationAction::NoteAuthority(known(4))), "only a member");
+    assert_eq!(cluster.replica.state.all::<KnownAuthority>().unwrap(), [known(3)]);
+}
+
+#[test]
+fn only_a_member_gives_the_cluster_a_ca_and_only_in_the_next_keyring() {
+    let (mut cluster, member) = (Cluster::new(), || identity(Role::Node, "1"));
+    let adopt = |generation| InvitationAction::AdoptAuthority(keyring(generation));
+    assert_refused(cluster.send(operator(), adopt(2)), "only a member");
+    cluster.send(member(), adopt(3)).unwrap_err();
+    cluster.send(member(), adopt(2)).unwrap();
+    assert_eq!(cluster.replica.state.all::<KeyringRecord>().unwrap(), [keyring(2)]);
+    assert_eq!(cluster.events().pop(), Some(AuditEvent::AuthorityAdopted));
 }

@@ -107,3 +107,14 @@ fn events_are_known_by_their_names_in_an_export() {
     assert!(["reveal", "approval-asked", "backup-exported"].into_iter().all(is_event));
     assert!(!["", "reveals", "Reveal", "reveal-", "approval_asked"].into_iter().any(is_event));
 }
+
+#[test]
+fn the_record_of_a_sign_in_names_its_way() {
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    for way in [SignInWay::Certificate, SignInWay::Link, SignInWay::Provider] {
+        let (roles, at, before) = (vec![Role::Auditor], Timestamp(1), replica.newest_record());
+        replica.apply(Role::Auditor, Action::NoteSignIn(NoteSignIn { way, roles: roles.clone(), at }));
+        let event = lookup::audit(&replica.state, before, 1).unwrap().remove(0).event;
+        assert_eq!(event, AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: 0 });
+    }
+}

@@ -300,3 +300,20 @@ fn a_rename_in_a_directory_ends_no_retirement_by_an_officer() {
     fleet.file(&[line("NEW", 2, Some(BEN)), line("NEW", 1, Some(BEN))].map(|line| of_directory(line, false)));
     assert_eq!((fleet.counted(), fleet.secrets_for(BEN)), (vec![], vec![]));
 }
+
+#[test]
+fn a_list_of_machines_retires_one_and_brings_it_back() {
+    let mut fleet = Fleet::new();
+    fleet.import("PC-1", &[(1, Some(ADA), None)]);
+    for (is_retired, keys) in [(true, vec![]), (false, vec![1])] {
+        let row = ImportedMachine {
+            machine: id("PC-1"),
+            description: Description::default(),
+            users: vec![user(ADA)],
+        };
+        let rows = vec![(row, RowNotes { is_retired: Some(is_retired), ..RowNotes::default() })];
+        fleet
+            .run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportMachines(rows), Vec::new()));
+        assert_eq!((fleet.access("PC-1").life.retirement().is_some(), fleet.gets(ADA)), (is_retired, keys));
+    }
+}
