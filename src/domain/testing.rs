@@ -1,6 +1,7 @@
 //! A replica in memory, and the commands that many tests begin with. Other crates get it with the feature `testing`.
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use it")]
 
+use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use uuid::Uuid;
 
 use crate::apply::{apply, sealed_digest};
@@ -196,4 +197,37 @@ pub fn report(machine: &str, at: u64, error: u64) -> MachineReport {
             "error": {{"code": {error}}}, "volumes": []}}"#
     );
     MachineReport::from_json(&document).unwrap()
+}
+
+/// The names of the variants of an enum, so that a test can forget none.
+pub fn variants_of<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut asked = Variants(None);
+    assert!(T::deserialize(&mut asked).is_err());
+    asked.0.expect("an enum")
+}
+
+/// Deserialises no value, but learns the variants of an enum.
+struct Variants(Option<&'static [&'static str]>);
+
+impl<'de> Deserializer<'de> for &mut Variants {
+    type Error = serde::de::value::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
+        Err(Self::Error::custom("only an enum has variants"))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        _: V,
+    ) -> Result<V::Value, Self::Error> {
+        self.0 = Some(variants);
+        Err(Self::Error::custom("known now"))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
 }

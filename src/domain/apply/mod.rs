@@ -134,6 +134,8 @@ impl<'a, S: State> ApplyContext<'a, S> {
         command: &'a Command,
     ) -> Result<(Self, Option<ClusterRecord>), ApplyError> {
         let cluster: Option<ClusterRecord> = state.row(ONLY_ROW)?;
+        #[cfg(test)]
+        crate::tests::pinned::recorder::record(position, command, cluster.is_none());
         let trusted = match (&cluster, &command.action) {
             (Some(cluster), _) => &cluster.name,
             (None, Action::Initialize(first)) => &first.name,

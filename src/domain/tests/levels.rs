@@ -1,4 +1,4 @@
-//! Logs of released feature levels must replay to the same answers and rows for ever.
+//! Logs of the feature levels up to 11 must replay to the same answers and rows for ever. `pinned` has the later ones.
 //!
 //! The commands are drawn from fixed seeds. If this test fails, a change has reached a released level: put the old
 //! rule into `legacy`, and leave the digests as they are.

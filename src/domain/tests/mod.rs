@@ -7,6 +7,7 @@ mod invitations;
 mod levels;
 mod lineage;
 mod notify;
+pub mod pinned;
 mod properties;
 mod recipients;
 mod retention;

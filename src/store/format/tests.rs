@@ -18,8 +18,6 @@ mod revocation;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use serde::Deserializer;
-use serde::de::{Error as _, Visitor};
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::backup::{BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
 use strongroom_domain::command::{
@@ -142,37 +140,9 @@ fn cluster() -> ClusterRecord {
     }
 }
 
-/// Deserialises no value, but learns the variants of an enum.
-struct Variants(Option<&'static [&'static str]>);
-
-impl<'de> Deserializer<'de> for &mut Variants {
-    type Error = serde::de::value::Error;
-
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
-        Err(Self::Error::custom("only an enum has variants"))
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        variants: &'static [&'static str],
-        _: V,
-    ) -> Result<V::Value, Self::Error> {
-        self.0 = Some(variants);
-        Err(Self::Error::custom("known now"))
-    }
-
-    serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
-    }
-}
-
 /// All variants of `T` except those with files of their own, so that none can be forgotten here.
 fn variants_of<T: DeserializeOwned>() -> BTreeSet<String> {
-    let mut asked = Variants(None);
-    assert!(T::deserialize(&mut asked).is_err());
-    let all = asked.0.expect("an enum").iter();
+    let all = strongroom_domain::testing::variants_of::<T>().iter();
     all.filter(|name| !access::PINNED.contains(name) && !compliance::PINNED.contains(name))
         .filter(|name| !corrections::PINNED.contains(name) && !retention::PINNED.contains(name))
         .filter(|name| !invitations::PINNED.contains(name) && !lineage::PINNED.contains(name))

@@ -1,0 +1,66 @@
+//! Each released level from 12 on has a file of commands, with a digest of what its release answered and wrote.
+//!
+//! If a test here fails, a change has reached a released level, and replicas would differ during an upgrade. Put the old
+//! rule into `legacy`. Never record a released level again.
+
+mod coverage;
+pub mod recorder;
+mod replica;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use self::coverage::Coverage;
+use self::replica::ByteReplica;
+use crate::command::{Command, Reply};
+use crate::features::FeatureLevel;
+use crate::lookup;
+use crate::records::LogPosition;
+
+const LEVEL_12: &[u8] = include_bytes!("level-12.lz4");
+
+/// The commands that a test has applied to one cluster, from its first.
+#[derive(Serialize, Deserialize)]
+struct Log {
+    test: String,
+    steps: Vec<Step>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Step {
+    position: LogPosition,
+    /// As in the Raft log, so that its encoding is pinned too.
+    #[serde(with = "serde_bytes")]
+    command: Vec<u8>,
+    /// A digest of the answer, and of the rows that have changed.
+    effect: [u8; 4],
+}
+
+#[test]
+fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
+    let mut coverage = Coverage::of_level_12();
+    for Log { test, steps } in decode::<Vec<Log>>(&lz4_flex::decompress_size_prepended(LEVEL_12).unwrap()) {
+        let mut replica = ByteReplica::default();
+        for (number, step) in steps.iter().enumerate() {
+            let command: Command = decode(&step.command);
+            assert_eq!(encode(&command), step.command, "{command:?}");
+            let level = lookup::feature_level(&replica).unwrap();
+            let (reply, effect) = replica.apply(step.position, &command);
+            assert_eq!(effect, step.effect, "step {number} of {test}:\n{command:?}\nnow answers {reply:?}");
+            if (level == FeatureLevel::VERSION_0_2 || number == 0) && !matches!(reply, Reply::Refused(_)) {
+                coverage.add(&command.action);
+            }
+        }
+    }
+    assert_eq!(coverage.missing(), Vec::<String>::new());
+}
+
+fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap()
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
+    let (value, used) = bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap();
+    assert_eq!(used, bytes.len());
+    value
+}
