@@ -1,5 +1,7 @@
 //! Compiles `proto/` with protox, so that no `protoc` is needed.
 
+mod build_forms;
+
 use std::path::PathBuf;
 
 use prost_types::FileDescriptorSet;
@@ -7,6 +9,8 @@ use tonic_prost_build::Builder;
 
 /// The folder `proto/` of the repository.
 const PROTO: &str = "../../proto";
+/// The beginning of the full name of a public type.
+const PACKAGE: &str = ".strongroom.v1.";
 const SERVICES: [&str; 14] = [
     "strongroom/v1/access.proto",
     "strongroom/v1/audit.proto",
@@ -167,7 +171,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".strongroom.v1.RecoverResponse")
         .boxed(".strongroom.v1.peer.RelayedKey.response")
         .skip_debug(SECRET_MESSAGES);
-    printed(config, &descriptors).compile_fds(descriptors)?;
+    let config = printed(config, &descriptors);
+    config.clone().compile_fds(build_forms::released(&descriptors))?;
+
+    let (latest, shared) = build_forms::latest(&public);
+    std::fs::create_dir_all(out.join("latest"))?;
+    let share = |config: Builder, name| {
+        config.extern_path(format!("{PACKAGE}{name}"), format!("crate::proto::{name}"))
+    };
+    shared.iter().fold(config, share).out_dir(out.join("latest")).compile_fds(latest)?;
     Ok(())
 }
 
@@ -177,7 +189,7 @@ fn printed(mut config: Builder, descriptors: &FileDescriptorSet) -> Builder {
         let Some((name, formats)) = PRINTED_MESSAGES.iter().find(|(name, _)| *name == message.name()) else {
             continue;
         };
-        let path = format!(".strongroom.v1.{name}");
+        let path = format!("{PACKAGE}{name}");
         config = config.message_attribute(&path, "#[derive(serde::Serialize)]");
         let has_schema = API_MESSAGES.contains(name);
         if has_schema {

@@ -18,6 +18,9 @@ pub const FIELD_KEY: &str = "strongroom-field";
 pub const DEGRADED_KEY: &str = "strongroom-degraded";
 /// Metadata key of the request for approval that a reveal waits for.
 pub const APPROVAL_KEY: &str = "strongroom-approval";
+/// Metadata key of the cause of a denial, in the form of `AuditLine.denial`.
+#[doc(hidden)]
+pub const DENIAL_KEY: &str = "strongroom-denial";
 /// Metadata key of a hint on what the caller can do.
 pub const HINT_KEY: &str = "strongroom-hint";
 /// Metadata key that marks an error before anything was begun: the request had no effect.

@@ -16,6 +16,14 @@ pub use self::status::status_text;
 
 tonic::include_proto!("strongroom.v1");
 
+/// The whole protocol, with what releases after 0.2.0 have added. `build_forms.rs` says how it is generated.
+#[doc(hidden)]
+pub mod latest {
+    pub use super::*;
+
+    include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.rs"));
+}
+
 /// The messages and the service between nodes.
 pub mod peer {
     tonic::include_proto!("strongroom.v1.peer");
@@ -60,6 +68,18 @@ debug_without_secrets!(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_message_and_its_twin_read_each_other() {
+        use prost::Message as _;
+
+        let released = AuditLine { seq: 7, line: "{}".to_owned(), approver: String::new() };
+        let mut twin = latest::AuditLine::decode(&released.encode_to_vec()[..]).unwrap();
+        assert_eq!(twin.encode_to_vec(), released.encode_to_vec());
+        twin.denial = "scope".to_owned();
+        let page = latest::AuditPage { records: vec![twin], ..Default::default() };
+        assert_eq!(AuditPage::decode(&page.encode_to_vec()[..]).unwrap().records, [released]);
+    }
 
     #[test]
     fn messages_with_plaintext_do_not_show_it() {
