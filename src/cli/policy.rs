@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_domain::ids::Timestamp;
+use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
 use strongroom_domain::text::Utf8;
@@ -55,7 +56,7 @@ impl PolicyCommand {
 
 impl SetArgs {
     async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let policy = Policy::from_json(&self.document(POLICY_MAX_BYTES)?)?;
+        let policy = latest::Policy::from_json(&self.document(POLICY_MAX_BYTES)?)?;
         if self.dry_run {
             return print_valid(printer);
         }

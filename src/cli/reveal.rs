@@ -6,13 +6,14 @@ use std::str::FromStr;
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_client::{Client, RecoveredKey};
+use strongroom_client::{Client, ClientError, RecoveredKey};
 use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::lookup::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::secrets::SecretKind;
+use strongroom_protocol::metadata::DENIAL_KEY;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::RevealDetails;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
@@ -87,7 +88,9 @@ impl RevealCommand {
         let recovered = client
             .recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some())
             .await
-            .map_err(|error| if self.user.is_some() { explained(error.into()) } else { error.into() })?;
+            .map_err(|error| {
+                if self.user.is_some() { explained(cause_of(&error), error.into()) } else { error.into() }
+            })?;
         if let Some(warning) = warning(&recovered.details).filter(|_| printer.is_watched()) {
             printer.note(&warning);
         }
@@ -138,9 +141,15 @@ impl RevealCommand {
     }
 }
 
+fn cause_of(error: &ClientError) -> Option<DenialCause> {
+    let ClientError::Denied(answer) = error else { return None };
+    let code = answer.status.metadata().get(DENIAL_KEY).and_then(|code| code.to_str().ok());
+    DenialCause::received(code, &answer.message)
+}
+
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
-fn explained(failure: Failure) -> Failure {
-    match DenialCause::of(&failure.message) {
+fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
+    match cause {
         Some(DenialCause::User | DenialCause::NoUsers) => failure.with_hint(
             r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
         ),
@@ -418,7 +427,11 @@ mod tests {
 
     #[test]
     fn only_a_denial_for_the_user_says_how_to_add_one() {
-        let hint = |denial: &str| explained(Failure::new(Exit::Denied, denial)).hint.unwrap_or_default();
+        let hint = |denial: &str| {
+            explained(DenialCause::received(None, denial), Failure::new(Exit::Denied, denial))
+                .hint
+                .unwrap_or_default()
+        };
         assert!(hint("no user is on record for this machine yet").contains("machine user add"));
         assert!(!hint("role auditor may not reveal keys").contains("machine user add"));
     }

@@ -33,8 +33,9 @@ pub use event::{AuditEvent, AuditRecord};
 pub use hash::record_hash;
 use serde::{Deserialize, Serialize};
 
-use super::lookup;
 use super::state::{Rows, StateError};
+use super::{latest, lookup};
+pub use crate::released::audit::follow;
 
 /// The newest record of a chain, or of a part of it. All zeros before the first record.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,13 +44,6 @@ pub struct ChainHead {
     pub sequence: u64,
     /// Its hash.
     pub hash: [u8; 32],
-}
-
-impl ChainHead {
-    /// The head once `record` is appended.
-    pub fn of(record: &AuditRecord) -> Self {
-        Self { sequence: record.sequence, hash: record_hash(record) }
-    }
 }
 
 impl fmt::Debug for ChainHead {
@@ -63,19 +57,12 @@ impl fmt::Debug for ChainHead {
 #[error("the audit chain is broken at record {0}")]
 pub struct BrokenChain(pub u64);
 
-/// Follows `records` from the head `from` and returns the head they lead to. A long chain can be followed in
-/// parts. A change or loss of the last record shows only if the head was stored elsewhere.
-///
-/// # Errors
-/// [`BrokenChain`] at the first record that does not follow the one before it.
-pub fn follow<'a>(
-    records: impl IntoIterator<Item = &'a AuditRecord>,
-    from: ChainHead,
-) -> Result<ChainHead, BrokenChain> {
-    records.into_iter().try_fold(from, |head, record| {
-        let follows = record.sequence == head.sequence + 1 && record.previous == head.hash;
-        if follows { Ok(ChainHead::of(record)) } else { Err(BrokenChain(head.sequence + 1)) }
-    })
+impl latest::AuditRecord {
+    /// The head of the chain if this record comes after `head`.
+    pub(crate) fn follow(&self, head: ChainHead) -> Result<ChainHead, BrokenChain> {
+        let follows = self.sequence == head.sequence + 1 && self.previous == head.hash;
+        if follows { Ok(self.head()) } else { Err(BrokenChain(head.sequence + 1)) }
+    }
 }
 
 /// Follows the next page of stored records after `from`. At the end of the chain the head stays the same. If
@@ -91,9 +78,13 @@ pub fn follow_stored<S: Rows>(
     if from.sequence < expiry.last.sequence {
         return Ok(if expiry.has_evidence(rows)? { Ok(expiry.last) } else { Err(BrokenChain(1)) });
     }
-    let page = lookup::audit(rows, from.sequence, lookup::AUDIT_PAGE_MAX)?;
+    let page = latest::AuditRecord::after(rows, from.sequence, lookup::AUDIT_PAGE_MAX)?;
     let is_cut = page.is_empty() && lookup::heads(rows)?.audit != from;
-    Ok(if is_cut { Err(BrokenChain(from.sequence)) } else { follow(&page, from) })
+    Ok(if is_cut {
+        Err(BrokenChain(from.sequence))
+    } else {
+        page.iter().try_fold(from, |head, record| record.follow(head))
+    })
 }
 
 #[cfg(test)]

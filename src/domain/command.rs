@@ -24,27 +24,13 @@ use super::journal::JournalEntry;
 use super::notify::NotifyAction;
 use super::recipients::RecipientChange;
 use super::records::{
-    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
+    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed,
 };
 use super::revocation::{ListHeading, ListPart};
 use super::secrets::SecretKind;
+pub use crate::released::command::Command;
 
-/// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Command {
-    /// The id of the request, the same for every retry. All commands of one import have the same.
-    pub request: RequestId,
-    /// The proposer's clock. Time never goes back in apply: an earlier stamp counts as the last one applied.
-    pub at: Timestamp,
-    /// The caller, as authenticated by the node that received the request.
-    pub by: Identity,
-    /// The node and the network address that the request came from.
-    pub source: Source,
-    /// What the command does.
-    pub action: Action,
-}
-
-/// What a command does. Stored commands name a variant by its number, so new ones come last.
+/// What a command does. This list is closed: later releases add to `latest::AddedAction`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// The first entry of a new cluster.

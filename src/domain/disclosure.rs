@@ -5,14 +5,14 @@
 //! answer: role, key, scope, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
 //! key or its machine than the caller may know.
 
-mod denial;
+pub(crate) mod denial;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use self::denial::Denial;
 pub use self::denial::DenialCause;
+use self::denial::{Denial, Limit};
 use super::access::MachineAccess;
 use super::command::Refusal;
 use super::features::FeatureLevel;
@@ -30,6 +30,7 @@ use super::sources::{KeySources, SecretRecord};
 use super::state::{Rows, StateError};
 use super::tally::{DAY_MS, HOUR_MS, Slots};
 use crate::mutation::Mutation;
+pub use crate::released::disclosure::{check_denials, decide};
 
 /// Most denials of one person within an hour, each with its reason and on record. Further requests are not
 /// looked at. So guessing does not find out who uses a machine, and fills neither the audit trail nor the
@@ -179,31 +180,43 @@ pub fn assigned_since<R: Rows>(
     Ok(access.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
 }
 
-/// Decides about a reveal.
+/// Decides about a reveal. A denial comes with its rule, unless the key does not exist.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or the machine of a key is not there.
-pub fn decide<R: Rows>(
+#[doc(hidden)]
+pub fn judge<R: Rows>(
     rows: &R,
     grounds: &RevealGrounds<'_>,
     asked: &RevealRequest<'_>,
-) -> Result<Disclosure, StateError> {
+) -> Result<(Disclosure, Option<Denial>), StateError> {
     let role = asked.by.role;
-    let denied = |refusal, machine| Ok(Disclosure::Denied { refusal, machine, is_no_fault: false });
+    let denied = |denial: Denial, machine| {
+        let is_no_fault = denial == Denial::NoUsers;
+        Ok((Disclosure::Denied { refusal: denial.into(), machine, is_no_fault }, Some(denial)))
+    };
     let may = allows(role, Operation::Recover);
     let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
-        let refusal = if may { unknown(asked, &grounds.members) } else { Denial::Role(role).into() };
-        return denied(refusal, None);
+        // An end user or a limited desk must not learn whether somebody else's key exists.
+        return match role {
+            _ if !may => denied(Denial::Role(role), None),
+            _ if grounds.members.is_limited() => denied(Denial::NotInGroups, None),
+            Role::SelfService => denied(Denial::NotYourMachine, None),
+            _ => {
+                let refusal = Refusal::NotFound(format!("no key {} is kept", asked.key_id));
+                Ok((Disclosure::Denied { refusal, machine: None, is_no_fault: false }, None))
+            }
+        };
     };
     if let Some(denial) = check_scope(rows, &grounds.members, &key)? {
-        return denied(denial.into(), Some(key.machine));
+        return denied(denial, Some(key.machine));
     }
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
     let assigned =
         asked.beneficiary().map(|user| assigned_since(rows, grounds.policy, &key, &user, asked.at));
     let is_assigned = assigned.transpose()?.flatten().is_some();
     if may && must_name_user(role) && (machine.users.is_empty() || !is_assigned) {
-        return Ok(deny_named_user(grounds.level, machine, asked));
+        return denied(deny_named_user(grounds.level, &machine, asked), Some(machine.id));
     }
     // Naming another user does not help an end user.
     let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
@@ -219,18 +232,19 @@ pub fn decide<R: Rows>(
         check_limits(grounds, asked.at).err()
     };
     if let Some(denial) = denial {
-        return denied(denial.into(), Some(key.machine));
+        return denied(denial, Some(key.machine));
     }
     if !grounds.always_approve && !is_guarded_under(rows, (grounds.policy, grounds.level), &key, asked.at)? {
-        return Ok(Disclosure::Granted(Box::new(Granted { key, machine, approval: None })));
+        return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
     let approval: Option<Approval> = rows.row(&Approval::row_key(key.id, &asked.by.person()))?;
-    Ok(match approval.filter(|approval| is_for(approval, asked)) {
+    let decision = match approval.filter(|approval| is_for(approval, asked)) {
         Some(approval) if grounds.policy.grants(&approval) => {
             Disclosure::Granted(Box::new(Granted { key, machine, approval: Some(approval) }))
         }
         waiting => Disclosure::NeedsApproval { key: Box::new(key), waiting: waiting.map(Box::new) },
-    })
+    };
+    Ok((decision, None))
 }
 
 /// The machines that `key` may open: its own, one whose keys are moving there, and those that have its secret too.
@@ -317,29 +331,14 @@ pub(super) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
         && approval.reason == asked.reason
 }
 
-/// The refusal for a key that does not exist. An end user or a limited desk must not learn whether somebody else's key
-/// exists.
-fn unknown(asked: &RevealRequest<'_>, members: &Members) -> Refusal {
-    match asked.by.role {
-        _ if members.is_limited() => Denial::NotInGroups.into(),
-        Role::SelfService => Denial::NotYourMachine.into(),
-        _ => Refusal::NotFound(format!("no key {} is kept", asked.key_id)),
-    }
-}
-
 /// Denies a request that names no user who gets the key. The refusal must not say which users the machine has.
-fn deny_named_user(level: FeatureLevel, machine: MachineRecord, asked: &RevealRequest<'_>) -> Disclosure {
+fn deny_named_user(level: FeatureLevel, machine: &MachineRecord, asked: &RevealRequest<'_>) -> Denial {
     let role = asked.by.role;
-    let denial = match asked.user {
+    match asked.user {
         _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
         _ if machine.users.is_empty() => Denial::NoUsers,
         None => Denial::NoUserNamed(role),
         Some(_) => Denial::WrongUser(role),
-    };
-    Disclosure::Denied {
-        refusal: denial.into(),
-        machine: Some(machine.id),
-        is_no_fault: denial == Denial::NoUsers,
     }
 }
 
@@ -347,30 +346,27 @@ fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial
     let RevealGrounds { policy: Policy { limits, .. }, person, cluster, .. } = grounds;
     let RevealLimits { person_per_hour, person_per_day, cluster_per_hour, cluster_per_day } = limits;
     let rules = [
-        (person, *person_per_hour, HOUR_MS, "you have revealed", "an hour"),
-        (person, *person_per_day, DAY_MS, "you have revealed", "a day"),
-        (cluster, *cluster_per_hour, HOUR_MS, "everybody together has revealed", "an hour"),
-        (cluster, *cluster_per_day, DAY_MS, "everybody together has revealed", "a day"),
+        (person, *person_per_hour, HOUR_MS, Limit::PersonPerHour),
+        (person, *person_per_day, DAY_MS, Limit::PersonPerDay),
+        (cluster, *cluster_per_hour, HOUR_MS, Limit::ClusterPerHour),
+        (cluster, *cluster_per_day, DAY_MS, Limit::ClusterPerDay),
     ];
-    for (tally, limit, window, who, span) in rules {
+    for (tally, limit, window, which) in rules {
         let Some(limit) = limit else { continue };
         if tally.slots.within(window, at) >= u64::from(limit) {
             let again = tally.slots.free_at(window, at, limit);
-            return Err(Denial::Limit { who, limit, span, again });
+            return Err(Denial::Limit { which, limit, again });
         }
     }
     Ok(())
 }
 
 /// Checks that a person was not denied too often within the last hour.
-///
-/// # Errors
-/// [`Refusal::Denied`], saying when the next request is looked at. Right and wrong requests get the same
-/// answer.
-pub fn check_denials(denied: &Slots, at: Timestamp) -> Result<(), Refusal> {
+/// Right and wrong requests get the same answer.
+pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial> {
     if denied.within(HOUR_MS, at) < u64::from(DENIALS_PER_HOUR_MAX) {
         return Ok(());
     }
     let again = denied.free_at(HOUR_MS, at, DENIALS_PER_HOUR_MAX);
-    Err(Denial::TooManyDenials { again }.into())
+    Err(Denial::TooManyDenials { again })
 }

@@ -10,10 +10,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::backup::BackupAction;
-use super::command::{Action, Command};
+use super::command::Action;
 use super::compliance::CompliancePolicy;
 use super::enrolment::EnrolmentAction;
+use super::growth::Grown;
 use super::ids::Role;
+use super::latest::{self, Command, Credential};
 use super::policy::document::Policy;
 
 /// This text is in every policy with [domains](super::policy::Domains), which older releases cannot read, and
@@ -60,13 +62,18 @@ impl FeatureLevel {
     pub const REVOKED_USERS: Self = Self(11);
     /// Everything that version 0.2.0 adds. From here on, each release has one level.
     pub const VERSION_0_2: Self = Self(12);
+    /// Everything that version 0.3.0 adds.
+    #[doc(hidden)]
+    pub const VERSION_0_3: Self = Self(13);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self::VERSION_0_2;
+    pub const SUPPORTED: Self = Self::VERSION_0_3;
 
-    /// The lowest level that allows `command`.
-    pub fn required_by(command: &Command) -> Self {
-        match &command.action {
-            _ if !command.by.is_plain() || command.source.scope().is_some() => Self::VERSION_0_2,
+    /// The lowest level that allows `command`, whose `action` is one of 0.2.0.
+    fn allowing(command: &Command, action: &Action) -> Self {
+        let has_scope =
+            matches!(&command.source.credential, Credential::Account { scope, .. } if scope.is_limited());
+        match action {
+            _ if !command.by.is_plain() || has_scope => Self::VERSION_0_2,
             Action::Access(_) | Action::ChangeRecipients(..) | Action::Filing(..) | Action::ExpireAudit => Self::VERSION_0_2,
             Action::SetPolicy(set) if Policy::from_json(&set.policy).is_ok_and(|policy| !policy.is_released()) => {
                 Self::VERSION_0_2
@@ -109,6 +116,25 @@ impl FeatureLevel {
             Action::Salvage(_) => Self::SALVAGE,
             Action::ImportKeys(_) | Action::Review(_) => Self::MACHINES,
         }
+    }
+}
+
+impl Command {
+    /// The lowest level that allows this command.
+    pub fn required_level(&self) -> FeatureLevel {
+        let action = match &self.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => match *added {
+                #[cfg(test)]
+                latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,
+            },
+        };
+        let of_settings = match action {
+            Action::SetPolicy(set) => latest::Policy::required_level(&set.policy),
+            Action::SetCompliancePolicy(set) => latest::CompliancePolicy::required_level(&set.policy),
+            _ => None,
+        };
+        of_settings.unwrap_or_else(|| FeatureLevel::allowing(self, action))
     }
 }
 

@@ -9,9 +9,10 @@ use super::audit::query::{Filter, Window};
 use super::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
 use super::journal::approvals::open_approvals;
 use super::journal::{DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
+use super::latest::AuditRecord;
 use super::lookup;
 use super::named::named;
-use super::records::{Approval, AuditEvent, AuditRecord};
+use super::records::{Approval, AuditEvent};
 use super::state::{Rows, StateError};
 use super::tally::DAY_MS;
 
@@ -112,7 +113,7 @@ pub fn recent<R: Rows>(
     let filter = Filter { since: Some(Timestamp(now.0.saturating_sub(RECENT_MS))), ..Filter::default() };
     let mut window = Window { after: last.saturating_sub(RECORDS_MAX), to: last }.within(rows, &filter)?;
     while !window.is_empty() {
-        window.next_page(rows, &filter, false)?.into_iter().for_each(|record| list.read_record(record));
+        window.next_records(rows, &filter, false)?.into_iter().for_each(|record| list.read_record(record));
     }
     for entry in journal {
         if lookup::reconciled(rows, entry)?.is_none() {
@@ -137,6 +138,7 @@ struct RequestList {
 impl RequestList {
     fn read_record(&mut self, record: AuditRecord) {
         let AuditRecord { at, by, event, .. } = record;
+        let Some(event) = event.into_released() else { return };
         let used = self.used.take();
         match event {
             AuditEvent::Reveal { key_id, machine, user, reason, denied } => {

@@ -4,8 +4,8 @@
 //! Each rule is one value, which says up to which level it holds. Other files test it at the place where they leave
 //! today's rule. To read today's rule, take every such test as false.
 //!
-//! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` notices
-//! if the results of a released level change.
+//! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` and
+//! `tests/pinned` notice if the results of a released level change.
 
 use super::features::FeatureLevel;
 use super::ids::MachineId;
@@ -98,6 +98,11 @@ pub const NAMESAKES_BY_HOST_ONLY: LegacyRule = before(FeatureLevel::VERSION_0_2)
 pub const SHORT_ENROLMENT_ADVICE: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, approval patterns match only the id of a machine and its host name: see [`needs_approval`].
 pub const APPROVAL_BY_ID: LegacyRule = before(FeatureLevel::VERSION_0_2);
+
+/// Up to level 12, a credential is text after the caller's address, and an agent or importer without one is trusted.
+pub const CREDENTIAL_IN_ADDRESS: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, only the text of a denial is answered and stored.
+pub const DENIALS_AS_TEXT: LegacyRule = before(FeatureLevel::VERSION_0_3);
 
 /// Whether `policy` requires a second person for the keys of `machine`, under [`APPROVAL_BY_ID`].
 pub fn needs_approval<R: Rows>(

@@ -14,6 +14,7 @@
 //! | [`apply`] | the effect of each command on the state |
 //! | [`features`] | which commands every member can apply |
 //! | `legacy` | the rules of earlier feature levels, by which old logs replay |
+//! | `growth`, `latest`, `released` | how stored types gain fields and variants; their form today; their released forms |
 //! | [`state`] | the tables, as apply and lookups see them |
 //! | [`records`] | the stored records: machines, keys, nodes, the keyring |
 //! | [`rows`] | the table and the key of each record |
@@ -24,7 +25,7 @@
 //! | [`scope`] | the groups of machines that a desk is limited to |
 //! | [`access`] | the users and devices of a machine, and which keys they get |
 //! | [`people`] | the names of a person, and their account at the identity provider |
-//! | [`credential`] | the device or the account behind a command |
+//! | [`credential`] | accounts at the identity provider |
 //! | [`key_requests`] | recent requests for keys, and what became of them |
 //! | [`journal`] | decisions of a node without a quorum |
 //! | [`rotation`] | which keys must be replaced, and which wait to be confirmed |
@@ -63,12 +64,16 @@ pub mod disclosure;
 pub mod enrolment;
 pub mod features;
 pub mod filing;
+#[doc(hidden)]
+pub mod growth;
 pub mod ids;
 pub mod inventory;
 pub mod invitations;
 pub mod journal;
 pub mod json;
 pub mod key_requests;
+#[doc(hidden)]
+pub mod latest;
 mod legacy;
 pub mod lineage;
 pub mod lookup;
@@ -82,6 +87,7 @@ pub mod people;
 pub mod policy;
 pub mod recipients;
 pub mod records;
+mod released;
 pub mod reports;
 pub mod revocation;
 pub mod rotation;

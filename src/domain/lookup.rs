@@ -21,16 +21,18 @@ use super::features::FeatureLevel;
 use super::ids::{KeyId, MachineId, NodeId, RequestId, Timestamp};
 use super::inventory::InventoryRecord;
 use super::journal::{JournalEntry, JournalPlace};
+use super::latest::AuditRecord;
 use super::policy::document::Policy;
 use super::records::{
-    Approval, AuditRecord, ClusterRecord, DenialTally, DepartedNode, ExemptionTally, FeatureLevelRecord,
-    KeyHistory, KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord,
-    ReconciledEntry, ResealRecord, RevealTally, SessionGeneration,
+    Approval, ClusterRecord, DenialTally, DepartedNode, ExemptionTally, FeatureLevelRecord, KeyHistory,
+    KeyOrigin, KeyRecord, KeyringRecord, MachineRecord, NodeRecord, PolicyRecord, ReconciledEntry,
+    ResealRecord, RevealTally, SessionGeneration,
 };
 use super::rows::{Heads, ONLY_ROW, UserMachine, number_key};
 use super::state::{Rows, StateError};
 use super::tally::Slots;
 use super::typed::lower;
+pub use crate::released::audit::audit;
 
 /// Most audit records read at once.
 pub const AUDIT_PAGE_MAX: usize = 1_000;
@@ -274,10 +276,5 @@ pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHea
     if sequence <= last.sequence {
         return Ok((sequence == last.sequence).then_some(last));
     }
-    Ok(rows.row::<AuditRecord>(&number_key(sequence))?.as_ref().map(ChainHead::of))
-}
-
-/// The audit records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.
-pub fn audit<S: Rows>(rows: &S, sequence: u64, limit: usize) -> Result<Vec<AuditRecord>, StateError> {
-    rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
+    Ok(rows.row::<AuditRecord>(&number_key(sequence))?.as_ref().map(AuditRecord::head))
 }

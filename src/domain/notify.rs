@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::audit::AuditEvent;
 use super::audit::line::camel;
 use super::ids::{Invalid, Timestamp};
+use super::latest::AddedEvent;
 use super::state::{Rows, StateError};
 
 /// Most receivers of a cluster.
@@ -87,7 +88,12 @@ pub fn check_receiver_name(name: &str) -> Result<(), Invalid> {
 /// Whether `name` is the `event` of some record in an export.
 pub fn is_event(name: &str) -> bool {
     // An event with details fails too, but for the lack of them.
-    let read = serde_json::from_value::<AuditEvent>(camel(name).into());
+    let errors = [
+        serde_json::from_value::<AuditEvent>(camel(name).into()).err(),
+        serde_json::from_value::<AddedEvent>(camel(name).into()).err(),
+    ];
     name.split('-').all(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase()))
-        && !read.is_err_and(|error| error.to_string().starts_with("unknown variant"))
+        && errors
+            .into_iter()
+            .any(|error| error.is_none_or(|error| !error.to_string().starts_with("unknown variant")))
 }

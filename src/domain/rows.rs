@@ -122,6 +122,7 @@ macro_rules! row {
 row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()), of machine);
 row!(AuditExpiry, AuditExpiry, |_| ONLY_ROW.to_vec());
 row!(AuditRecord, Audit, |record| number_key(record.sequence));
+row!(super::latest::AuditRecord, Audit, |record| number_key(record.sequence));
 row!(BackupRecord, Backup, |record| number_key(record.node));
 row!(ClusterRecord, Cluster, |_| ONLY_ROW.to_vec());
 row!(ComplianceChange, ComplianceChange, |change| Self::row_key(&change.machine, change.moment()), of machine);

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{Invalid, MachineId, Role};
 use super::invitations::ProfileRecord;
+use super::latest::{Credential, Source};
 use super::lookup;
 use super::policy::document::Policy;
 use super::policy::patterns::{MachinePatterns, PatternTargets};
-use super::records::Source;
 use super::reports::Bundle;
 use super::state::{Row, Rows, StateError};
 
@@ -47,16 +47,6 @@ impl Scope {
         let scope =
             Self(groups.into_iter().map(|group| group.as_ref().trim().to_ascii_lowercase()).collect());
         scope.check().map(|()| scope)
-    }
-
-    /// The scope of the caller from `source`. A profile that this state lacks reaches no machine.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn of<R: Rows>(rows: &R, source: &Source) -> Result<Self, StateError> {
-        let Some(profile) = source.profile() else { return Ok(Self::stated(source.scope())) };
-        Ok(ProfileRecord::read(rows, profile)?
-            .map_or_else(|| Self::stated(Some("")), |profile| profile.groups))
     }
 
     /// Reads what [`Scope`] prints. A text that is no list of groups gives a scope without machines.
@@ -131,6 +121,30 @@ impl Scope {
     }
 }
 
+impl Source {
+    /// The machines that the caller's role reaches.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn members<R: Rows>(&self, rows: &R) -> Result<Members, StateError> {
+        let scope = self.scope(rows)?;
+        Ok(if scope.is_limited() { scope.members(&lookup::policy(rows)?) } else { Members::default() })
+    }
+
+    /// The scope of the caller. A profile that this state lacks reaches no machine.
+    pub(crate) fn scope<R: Rows>(&self, rows: &R) -> Result<Scope, StateError> {
+        Ok(match &self.credential {
+            Credential::Profile(profile) => ProfileRecord::read(rows, *profile)?
+                .map_or_else(|| Scope::stated(Some("")), |profile| profile.groups),
+            Credential::Account { scope, .. } => scope.clone(),
+            Credential::Unstated
+            | Credential::IssuedByHand
+            | Credential::Device(_)
+            | Credential::ServiceToken => Scope::ALL,
+        })
+    }
+}
+
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.groups().collect::<Vec<_>>().join(","))
@@ -145,15 +159,6 @@ pub struct Members {
 }
 
 impl Members {
-    /// The machines of the caller from `source`.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn of<R: Rows>(rows: &R, source: &Source) -> Result<Self, StateError> {
-        let scope = Scope::of(rows, source)?;
-        Ok(if scope.is_limited() { scope.members(&lookup::policy(rows)?) } else { Self::default() })
-    }
-
     /// The groups.
     pub fn scope(&self) -> &Scope {
         &self.scope

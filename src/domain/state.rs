@@ -86,7 +86,8 @@ pub enum Table {
     OlderKey = 31,
     /// Key id (16 bytes): what the source of an imported key says about it.
     KeyOrigin = 32,
-    /// One row: says that machines of older releases were migrated.
+    /// One row: says that machines of older releases were migrated. Under longer keys, the rows that releases after
+    /// 0.2.0 have added.
     Review = 33,
     /// Person: the generation of their sessions of the portal.
     SessionGeneration = 34,

@@ -10,8 +10,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::apply::{missing, package_bytes};
-use super::command::{Action, Command, Escrow, SalvagedKey};
+use super::command::{Action, Escrow, SalvagedKey};
 use super::filing::Filing;
+use super::latest::Command;
 use super::lookup;
 use super::names::speaks_for;
 use super::policy::{Operation, allows};
@@ -40,8 +41,10 @@ pub struct UnappliedKey {
 
 impl Unapplied {
     /// Adds the keys and the keyring of the command at `position`.
-    pub fn add(&mut self, position: LogPosition, command: &Command) {
-        self.add_keyring(command);
+    #[doc(hidden)]
+    pub fn collect(&mut self, position: LogPosition, command: &Command) {
+        self.collect_keyring(command);
+        let Some(action) = command.action.released() else { return };
         let offered = |escrow: &Escrow, state| {
             // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
             let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
@@ -50,7 +53,7 @@ impl Unapplied {
         };
         // The import may be wrong, and undoing it would not reach a salvaged key.
         let imported = |escrow| offered(escrow, KeyState::Disputed);
-        match &command.action {
+        match action {
             Action::Escrow(escrow) => self.keys.push(offered(escrow, KeyState::Active)),
             Action::EscrowPending(escrow) => self.keys.push(offered(escrow, KeyState::Pending)),
             Action::Filing(Filing::Escrow(escrow, state), _) => self.keys.push(offered(escrow, *state)),
@@ -67,8 +70,10 @@ impl Unapplied {
     }
 
     /// Adds the keyring of a command, if it has one.
-    pub fn add_keyring(&mut self, command: &Command) {
-        let keyring = match &command.action {
+    #[doc(hidden)]
+    pub fn collect_keyring(&mut self, command: &Command) {
+        let Some(action) = command.action.released() else { return };
+        let keyring = match action {
             Action::Initialize(first) => &first.keyring,
             Action::AdmitNode(admit) => &admit.keyring,
             Action::RemoveNode(remove) => &remove.keyring,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use strongroom_domain::apply::sealed_bytes;
-use strongroom_domain::command::Command;
+use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::unapplied::{Unapplied, UnappliedKey};
@@ -65,9 +65,9 @@ impl CutOff {
             for (position, record) in &records {
                 for command in commands_in(record) {
                     if position.index < from {
-                        found.add_keyring(&command)
+                        found.collect_keyring(&command)
                     } else {
-                        found.add(*position, &command)
+                        found.collect(*position, &command)
                     }
                 }
             }
@@ -142,5 +142,5 @@ impl CutOff {
 /// Those commands of a log record that this release can decode.
 pub(super) fn commands_in(record: &Bytes) -> Vec<Command> {
     let Ok(Payload::Commands(commands)) = Payload::decode(record) else { return Vec::new() };
-    commands.into_iter().filter_map(|command| format::decode(command).ok()).collect()
+    commands.into_iter().filter_map(|command| format::decode_command(command).ok()).collect()
 }

@@ -2,9 +2,8 @@
 //! configuration: little endian, variable length integers). The only file that names bincode, so that another
 //! encoding can take its place under the next version.
 //!
-//! Golden vectors in `testdata/` must keep decoding for as long as a version is read. That begins with the
-//! first tagged release. Until then layouts may change under version 1, and data directories of earlier
-//! builds are refused ([`DIRECTORY_FORMAT`](super::directory::DIRECTORY_FORMAT)).
+//! Golden vectors in `testdata/` must keep decoding for ever. Values gain fields and variants within version 1: see
+//! `growth` in the domain.
 
 use std::io::{self, Read};
 
@@ -13,6 +12,7 @@ use bincode::error::DecodeError;
 use bytes::{Buf, BufMut, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use strongroom_domain::latest::{Command, StoredCommand};
 
 /// The version written, and the newest one that is read.
 pub const VERSION: u8 = 1;
@@ -75,6 +75,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
     }
 }
 
+/// Decodes a command in the form of any level.
+pub fn decode_command(bytes: &[u8]) -> Result<Command, FormatError> {
+    decode(bytes).map(StoredCommand::into_command)
+}
+
 /// The bytes behind the version byte, if this release reads that version.
 fn check_version(bytes: &[u8]) -> Result<&[u8], FormatError> {
     match bytes.split_first() {
@@ -109,7 +114,7 @@ pub(super) fn read_bytes(reader: &mut impl Read, length: usize) -> io::Result<By
 pub enum Payload<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
-    /// At least one encoded [`Command`](strongroom_domain::command::Command). They are applied in order and take
+    /// At least one encoded [`Command`]. They are applied in order and take
     /// effect together.
     Commands(Vec<&'a [u8]>),
     /// An encoded membership. Only the `raft` module decodes it.

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::apply;
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::command::Reply;
+use strongroom_domain::latest::{Answer, Command};
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::state::Table;
@@ -239,7 +239,11 @@ impl StateStore {
     /// After any error this replica must stop applying; no part of the entry took effect.
     /// [`StoreError::Entry`] if this release does not understand the entry, or it does not follow the last
     /// one; [`StoreError::State`] if the storage fails; [`StoreError::Stopped`] if it failed before.
-    pub fn apply(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Reply>, StoreError> {
+    pub fn apply_and_answer(
+        &self,
+        position: LogPosition,
+        payload: Payload<'_>,
+    ) -> Result<Vec<Answer>, StoreError> {
         let _one_at_a_time = lock(&self.0.applying);
         let _guard = ApplyPanicGuard(self);
         let began = Instant::now();
@@ -253,6 +257,11 @@ impl StateStore {
         applied
     }
 
+    /// As [`StateStore::apply_and_answer`], with only the replies.
+    pub fn apply(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Reply>, StoreError> {
+        Ok(self.apply_and_answer(position, payload)?.into_iter().map(|answer| answer.reply).collect())
+    }
+
     /// Ends applying. Without this, an orderly stop would vouch for a database that could not be read.
     fn distrust(&self, reason: String) {
         self.0.shared.fail(reason);
@@ -263,7 +272,7 @@ impl StateStore {
         }));
     }
 
-    fn apply_next(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Reply>, StoreError> {
+    fn apply_next(&self, position: LogPosition, payload: Payload<'_>) -> Result<Vec<Answer>, StoreError> {
         let mut applied = self.0.shared.wait_for_space()?;
         // A skipped entry would be missing from this replica for ever, and from every snapshot it writes.
         let follows = |last: LogPosition| {
@@ -281,7 +290,7 @@ impl StateStore {
             Payload::Commands(commands) => {
                 for bytes in commands {
                     let command = decode_command(position, bytes)?;
-                    replies.push(apply::apply(&mut transaction, position, &command)?);
+                    replies.push(command.apply(&mut transaction, position)?);
                 }
             }
             Payload::Membership(bytes) => applied.membership = Some((position, bytes.to_vec())),
@@ -499,7 +508,7 @@ fn decode_payload(position: LogPosition, record: &[u8]) -> Result<Payload<'_>, S
 }
 
 fn decode_command(position: LogPosition, bytes: &[u8]) -> Result<Command, StoreError> {
-    format::decode(bytes).map_err(|error| StoreError::Entry {
+    format::decode_command(bytes).map_err(|error| StoreError::Entry {
         index: position.index,
         reason: format!(
             "this release ({}) cannot apply it, because a newer one wrote it: this release is too old, install the one \

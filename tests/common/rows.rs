@@ -6,8 +6,10 @@ use strongroom::domain::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
 };
 use strongroom::domain::enrolment::UsedCertificates;
+use strongroom::domain::growth::AddedRow as _;
 use strongroom::domain::inventory::InventoryRecord;
 use strongroom::domain::invitations::{InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord};
+use strongroom::domain::latest;
 use strongroom::domain::lineage::Lineage;
 use strongroom::domain::memory::Memory;
 use strongroom::domain::names::MachineName;
@@ -35,7 +37,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         )*};
     }
     compare!(ClusterRecord, Heads, KeyringRecord, NodeRecord, DepartedNode, FeatureLevelRecord, PolicyRecord);
-    compare!(MachineRecord, MachineName, UserMachine, LastContact, InventoryRecord, ReviewRecord);
+    compare!(MachineRecord, MachineName, UserMachine, LastContact, InventoryRecord);
     compare!(
         KeyRecord,
         MachineKey,
@@ -47,11 +49,36 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         ReconciledEntry,
         ResealRecord
     );
-    compare!(AuditExpiry, AuditRecord, RequestRow, RequestSlot, RevealTally, DenialTally, ExemptionTally);
+    compare!(
+        AuditExpiry,
+        latest::AuditRecord,
+        RequestRow,
+        RequestSlot,
+        RevealTally,
+        DenialTally,
+        ExemptionTally
+    );
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
     compare!(ListRecord, ListPart, UsedCertificates, ReceiverRecord);
     compare!(MachineAccess, Person, PersonIndex, Lineage);
     compare!(SecretRecord, IndexProgress, KeySources, ImportLog, OfflineRecipients);
     compare!(InvitationRecord, ProfileRecord, NodeKeyRecord, KnownAuthority);
+    macro_rules! compare_added {
+        ($($row:ty),*) => {$(
+            let has = <$row>::list(found, &[], None, usize::MAX).unwrap();
+            let should = <$row>::list(expected, &[], None, usize::MAX).unwrap();
+            if has != should {
+                return Some(format!("{has:?}, not {should:?}"));
+            }
+            known += has.len() as u64;
+        )*};
+    }
+    compare_added!(latest::AuditFields, latest::LevelFields, latest::RequestFields);
+    // Its table also has the added rows.
+    let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());
+    if has != should {
+        return Some(format!("{has:?}, not {should:?}"));
+    }
+    known += u64::from(has.is_some());
     (rows != known).then(|| format!("{rows} rows are counted, and there are {known}"))
 }

@@ -4,6 +4,7 @@ use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
 use strongroom::domain::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
 use strongroom::domain::records::{Fingerprint, KeyringRecord, NodeRecord, Sealed, Source};
 use strongroom::domain::secrets::SecretKind;
+use strongroom::raft::types::EncodedCommands;
 use uuid::Uuid;
 
 pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command {
@@ -14,6 +15,11 @@ pub fn command(request: u64, role: Role, name: &str, action: Action) -> Command 
         source: Source { node: 1, address: "192.0.2.7".to_owned() },
         action,
     }
+}
+
+/// The bytes of a command as a node of this release proposes it.
+pub fn encoded(command: &Command) -> Vec<u8> {
+    EncodedCommands::one(command).0[0].to_vec()
 }
 
 /// The action that creates a cluster.

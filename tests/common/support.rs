@@ -97,7 +97,7 @@ impl Node {
     }
 
     async fn apply_at(&self, position: LogPosition, commands: &[&Command]) -> Vec<Reply> {
-        let bytes: Vec<_> = commands.iter().map(format::encode).collect();
+        let bytes: Vec<_> = commands.iter().copied().map(crate::sample::encoded).collect();
         self.append(position, &bytes).await;
         self.storage.log.save_committed(position).await.unwrap();
         let state_store = self.storage.state_store.clone();

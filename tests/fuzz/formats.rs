@@ -10,6 +10,7 @@ use strongroom::domain::compliance::{
 };
 use strongroom::domain::inventory::InventoryRecord;
 use strongroom::domain::journal::JournalEntry;
+use strongroom::domain::latest::{self, Answer, StoredCommand};
 use strongroom::domain::records::*;
 use strongroom::domain::rows::*;
 use strongroom::raft::leader::Forwarded;
@@ -20,9 +21,10 @@ use strongroom::store::format::{self, Payload, VALUE_MAX_BYTES};
 use crate::{Bound, fuzz};
 
 /// What every release has to read.
-const GOLDEN: [&str; 2] = [
+const GOLDEN: [&str; 3] = [
     include_str!("../../src/store/testdata/golden.txt"),
     include_str!("../../src/store/testdata/golden-compliance.txt"),
+    include_str!("../../src/store/testdata/golden-growth.txt"),
 ];
 /// A length that was made up costs no more than the largest value may have.
 const VALUE: Bound = Bound { bytes: 2 * VALUE_MAX_BYTES as u64, per_byte: 64 };
@@ -72,6 +74,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         ReconciledEntry,
         ResealRecord,
         AuditRecord,
+        latest::AuditRecord,
         RequestRow,
         RequestSlot,
         RevealTally,
@@ -97,12 +100,14 @@ fn a_log_record_is_refused_or_round_trips() {
     let commands = golden(&["command "]);
     fuzz("commands", 2_000, VALUE, commands, |bytes| {
         assert_round_trips::<Command>(bytes);
+        assert_round_trips::<StoredCommand<'_>>(bytes);
         // As another node passes it on.
         drop(Forwarded::decode(bytes.to_vec().into()));
     });
     let others = golden(&["reply ", "journal entry", "applied"]);
     fuzz("replies, entries of a journal, where a state stands", 1_000, VALUE, others, |bytes| {
         assert_round_trips::<Reply>(bytes);
+        assert_round_trips::<Answer>(bytes);
         assert_round_trips::<JournalEntry>(bytes);
         assert_round_trips::<Applied>(bytes);
     });

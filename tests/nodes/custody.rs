@@ -155,7 +155,7 @@ pub async fn keep_what_does_not_open(test: &TestCluster) -> KeyId {
         action: Action::Escrow(escrow),
     };
     let mut caller = caller_as(test, from, leader, true).await;
-    let committed = propose(&mut caller, format::encode(&command)).await.expect("taken");
+    let committed = propose(&mut caller, strongroom_testing::sample::encoded(&command)).await.expect("taken");
     assert!(matches!(committed.reply, Reply::Escrowed(_)), "{committed:?}");
     key(7)
 }

@@ -82,6 +82,20 @@ fn the_web_port_does_not_name_grpc() {
     }
 }
 
+/// The released forms pass over added events or fail on them, and the compiler would not object.
+#[test]
+fn a_node_reads_the_audit_trail_in_its_latest_form() {
+    for path in files(Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node")) {
+        let text = fs::read_to_string(&path).expect("a source");
+        for statement in code(&text).collect::<String>().split(';') {
+            let imports_record = statement.starts_with("use ") && statement.contains("AuditRecord");
+            let is_released = (imports_record && !statement.contains("::latest::"))
+                || ["lookup::audit(", "line::parse("].iter().any(|call| statement.contains(call));
+            assert!(!is_released, "{}: {statement}", path.display());
+        }
+    }
+}
+
 /// The names of the libraries that `package` is built from.
 fn libraries(package: &str) -> Vec<String> {
     let mut tree = Command::new(env!("CARGO"));

@@ -135,7 +135,7 @@ fn written(
     match answer {
         Ok(written) => {
             let reply = written.data.0.into_iter().next().ok_or("a command was applied without an answer")?;
-            Ok(Attempt::Done(Committed { position: position(&written.log_id), reply }))
+            Ok(Attempt::Done((position(&written.log_id), reply).into()))
         }
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Ok(Attempt::Again),
         Err(error) => Err(error.to_string()),

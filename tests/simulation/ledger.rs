@@ -8,9 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use strongroom::domain::apply::apply;
 use strongroom::domain::audit::{self, ChainHead};
-use strongroom::domain::command::Command;
 use strongroom::domain::ids::NodeId;
 use strongroom::domain::lookup;
 use strongroom::domain::memory::Memory;
@@ -142,9 +140,8 @@ impl Ledger {
             }
             EntryPayload::Normal(commands) => {
                 let mut apply = |command: &Bytes| {
-                    let command: Command = format::decode(command).expect("the harness proposed it");
-                    apply(&mut self.reference, position(&entry.log_id), &command)
-                        .expect("memory does not fail")
+                    let command = format::decode_command(command).expect("the harness proposed it");
+                    command.apply(&mut self.reference, position(&entry.log_id)).expect("memory does not fail")
                 };
                 let expected: Vec<_> = commands.0.iter().map(&mut apply).collect();
                 if applied.0 != expected {

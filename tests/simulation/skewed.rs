@@ -2,8 +2,8 @@
 //! [`Mutation::ApplyByOwnClock`](crate::mutation::Mutation).
 
 use openraft::EntryPayload;
-use strongroom::domain::command::Command;
 use strongroom::domain::ids::Timestamp;
+use strongroom::domain::latest::StoredCommand;
 use strongroom::store::format;
 
 use crate::types::Entry;
@@ -13,8 +13,9 @@ pub fn stamped(entry: &Entry, now: Timestamp) -> Entry {
     let mut entry = entry.clone();
     if let EntryPayload::Normal(commands) = &mut entry.payload {
         for bytes in &mut commands.0 {
-            let command: Command = format::decode(bytes).expect("the harness proposed it");
-            *bytes = format::encode(&Command { at: now, ..command }).into();
+            let mut command: StoredCommand<'_> = format::decode(bytes).expect("the harness proposed it");
+            command.at = now;
+            *bytes = format::encode(&command).into();
         }
     }
     entry

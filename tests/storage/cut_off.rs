@@ -17,7 +17,7 @@ use super::support::{Node, crash_copy, small};
 /// Appends the escrow of key `number` behind the applied entries, and does not commit it.
 async fn append(node: &Node, term: u64, number: u64) {
     let index = node.storage.log.state().unwrap().last.unwrap().index + 1;
-    node.append(LogPosition { term, index }, &[format::encode(&sample::escrow(index, number))]).await;
+    node.append(LogPosition { term, index }, &[sample::encoded(&sample::escrow(index, number))]).await;
 }
 
 /// The keys in `cut-off/` after a crash at this moment.

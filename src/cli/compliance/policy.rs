@@ -6,6 +6,7 @@ use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
 use strongroom_domain::compliance::words::{Cipher, VolumeKind};
 use strongroom_domain::ids::Timestamp;
+use strongroom_domain::latest;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::known;
 
@@ -34,7 +35,7 @@ impl CompliancePolicyCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
             Self::Set(set) => {
-                let policy = CompliancePolicy::from_json(&set.document(POLICY_MAX_BYTES)?)?;
+                let policy = latest::CompliancePolicy::from_json(&set.document(POLICY_MAX_BYTES)?)?;
                 if set.dry_run {
                     return print_valid(printer);
                 }

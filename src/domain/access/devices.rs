@@ -1,7 +1,8 @@
 //! Devices that chose their own names: by an enrolment key without a machine, a CA for devices, or a fleet key.
 //!
 //! Such a name proves nothing. A device proves a key by sending its secret, and its users get only the keys that it
-//! has proved. `None` in the place of a device stands for a caller whose certificate was issued by hand.
+//! has proved. `None` in the place of a device stands for a caller that has shown another credential, such as a
+//! certificate that was issued by hand. Apply refuses an agent or an importer that has shown none.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,9 @@ use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::disks::{is_in_use, made_at};
 use crate::enrolment::{DeviceRecord, EnrolmentScope};
 use crate::features::FeatureLevel;
+use crate::growth::AddedRow as _;
 use crate::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
+use crate::latest::LevelFields;
 use crate::mutation::Mutation;
 use crate::named::named;
 use crate::records::{FeatureLevelRecord, KEYS_PER_MACHINE_MAX, KeyRecord};
@@ -352,7 +355,8 @@ fn earlier_keys<R: Rows>(
         own().for_each(|key| remember(&mut proved, key.id));
     } else if let Some(enrolled) = enrolled.filter(|_| own().next().is_some()) {
         let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
-        let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < level.raised_at;
+        let since = LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since);
+        let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
         let earlier =
             own().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
         earlier.for_each(|key| remember(&mut proved, key.id));

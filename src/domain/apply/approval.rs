@@ -8,7 +8,6 @@ use crate::lookup;
 use crate::policy::Operation;
 use crate::policy::document::Policy;
 use crate::records::{Approval, AuditEvent, KeyRecord, UsedApproval};
-use crate::scope::Members;
 use crate::state::{State, StateError};
 
 /// Most reveals that can wait for a second person at a time.
@@ -169,7 +168,7 @@ fn judge<'a, S: State>(
     let Some(approval) = found.filter(|found| found.expires_at > context.at) else {
         return Ok(Err(gone(decide.approval)));
     };
-    if !Members::of(context.state, &context.command.source)?.may_decide(context.state, approval.key_id)? {
+    if !context.command.source.members(context.state)?.may_decide(context.state, approval.key_id)? {
         return Ok(Err(gone(decide.approval)));
     }
     let may = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());

@@ -6,12 +6,12 @@
 use data_encoding::HEXLOWER;
 
 use super::{ApplyContext, ApplyError};
-use crate::audit::ChainHead;
 use crate::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
 use crate::command::{Refusal, Reply};
 use crate::ids::{Role, Timestamp};
+use crate::latest::AuditRecord;
 use crate::lookup;
-use crate::records::{AuditEvent, AuditRecord};
+use crate::records::AuditEvent;
 use crate::rows::number_key;
 use crate::state::{State, StateError};
 use crate::tally::DAY_MS;
@@ -24,8 +24,8 @@ pub(super) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply
     // Not `context.at`: after one stamp from a clock that ran ahead, that stays in the future.
     let now = context.command.at;
     let mut expiry = lookup::audit_expiry(context.state)?;
-    if let Some((record, audit_days)) = expiry::due(context.state, now)? {
-        let (last, last_at) = (ChainHead::of(&record), record.at);
+    if let Some((record, audit_days)) = expiry::last_due(context.state, now)? {
+        let (last, last_at) = (record.head(), record.at);
         let last_hash = HEXLOWER.encode(&last.hash);
         let evidence = context.audit(AuditEvent::AuditExpired {
             last_seq: last.sequence,

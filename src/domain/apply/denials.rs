@@ -6,7 +6,7 @@
 //! then stops.
 
 use super::{ApplyContext, ApplyError};
-use crate::disclosure::{DENIALS_PER_HOUR_MAX, check_denials};
+use crate::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
 use crate::legacy;
 use crate::lookup;
 use crate::records::{AuditEvent, DenialTally};
@@ -16,9 +16,9 @@ use crate::tally::HOUR_MS;
 /// Refuses a request of a caller who was denied too often of late.
 pub(super) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
-    let Err(refusal) = check_denials(&tally.slots, context.at) else { return Ok(()) };
+    let Err(denial) = limit_denials(&tally.slots, context.at) else { return Ok(()) };
     count_unrecorded(context, tally);
-    Err(refusal.into())
+    Err(denial.into())
 }
 
 /// Records and counts a conflict with the state, unless the caller was denied too often of late. Returns
@@ -28,7 +28,7 @@ pub(super) fn record<S: State>(
     event: AuditEvent,
 ) -> Result<bool, StateError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
-    if check_denials(&tally.slots, context.at).is_err() {
+    if limit_denials(&tally.slots, context.at).is_err() {
         count_unrecorded(context, tally);
         return Ok(false);
     }
@@ -43,7 +43,7 @@ pub(super) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     // The name of a person has no space.
     let person = format!("{} without fault", context.by().person());
     let mut tally = lookup::denials(context.state, &person)?;
-    let has_room = check_denials(&tally.slots, context.at).is_ok();
+    let has_room = limit_denials(&tally.slots, context.at).is_ok();
     if has_room {
         tally.slots.count(context.at);
         context.state.put(&tally);

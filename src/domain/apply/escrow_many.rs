@@ -6,9 +6,10 @@
 
 use super::escrow::{self, Offer};
 use super::{ApplyContext, ApplyError, batch, check_count, imports};
-use crate::command::{Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
+use crate::command::{Action, BatchedEscrow, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
 use crate::filing::{RowNotes, SealingRequest};
 use crate::ids::{Invalid, RequestId};
+use crate::latest::Command;
 use crate::legacy;
 use crate::policy::Operation;
 use crate::records::KeyState;
@@ -103,7 +104,7 @@ fn apply_one<S: State>(
         at: context.at,
         by: context.command.by.clone(),
         source: context.command.source.clone(),
-        action: Action::Escrow(offer.escrow.clone()),
+        action: Action::Escrow(offer.escrow.clone()).into(),
     };
     let mut single = ApplyContext {
         state: &mut *context.state,

@@ -8,7 +8,6 @@ use crate::ids::{Invalid, Timestamp, is_plain};
 use crate::lookup;
 use crate::policy::Operation;
 use crate::records::AuditEvent;
-use crate::scope::Members;
 use crate::state::{Row, State};
 use crate::tally::HOUR_MS;
 
@@ -26,7 +25,7 @@ pub(super) fn apply<S: State>(
         return Ok(reply);
     }
     check_until(context, asked.until)?;
-    let members = Members::of(context.state, &context.command.source)?;
+    let members = context.command.source.members(context.state)?;
     if lookup::machine(&members.over(context.state), &asked.machine)?.is_none() {
         return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
     }

@@ -1,8 +1,10 @@
 //! Refusing the commands of a newer release until every member can apply them, and allowing them then.
 
 use super::{ApplyContext, ApplyError, copies};
-use crate::command::{Command, Refusal, Reply};
+use crate::command::{Refusal, Reply};
 use crate::features::FeatureLevel;
+use crate::growth::AddedRow as _;
+use crate::latest::{Command, LevelFields};
 use crate::lookup;
 use crate::policy::Operation;
 use crate::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
@@ -11,7 +13,7 @@ use crate::state::State;
 
 /// Refuses a command that not every member may be able to apply.
 pub(super) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {
-    let required = FeatureLevel::required_by(command);
+    let required = command.required_level();
     // True of nearly every command, so they need no read.
     if required == FeatureLevel::FIRST {
         return Ok(());
@@ -48,6 +50,10 @@ pub(super) fn apply<S: State>(
     }
     if before < FeatureLevel::VERSION_0_2 && level >= FeatureLevel::VERSION_0_2 {
         copies::index(context, None)?;
+    }
+    if before >= FeatureLevel::VERSION_0_2 && LevelFields::read(context.state, ONLY_ROW)?.is_none() {
+        let FeatureLevelRecord { raised_at, .. } = context.state.required(ONLY_ROW)?;
+        LevelFields { proofs_since: raised_at }.put(context.state, ONLY_ROW);
     }
     context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
     context.audit(AuditEvent::FeatureLevelRaised { level });

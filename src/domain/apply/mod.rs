@@ -77,36 +77,43 @@ pub use sign_in::SIGN_INS_PER_HOUR_MAX;
 
 use self::escrow::Offer;
 use super::access::changes::AccessAction;
-use super::audit::ChainHead;
-use super::command::{Action, Command, Refusal, Reply};
+use super::command::{Action, Refusal, Reply};
 use super::credential::SUBJECT_MAX_BYTES;
 use super::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use super::growth::{Cascading, Grown};
 use super::ids::{Identity, Invalid, RequestId, Timestamp};
+use super::latest::{AddedAction, Answer, AuditRecord, Command, Credential, Denial, Event, Source};
+use super::legacy;
 use super::policy::{Operation, allows};
-use super::records::{AuditEvent, AuditRecord, ClusterRecord, KeyState, LogPosition, Source};
+use super::records::{ClusterRecord, KeyState, LogPosition};
 use super::rows::{Heads, ONLY_ROW};
-use super::scope::Scope;
 use super::state::{State, StateError};
+pub use crate::released::command::apply;
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 
-/// Applies the command of the log entry at `position` and returns the answer.
-///
-/// The command counts as given at its own stamp or at the last applied one, whichever is later: the clocks of
-/// proposers differ, but time in the history never goes back.
-///
-/// # Errors
-/// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
-/// wrote.
-pub fn apply<S: State>(state: &mut S, position: LogPosition, command: &Command) -> Result<Reply, StateError> {
-    match ApplyContext::begin(state, position, command) {
-        Ok((mut context, cluster)) => {
-            let reply = context.act(cluster.as_ref()).or_else(ApplyError::into_reply)?;
+impl Command {
+    /// Applies this command, which is in the log entry at `position`.
+    ///
+    /// It counts as given at its own stamp or at the last applied one, whichever is later: the clocks of proposers
+    /// differ, but time in the history never goes back.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
+    /// wrote.
+    pub fn apply<S: State>(&self, state: &mut S, position: LogPosition) -> Result<Answer, StateError> {
+        let state = &mut Cascading(state);
+        let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
+            let outcome = context.act(cluster.as_ref());
             context.end();
-            Ok(reply)
-        }
-        Err(error) => error.into_reply(),
+            outcome
+        });
+        let denial = match outcome {
+            Err(ApplyError::Denied(denial)) if !legacy::DENIALS_AS_TEXT.holds(state)? => Some(denial),
+            _ => None,
+        };
+        Ok(Answer { reply: outcome.or_else(ApplyError::into_reply)?, denial })
     }
 }
 
@@ -136,9 +143,9 @@ impl<'a, S: State> ApplyContext<'a, S> {
         let cluster: Option<ClusterRecord> = state.row(ONLY_ROW)?;
         #[cfg(test)]
         crate::tests::pinned::recorder::record(position, command, cluster.is_none());
-        let trusted = match (&cluster, &command.action) {
+        let trusted = match (&cluster, command.action.released()) {
             (Some(cluster), _) => &cluster.name,
-            (None, Action::Initialize(first)) => &first.name,
+            (None, Some(Action::Initialize(first))) => &first.name,
             (None, _) => return Err(Refusal::Conflict("the cluster is not initialised".to_owned()).into()),
         };
         if command.by.cluster != *trusted {
@@ -147,6 +154,10 @@ impl<'a, S: State> ApplyContext<'a, S> {
         }
         check_source("source", &command.source)?;
         feature_level::check(state, command)?;
+        // From here on, a caller that is no device has a credential that says so, and can be trusted.
+        if command.lacks_credential() && !legacy::CREDENTIAL_IN_ADDRESS.holds(state)? {
+            return Err(Denial::NoCredential.into());
+        }
         if let Some(profile) = command.source.profile() {
             invitations::check_profile(state, profile, &command.by)?;
         }
@@ -161,8 +172,11 @@ impl<'a, S: State> ApplyContext<'a, S> {
     }
 
     fn act(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
-        let command = self.command;
-        match &command.action {
+        let action = match &self.command.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => return self.act_added(added),
+        };
+        match action {
             Action::Initialize(initialize) => nodes::initialize(self, cluster, initialize),
             Action::Escrow(escrow) => escrow::apply(self, &Offer::direct(escrow, KeyState::Active)),
             Action::EscrowPending(escrow) => escrow::apply(self, &Offer::direct(escrow, KeyState::Pending)),
@@ -217,6 +231,21 @@ impl<'a, S: State> ApplyContext<'a, S> {
         }
     }
 
+    fn act_added(&mut self, action: &AddedAction) -> Result<Reply, ApplyError> {
+        match *action {
+            #[cfg(test)]
+            AddedAction::Example(ref machine) => {
+                if let Some(reply) = requests::answered(self)? {
+                    return Ok(reply);
+                }
+                self.audit(Grown::Added(crate::latest::AddedEvent::ExampleNoted {
+                    machine: machine.clone(),
+                }));
+                requests::remember(self, Reply::Noted)
+            }
+        }
+    }
+
     fn file(&mut self, filing: &Filing) -> Result<Reply, ApplyError> {
         match filing {
             Filing::Escrow(escrow, state @ (KeyState::Active | KeyState::Pending)) => {
@@ -244,7 +273,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
     }
 
     /// Appends to the audit chain and returns the sequence of the new record.
-    fn audit(&mut self, event: AuditEvent) -> u64 {
+    fn audit(&mut self, event: impl Into<Event>) -> u64 {
         let record = AuditRecord {
             sequence: self.heads.audit.sequence + 1,
             previous: self.heads.audit.hash,
@@ -252,10 +281,10 @@ impl<'a, S: State> ApplyContext<'a, S> {
             by: self.command.by.clone(),
             source: self.command.source.for_audit(),
             position: self.position,
-            event,
+            event: event.into(),
         };
         self.state.put_new(&record);
-        self.heads.audit = ChainHead::of(&record);
+        self.heads.audit = record.head();
         record.sequence
     }
 
@@ -272,14 +301,11 @@ impl<'a, S: State> ApplyContext<'a, S> {
 
 /// Checks the bounds of a source and of its subject.
 fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {
-    Scope::stated(source.scope()).check()?;
-    let fits = match source.subject() {
-        Some(subject) => {
-            source.network_address().len() <= SOURCE_ADDRESS_MAX_BYTES
-                && subject.to_string().len() <= SUBJECT_MAX_BYTES
-        }
-        None => source.address.len() <= SOURCE_ADDRESS_MAX_BYTES,
-    };
+    let mut fits = source.address.len() <= SOURCE_ADDRESS_MAX_BYTES;
+    if let Credential::Account { subject, scope } = &source.credential {
+        scope.check()?;
+        fits &= subject.0.len() <= SUBJECT_MAX_BYTES;
+    }
     if fits { Ok(()) } else { Err(Invalid::new(field, format!("at most {SOURCE_ADDRESS_MAX_BYTES} bytes"))) }
 }
 
@@ -297,6 +323,8 @@ enum ApplyError {
     Failed(StateError),
     /// The command is refused: every replica answers so.
     Refused(Refusal),
+    /// As `Refused`, by a rule that callers tell apart.
+    Denied(Denial),
     /// It needs these sealings to go on.
     Unsealed(Vec<SealingRequest>),
 }
@@ -314,6 +342,7 @@ impl ApplyError {
         match self {
             Self::Failed(error) => Err(error),
             Self::Refused(refusal) => Ok(refusal),
+            Self::Denied(denial) => Ok(denial.into()),
             Self::Unsealed(_) => Ok(Refusal::Conflict("this command cannot move keys".to_owned())),
         }
     }
@@ -328,6 +357,12 @@ impl From<StateError> for ApplyError {
 impl From<Refusal> for ApplyError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
+    }
+}
+
+impl From<Denial> for ApplyError {
+    fn from(denial: Denial) -> Self {
+        Self::Denied(denial)
     }
 }
 

@@ -4,10 +4,10 @@
 
 use super::{ApplyContext, ApplyError, audit_expiry, requests};
 use crate::command::{Refusal, Reply, SetPolicy};
-use crate::compliance::{CompliancePolicy, CompliancePolicyRecord};
+use crate::compliance::CompliancePolicyRecord;
+use crate::latest::{CompliancePolicy, Policy};
 use crate::lookup;
 use crate::policy::Operation;
-use crate::policy::document::Policy;
 use crate::records::{AuditEvent, PolicyRecord, ReviewRecord};
 use crate::rows::ONLY_ROW;
 use crate::state::State;

@@ -16,13 +16,14 @@
 //! [`approvals`](crate::journal::approvals).
 
 use super::{ApplyContext, ApplyError, approval, check_source, copies, requests, reveal};
-use crate::command::{Action, Command, Reply, Reveal, Revealed};
+use crate::command::{Action, Reply, Reveal, Revealed};
 use crate::disclosure::{REPEAT_MAX_MS, RepeatLimit};
 use crate::ids::{ClusterName, Invalid};
 use crate::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
+use crate::latest::{AuditRecord, Command};
 use crate::lookup;
 use crate::policy::Operation;
-use crate::records::{Approval, AuditEvent, AuditRecord, ReconciledEntry};
+use crate::records::{Approval, AuditEvent, ReconciledEntry};
 use crate::rows::number_key;
 use crate::sources::KeySources;
 use crate::state::{State, StateError};
@@ -77,7 +78,8 @@ fn apply_reveal<S: State>(
 ) -> Result<Option<u64>, StateError> {
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
-    let same = Command { request, at, by, source, action: Action::Reveal(Reveal { key_id, user, reason }) };
+    let action = Action::Reveal(Reveal { key_id, user, reason }).into();
+    let same = Command { request, at, by, source: source.parsed(), action };
     let remembered = match requests::remembered(context, &same)? {
         Some(Reply::Repeatable(shown, limit)) => {
             // Either may have come first. If they are too far apart, they are two reveals. The node's clock may be
@@ -92,9 +94,9 @@ fn apply_reveal<S: State>(
     // One old node has it in its journal, another in its audit trail, and so it comes in two places.
     if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
         && !is_own
-        && let Some(AuditRecord { event: AuditEvent::RevealReconciled { reveal: known, .. }, .. }) =
-            context.state.row(&number_key(sequence))?
-        && *known == *reveal
+        && let Some(AuditRecord { event, .. }) = context.state.row(&number_key(sequence))?
+        && let Some(AuditEvent::RevealReconciled { reveal: known, .. }) = event.released()
+        && **known == *reveal
     {
         return Ok(Some(sequence));
     }
@@ -176,7 +178,7 @@ pub fn check(entry: &JournalEntry, cluster: &ClusterName) -> Result<(), Invalid>
     if what.by().cluster != *cluster {
         return invalid("by", "an identity of this cluster");
     }
-    check_source("entry.source", what.source())?;
+    check_source("entry.source", &what.source().clone().parsed())?;
     let (reason, denied) = match what {
         JournalEvent::Reveal(reveal) => (Some(&reveal.reason), reveal.denied.as_ref()),
         JournalEvent::ApprovalAsked(ask) => (Some(&ask.reason), None),

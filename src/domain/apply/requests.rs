@@ -5,9 +5,12 @@
 //! forget when the slot is used again.
 
 use super::{ApplyContext, ApplyError};
-use crate::command::{Action, Command, Refusal, Reply};
+use crate::command::{Action, Refusal, Reply};
 use crate::digest::Canonical;
 use crate::filing::Filing;
+use crate::growth::{AddedRow as _, Grown};
+use crate::latest::{Command, Denial, RequestFields};
+use crate::legacy;
 use crate::mutation::Mutation;
 use crate::records::KeyState;
 use crate::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
@@ -21,7 +24,7 @@ const REQUEST_LABEL: &str = "strongroom request v1";
 ///
 /// # Errors
 /// [`Refusal::Conflict`] if the id was used for another request. The caller is part of a request, so nobody
-/// gets an answer that was given to someone else.
+/// gets an answer that was given to someone else. A [remembered denial](remember_denial) is an error again.
 pub(super) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
     if Mutation::ForgetRequests.is_active() {
         return Ok(None);
@@ -31,6 +34,12 @@ pub(super) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option
     if row.digest != digest(context.command) {
         let why = format!("request id {request} was used for another request: draw a new one for each");
         return Err(Refusal::Conflict(why).into());
+    }
+    if matches!(row.reply, Reply::Refused(_))
+        && let Some(RequestFields { denial: Some(denial) }) =
+            RequestFields::read(context.state, &request.row_key())?
+    {
+        return Err(denial.into());
     }
     Ok(Some(row.reply))
 }
@@ -52,6 +61,18 @@ pub(super) fn remember<S: State>(
     let command = context.command;
     put(context, command, &reply)?;
     Ok(reply)
+}
+
+/// Remembers that this request is denied, and returns that error.
+pub(super) fn remember_denial<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    denial: Denial,
+) -> Result<Reply, ApplyError> {
+    remember(context, Reply::Refused(denial.into()))?;
+    if !legacy::DENIALS_AS_TEXT.holds(context.state)? {
+        RequestFields { denial: Some(denial) }.put(context.state, &context.command.request.row_key());
+    }
+    Err(denial.into())
 }
 
 /// Remembers an answer to `command`, which is not the one being applied, unless its id has one.
@@ -99,14 +120,21 @@ fn put<S: State>(
 /// ciphertexts, the keyring).
 fn digest(command: &Command) -> [u8; 32] {
     let canonical = Canonical::new(REQUEST_LABEL).text(&command.by.to_string());
-    let canonical = match &command.action {
+    let action = match &command.action {
+        Grown::Released(action) => action,
+        Grown::Added(action) => {
+            let text = serde_json::to_string(action).expect("names and ids, and no I/O");
+            return canonical.number(100).text(&text).sha256();
+        }
+    };
+    let canonical = match action {
         Action::Initialize(initialize) => canonical.number(1).uuid(initialize.cluster.0),
         Action::Escrow(escrow)
         | Action::EscrowPending(escrow)
         | Action::Filing(Filing::Escrow(escrow, _), _) => {
             let given = escrow.key_id_given.then_some(escrow.key_id);
             let is_pending = matches!(
-                command.action,
+                action,
                 Action::EscrowPending(_) | Action::Filing(Filing::Escrow(_, KeyState::Pending), _)
             );
             canonical

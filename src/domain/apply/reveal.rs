@@ -6,14 +6,16 @@
 //! not accept, leaves no record.
 
 use super::{ApplyContext, ApplyError, approval, copies, denials, requests, rotation};
-use crate::command::{Refusal, Reply, Reveal, Revealed};
+use crate::command::{Reply, Reveal, Revealed};
 use crate::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
+use crate::growth::AddedRow as _;
 use crate::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
+use crate::latest::AuditFields;
 use crate::legacy;
 use crate::lookup;
 use crate::policy::{Operation, allows};
 use crate::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
-use crate::scope::Members;
+use crate::rows::number_key;
 use crate::state::{State, StateError};
 
 /// Longest reason, in bytes.
@@ -45,20 +47,14 @@ pub(super) fn apply<S: State>(
     denials::admit(context)?;
     let grounds = RevealGrounds {
         policy: &policy,
-        members: Members::of(context.state, &context.command.source)?,
+        members: context.command.source.members(context.state)?,
         person: lookup::reveals(context.state, Some(context.by().person()))?,
         cluster: lookup::reveals(context.state, None)?,
         always_approve: false,
         level,
     };
-    let deny = |machine, refusal: Refusal, context: &mut ApplyContext<'_, S>| -> Result<Reply, StateError> {
-        if !denial_is_on_record {
-            record(context, reveal, reason, machine, Some(refusal.to_string()));
-            denials::count(context)?;
-        }
-        Ok(Reply::Refused(refusal))
-    };
-    let reply = match disclosure::decide(context.state, &grounds, &asked)? {
+    let (decision, denial) = disclosure::judge(context.state, &grounds, &asked)?;
+    let (refusal, machine, is_no_fault) = match decision {
         Disclosure::Granted(granted) => {
             count(context, context.by(), context.at)?;
             return grant(context, reveal, reason, *granted);
@@ -68,20 +64,28 @@ pub(super) fn apply<S: State>(
         }
         Disclosure::NeedsApproval { key, waiting: None } => {
             match approval::ask(context, &policy, &key, reveal, reason)? {
-                Ok(reply) => reply,
-                Err(refusal) => deny(Some(key.machine), refusal, context)?,
+                Ok(reply) => return requests::remember(context, reply),
+                Err(refusal) => (refusal, Some(key.machine), false),
             }
         }
-        Disclosure::Denied { refusal, machine, is_no_fault: true } => {
-            if denial_is_on_record || !denials::count_no_fault(context)? {
-                return Ok(Reply::Refused(refusal));
-            }
-            record(context, reveal, reason, machine, Some(refusal.to_string()));
-            Reply::Refused(refusal)
-        }
-        Disclosure::Denied { refusal, machine, is_no_fault: false } => deny(machine, refusal, context)?,
+        Disclosure::Denied { refusal, machine, is_no_fault } => (refusal, machine, is_no_fault),
     };
-    requests::remember(context, reply)
+    if is_no_fault && (denial_is_on_record || !denials::count_no_fault(context)?) {
+        return Err(denial.map_or(refusal.into(), ApplyError::Denied));
+    }
+    if !denial_is_on_record {
+        let sequence = record(context, reveal, reason, machine, Some(refusal.to_string()));
+        if denial.is_some() && !legacy::DENIALS_AS_TEXT.holds_at(level) {
+            AuditFields { denial }.put(context.state, &number_key(sequence));
+        }
+        if !is_no_fault {
+            denials::count(context)?;
+        }
+    }
+    match denial {
+        Some(denial) => requests::remember_denial(context, denial),
+        None => requests::remember(context, Reply::Refused(refusal)),
+    }
 }
 
 /// The remembered answer to this request, unless it is a reveal that may not be repeated any more.

@@ -13,6 +13,7 @@ use crate::features::FeatureLevel;
 use crate::ids::{KeyId, Role};
 use crate::inventory::{Description, ImportedMachine};
 use crate::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
+use crate::records::AuditEvent;
 use crate::records::{
     Approval, KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord, USERS_PER_MACHINE_MAX,
 };

@@ -1,10 +1,10 @@
 //! What earlier records say about a record: who approved a reveal, and which policy a change replaced.
 
+use super::AuditEvent;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
-use super::{AuditEvent, AuditRecord};
-use crate::compliance::CompliancePolicy;
 use crate::ids::{Identity, RequestId};
-use crate::policy::document::Policy;
+use crate::latest::{AuditRecord, CompliancePolicy, Event, Policy};
+pub use crate::released::audit::approver;
 use crate::rows::number_key;
 use crate::state::{Rows, StateError};
 
@@ -18,12 +18,16 @@ const APPROVAL_DISTANCE_MAX: u64 = 16 * PAGE_RECORDS_MAX;
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn approver<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String>, StateError> {
+#[doc(hidden)]
+pub fn approver_of<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String>, StateError> {
     let to = record.sequence.saturating_sub(1);
-    let approval = match &record.event {
+    let Some(event) = record.event.released() else { return Ok(None) };
+    let approval = match event {
         AuditEvent::Reveal { key_id, denied: None, .. } => {
             return Ok(match rows.row::<AuditRecord>(&number_key(to))?.map(|before| before.event) {
-                Some(AuditEvent::ApprovalUsed { key_id: used, granted_by, .. }) if used == *key_id => {
+                Some(Event::Released(AuditEvent::ApprovalUsed { key_id: used, granted_by, .. }))
+                    if used == *key_id =>
+                {
                     Some(granted_by.to_string())
                 }
                 _ => None,
@@ -35,7 +39,7 @@ pub fn approver<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String
     let Some(approval) = approval else { return Ok(None) };
     let mut window = Window { after: to.saturating_sub(APPROVAL_DISTANCE_MAX), to };
     while !window.is_empty() {
-        let page = window.next_page(rows, &Filter::default(), true)?;
+        let page = window.next_records(rows, &Filter::default(), true)?;
         if let Some(by) = page.iter().find_map(|earlier| granted_by(earlier, approval)) {
             return Ok(Some(by.to_string()));
         }
@@ -44,7 +48,7 @@ pub fn approver<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String
 }
 
 fn granted_by(record: &AuditRecord, id: RequestId) -> Option<&Identity> {
-    match &record.event {
+    match record.event.released()? {
         AuditEvent::ApprovalUsed { approval, granted_by, .. } if *approval == id => Some(granted_by),
         AuditEvent::ApprovalDecided { approval, granted: true, .. } if *approval == id => Some(&record.by),
         AuditEvent::ApprovalDecisionReconciled { decision, .. } if decision.approval == id => {
@@ -81,11 +85,12 @@ impl PolicyVersion {
     }
 
     /// Its JSON, if one of `records` sets it or it is version 0.
-    pub fn find_in(self, records: &[AuditRecord]) -> Option<String> {
+    #[doc(hidden)]
+    pub fn find_among(self, records: &[AuditRecord]) -> Option<String> {
         if self.number == 0 {
             return Some(self.written_out("{}"));
         }
-        let mut versions = records.iter().filter_map(|record| Self::set_by(&record.event));
+        let mut versions = records.iter().filter_map(|record| Self::set_by(record.event.released()?));
         versions.find(|(version, _)| *version == self).map(|(_, policy)| self.written_out(policy))
     }
 

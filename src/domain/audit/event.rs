@@ -13,30 +13,13 @@ use crate::ids::{
 };
 use crate::invitations::Invitee;
 use crate::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
-use crate::records::{KeyState, LogPosition, Source};
-
-/// One link of the audit chain.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditRecord {
-    /// Counts from 1 without gaps.
-    pub sequence: u64,
-    /// Hash of the record before (zeros for the first).
-    pub previous: [u8; 32],
-    /// The time, by the stamp of the command.
-    pub at: Timestamp,
-    /// The caller.
-    pub by: Identity,
-    /// The node and the network address that the request came from.
-    pub source: Source,
-    /// The log entry that holds the command.
-    pub position: LogPosition,
-    /// What happened.
-    pub event: AuditEvent,
-}
+use crate::records::{KeyState, LogPosition};
+pub use crate::released::audit::AuditRecord;
 
 /// What an audit record is about.
 ///
-/// A released event never gets further fields, or values that its release could not parse. Add an event instead.
+/// This list is closed, and no event gets further fields, or values that its release could not parse. Later releases add
+/// to `latest::AddedEvent`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuditEvent {
     /// The cluster was initialised.

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::context::approver;
-use super::facts::{AnsweredBy, Facts};
+use super::AuditEvent;
+use super::context::approver_of;
+use super::facts::AnsweredBy;
 use super::kind::EventKind;
-use super::{AuditEvent, AuditRecord, line};
 use crate::compliance::Exemption;
 use crate::ids::{Invalid, Timestamp};
+use crate::latest::AuditRecord;
 use crate::state::{Rows, StateError};
 use crate::tally::DAY_MS;
 
@@ -149,22 +150,22 @@ impl PeriodRecords {
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn add<S: Rows>(
+    #[doc(hidden)]
+    pub fn include<S: Rows>(
         &mut self,
         rows: &S,
         record: &AuditRecord,
         policy_before: Option<&str>,
     ) -> Result<(), StateError> {
-        let kind = EventKind::of(&record.event);
+        let (kind, event) = (record.event.kind(), record.event.released());
         self.range = Some((self.range.map_or(record.sequence, |(first, _)| first), record.sequence));
         *self.counts.entry(kind.to_string()).or_default() += 1;
-        self.approvals_used_again += u64::from(matches!(record.event, AuditEvent::ApprovalUsedAgain { .. }));
-        let approver = approver(rows, record)?;
+        self.approvals_used_again += u64::from(matches!(event, Some(AuditEvent::ApprovalUsedAgain { .. })));
+        let approver = approver_of(rows, record)?;
         let list = match kind {
-            EventKind::KeysShown if !matches!(record.event, AuditEvent::RevealRepeated { .. }) => {
+            EventKind::KeysShown if !matches!(event, Some(AuditEvent::RevealRepeated { .. })) => {
                 self.reveals_approved += u64::from(approver.is_some());
-                self.reveals_without_quorum +=
-                    u64::from(Facts::of(&record.event).source == AnsweredBy::Degraded);
+                self.reveals_without_quorum += u64::from(record.event.facts().source == AnsweredBy::Degraded);
                 &mut self.reveals
             }
             EventKind::Exemptions => &mut self.exemptions,
@@ -175,7 +176,7 @@ impl PeriodRecords {
         };
         let json = |text: &str| serde_json::from_str(text).unwrap_or_default();
         list.push(ListedRecord {
-            record: if list.truncated { Value::Null } else { json(&line::render(record)) },
+            record: if list.truncated { Value::Null } else { json(&record.line()) },
             approver,
             policy_before: policy_before.map(json),
         });

@@ -11,9 +11,11 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use super::query::{Window, last_before};
-use super::{AuditEvent, AuditRecord, ChainHead, line};
+use super::{AuditEvent, ChainHead, line};
 use crate::ids::Timestamp;
+use crate::latest::{AuditRecord, Event};
 use crate::lookup;
+pub use crate::released::audit::due;
 use crate::rows::number_key;
 use crate::state::{Rows, StateError};
 use crate::tally::DAY_MS;
@@ -63,7 +65,8 @@ impl AuditExpiry {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
+#[doc(hidden)]
+pub fn last_due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
     let expiry = lookup::audit_expiry(rows)?;
     if now < expiry.paused_until {
         return Ok(None);
@@ -85,11 +88,11 @@ pub fn last_expired_in(text: &str) -> Option<ChainHead> {
     if !text.contains(r#""event":"audit-expired""#) {
         return None;
     }
-    last_expired(&line::parse(text).ok().filter(|stated| stated.genuine)?.record.event)
+    last_expired(&line::read(text).ok().filter(|(record, _)| record.line() == text)?.0.event)
 }
 
-fn last_expired(event: &AuditEvent) -> Option<ChainHead> {
-    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event else { return None };
+fn last_expired(event: &Event) -> Option<ChainHead> {
+    let AuditEvent::AuditExpired { last_seq, last_hash, .. } = event.released()? else { return None };
     let hash = HEXLOWER.decode(last_hash.as_bytes()).ok()?.try_into().ok()?;
     Some(ChainHead { sequence: *last_seq, hash })
 }

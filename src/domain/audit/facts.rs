@@ -198,7 +198,11 @@ impl<'a> Facts<'a> {
         }
     }
 
-    fn about(machine: Option<&'a MachineId>, key_id: Option<KeyId>, user: Option<&'a UserName>) -> Self {
+    pub(crate) fn about(
+        machine: Option<&'a MachineId>,
+        key_id: Option<KeyId>,
+        user: Option<&'a UserName>,
+    ) -> Self {
         Self { machine, key_id, user, ..Self::NONE }
     }
 

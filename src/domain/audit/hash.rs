@@ -3,27 +3,32 @@
 //! The events of version 0.1.0 are hashed field by field, so only a program that knows such an event can check it.
 //! Every later event is hashed as the text of its line, which any program from 0.2.0 on can check.
 
-use super::event::{AuditEvent, AuditRecord};
+use super::event::AuditEvent;
 use super::facts::Facts;
 use super::line;
 use crate::digest::Canonical;
 use crate::enrolment::EnrolmentScope;
 use crate::ids::Identity;
 use crate::journal::JournalPlace;
+use crate::latest::AuditRecord;
+pub use crate::released::audit::record_hash;
 
 /// Names what is hashed and the version of its layout. A changed layout gets a new version; records hashed
 /// with the old one must still verify.
 const RECORD_LABEL: &str = "strongroom audit record v1";
 
-/// The SHA-256 hash of a record. It covers the hash of the record before it.
-pub fn record_hash(record: &AuditRecord) -> [u8; 32] {
-    hash_of_fields(record).unwrap_or_else(|| line::hash_of_text(record))
+impl AuditRecord {
+    /// Its SHA-256 hash, which covers the hash of the record before it.
+    pub fn hash(&self) -> [u8; 32] {
+        hash_of_fields(self).unwrap_or_else(|| line::hash_of_text(self))
+    }
 }
 
 /// The hash of a record that version 0.1.0 could have written. This must be `None` for any other record: one with
 /// a new event, one with a subject, and one with a role or a name that 0.1.0 refuses.
 pub(super) fn hash_of_fields(record: &AuditRecord) -> Option<[u8; 32]> {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
+    let event = event.released()?;
     let Facts { actor, came_in, .. } = Facts::of(event);
     let has_subject = came_in.into_iter().chain([source]).any(|source| source.subject().is_some());
     if has_subject || ![Some(by), actor, other_person(event)].into_iter().flatten().all(Identity::is_plain) {

@@ -14,12 +14,12 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::facts::Facts;
-use super::record_hash;
 use crate::credential::Subject;
 use crate::ids::{Identity, Invalid};
 use crate::json;
-use crate::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use crate::latest::{AuditRecord, Event};
+use crate::records::{LogPosition, Source};
+pub use crate::released::audit::{StatedRecord, parse, render};
 
 /// Longest line, in bytes: tens of times the length of a reveal with the longest reason.
 pub const LINE_MAX_BYTES: usize = 256 * 1024;
@@ -78,17 +78,6 @@ struct Recorded {
     node: u64,
 }
 
-/// A record as read from a line.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StatedRecord {
-    /// The record.
-    pub record: AuditRecord,
-    /// The hash in the line.
-    pub hash: [u8; 32],
-    /// Whether the line is what the record is written as, including its true hash.
-    pub genuine: bool,
-}
-
 /// The place of a record in the chain, as read from a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Link {
@@ -102,9 +91,11 @@ pub struct Link {
     pub genuine: bool,
 }
 
-/// The line for a record, without the line end.
-pub fn render(record: &AuditRecord) -> String {
-    with_hash(&text_before_hash(record), &record_hash(record))
+impl AuditRecord {
+    /// Its line, without the line end.
+    pub fn line(&self) -> String {
+        with_hash(&text_before_hash(self), &self.hash())
+    }
 }
 
 /// The hash of a record whose event came after version 0.1.0.
@@ -118,7 +109,7 @@ fn with_hash(text: &str, hash: &[u8; 32]) -> String {
 
 fn text_before_hash(record: &AuditRecord) -> String {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
-    let facts = Facts::of(event);
+    let facts = event.facts();
     let (event, details) = event_parts(event);
     let (actor, came_in) = (facts.actor.unwrap_or(by), facts.came_in.unwrap_or(source));
     let by_another = actor != by || came_in != source;
@@ -158,7 +149,9 @@ fn text_before_hash(record: &AuditRecord) -> String {
 /// # Errors
 /// [`Invalid`] if the line holds no record.
 pub fn link(line: &str) -> Result<Link, Invalid> {
-    if let Ok(StatedRecord { record, hash, genuine: true }) = parse(line) {
+    if let Ok((record, hash)) = read(line)
+        && record.line() == line
+    {
         return Ok(Link { sequence: record.sequence, previous: record.previous, hash, genuine: true });
     }
     let fields: LinkFields = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
@@ -171,11 +164,12 @@ pub fn link(line: &str) -> Result<Link, Invalid> {
     Ok(Link { sequence: fields.seq, previous, hash, genuine })
 }
 
-/// Reads a record from a line.
+/// Reads a record and the stated hash from a line. It is genuine if it is the [line](AuditRecord::line) of that record.
 ///
 /// # Errors
 /// [`Invalid`] if the line holds none that this release knows.
-pub fn parse(line: &str) -> Result<StatedRecord, Invalid> {
+#[doc(hidden)]
+pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
     let fields: RecordLine = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
     if fields.r#type != RECORD_TYPE {
         return Err(not_one(format!("a line of type {RECORD_TYPE}")));
@@ -198,9 +192,7 @@ pub fn parse(line: &str) -> Result<StatedRecord, Invalid> {
         position: LogPosition { term: fields.term, index: fields.index },
         event,
     };
-    let hash = hash_of("hash", &fields.hash)?;
-    let genuine = render(&record) == line;
-    Ok(StatedRecord { record, hash, genuine })
+    Ok((record, hash_of("hash", &fields.hash)?))
 }
 
 fn not_one(expected: String) -> Invalid {
@@ -217,8 +209,12 @@ fn hash_of(field: &str, text: &str) -> Result<[u8; 32], Invalid> {
 }
 
 /// The name of an event, and its fields.
-fn event_parts(event: &AuditEvent) -> (String, BTreeMap<String, Value>) {
-    match serde_json::to_value(event).expect("text and numbers, and no I/O") {
+fn event_parts(event: &Event) -> (String, BTreeMap<String, Value>) {
+    let variant = match event {
+        Event::Released(event) => serde_json::to_value(event),
+        Event::Added(event) => serde_json::to_value(event),
+    };
+    match variant.expect("text and numbers, and no I/O") {
         Value::Object(variant) => {
             let (name, fields) = variant.into_iter().next().expect("an enum is written as its variant");
             let Value::Object(fields) = fields else { unreachable!("every field of an event has a name") };
@@ -228,13 +224,14 @@ fn event_parts(event: &AuditEvent) -> (String, BTreeMap<String, Value>) {
     }
 }
 
-fn event_of(name: &str, details: BTreeMap<String, Value>) -> Option<AuditEvent> {
+fn event_of(name: &str, details: BTreeMap<String, Value>) -> Option<Event> {
     let variant = camel(name);
     let event = match details.is_empty() {
         true => Value::String(variant),
         false => serde_json::json!({ variant: details }),
     };
-    serde_json::from_value(event).ok()
+    let released = Deserialize::deserialize(&event).map(Event::Released);
+    released.or_else(|_| serde_json::from_value(event).map(Event::Added)).ok()
 }
 
 /// `NodeAdmitted` as `node-admitted`.
@@ -262,6 +259,7 @@ pub(crate) fn camel(name: &str) -> String {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event, reveal};
+    use crate::audit::{AuditEvent, record_hash};
     use crate::ids::Timestamp;
 
     #[test]
@@ -363,6 +361,7 @@ mod tests {
     #[test]
     fn a_record_that_is_hashed_as_text_is_checked_without_knowing_its_event() {
         for record in chain(&every_event()) {
+            let record = record.to_latest();
             let hash = hash_of_text(&record);
             let expected = Link { sequence: record.sequence, previous: record.previous, hash, genuine: true };
             assert_eq!(link(&with_hash(&text_before_hash(&record), &hash)), Ok(expected));

@@ -3,11 +3,11 @@
 //! Records never change, so pages that are read at different times fit together. No view of the store is held
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
-use super::facts::{AnsweredBy, AuditOutcome, Facts};
+use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
 use crate::ids::{Identity, Timestamp, UserName};
+use crate::latest::AuditRecord;
 use crate::lookup::{self, KeyIdPrefix};
-use crate::records::AuditRecord;
 use crate::rows::number_key;
 use crate::state::{Rows, StateError};
 use crate::typed::lower;
@@ -45,8 +45,8 @@ pub struct Filter {
 
 impl Filter {
     /// Whether `record` matches.
-    pub fn matches(&self, record: &AuditRecord) -> bool {
-        let facts = Facts::of(&record.event);
+    pub(crate) fn selects(&self, record: &AuditRecord) -> bool {
+        let facts = record.event.facts();
         let is_part = |part: &str, name: &str| self.is_partial && lower(name).contains(&lower(part));
         let is_by = |who: &String| {
             facts.actor.into_iter().chain([&record.by]).any(|by| {
@@ -71,7 +71,7 @@ impl Filter {
             && self.key_id.as_ref().is_none_or(is_about)
             && self.user.as_ref().is_none_or(|user| facts.user == Some(user))
             && self.user_name.as_ref().is_none_or(is_for)
-            && (self.kinds.is_empty() || self.kinds.contains(&EventKind::of(&record.event)))
+            && (self.kinds.is_empty() || self.kinds.contains(&record.event.kind()))
             && self.outcome.is_none_or(|outcome| facts.outcome == outcome)
             && self.source.is_none_or(|source| facts.source == source)
     }
@@ -120,7 +120,8 @@ impl Window {
 
     /// Reads the next page of at most [`PAGE_RECORDS_MAX`] records and removes it from the window. Returns
     /// those that match, in the order asked for.
-    pub fn next_page<S: Rows>(
+    #[doc(hidden)]
+    pub fn next_records<S: Rows>(
         &mut self,
         rows: &S,
         filter: &Filter,
@@ -132,7 +133,7 @@ impl Window {
         // By number, not by count: a missing record makes a page shorter and does not shift the next one.
         let wanted = usize::try_from(last - from).unwrap_or(usize::MAX);
         let mut page: Vec<AuditRecord> = rows.rows(&[], Some(&number_key(from)), wanted)?;
-        page.retain(|record| record.sequence <= last && filter.matches(record));
+        page.retain(|record| record.sequence <= last && filter.selects(record));
         if newest_first {
             page.reverse();
             self.to = from;
@@ -168,6 +169,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::audit::AuditRecord;
     use crate::audit::ChainHead;
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
     use crate::memory::Memory;

@@ -1,9 +1,10 @@
 //! Which released programs can check a record. Those of version 0.1.0 call a record "altered" if they cannot
 //! parse it, so a node must not send them one.
 
-use super::event::{AuditEvent, AuditRecord};
+use super::event::AuditEvent;
 use super::facts::Facts;
 use super::hash::hash_of_fields;
+use crate::latest::AuditRecord;
 
 /// A program that checks the audit trail. Later variants can check everything that earlier ones can.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,14 +17,15 @@ pub enum Reader {
     Current,
 }
 
-impl Reader {
-    /// Whether this program can check `record`.
-    pub fn can_check(self, record: &AuditRecord) -> bool {
-        match self {
-            Self::Current => true,
-            Self::SecondRelease => hash_of_fields(record).is_some(),
-            Self::FirstRelease => {
-                Self::SecondRelease.can_check(record) && !needs_second_release(&record.event)
+impl AuditRecord {
+    /// Whether `program` can check this record.
+    pub fn is_readable_by(&self, program: Reader) -> bool {
+        match program {
+            Reader::Current => true,
+            Reader::SecondRelease => hash_of_fields(self).is_some(),
+            Reader::FirstRelease => {
+                self.is_readable_by(Reader::SecondRelease)
+                    && !self.event.released().is_some_and(needs_second_release)
             }
         }
     }

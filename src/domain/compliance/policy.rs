@@ -10,8 +10,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::codes::Code;
 use super::groups::{self, GroupSettings};
 use super::words::{Cipher, Protector, VolumeKind};
+use crate::growth::Document;
 use crate::ids::{Identity, Invalid, Timestamp, is_plain};
-use crate::json;
 use crate::state::StateError;
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
@@ -144,12 +144,7 @@ impl CompliancePolicy {
     /// # Errors
     /// [`Invalid`] with the path of the setting that is wrong.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        if text.len() > POLICY_MAX_BYTES {
-            return Err(Invalid::new(FIELD, format!("at most {POLICY_MAX_BYTES} bytes")));
-        }
-        let policy: Self = json::read(FIELD, FIELD, text)?;
-        policy.check()?;
-        Ok(policy)
+        <Self as Document>::read(text)
     }
 
     /// Reads a stored policy, which was checked when it was set.
@@ -157,7 +152,7 @@ impl CompliancePolicy {
     /// # Errors
     /// [`StateError`] if it cannot be read: a newer release has set it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        serde_json::from_str(text).map_err(|error| StateError(error.into()))
+        Ok(crate::latest::CompliancePolicy::stored(text)?.released)
     }
 
     /// Writes JSON with every setting, except those of 0.2.0 that are not set.

@@ -9,6 +9,7 @@ use super::Exemption;
 use crate::audit::AuditEvent;
 use crate::audit::query::{Filter, Window};
 use crate::ids::MachineId;
+use crate::latest::Event;
 use crate::lookup;
 use crate::state::{Rows, StateError};
 
@@ -61,10 +62,12 @@ impl WaitingExemptions {
         let is_near = window.to.checked_sub(window.after).is_some_and(|new| new <= FOLLOWED_MAX);
         let mut has_missed = !is_near || window.is_overtaken(rows)?;
         while !has_missed && !window.is_empty() {
-            for record in window.next_page(rows, &Filter::default(), false)? {
-                if let AuditEvent::ExemptionRequested { machine, .. }
-                | AuditEvent::MachineRenamed { machine, .. }
-                | AuditEvent::MachinesJoined { machine, .. } = record.event
+            for record in window.next_records(rows, &Filter::default(), false)? {
+                if let Event::Released(
+                    AuditEvent::ExemptionRequested { machine, .. }
+                    | AuditEvent::MachineRenamed { machine, .. }
+                    | AuditEvent::MachinesJoined { machine, .. },
+                ) = record.event
                 {
                     has_missed |= self.candidates.len() >= CANDIDATES_MAX;
                     self.candidates.extend((!has_missed).then_some(machine));

@@ -2,14 +2,18 @@
 //!
 //! The texts are hashed into the audit chain. Only a new feature level may change one.
 
+use serde::{Deserialize, Serialize};
+
 use super::DENIALS_PER_HOUR_MAX;
 use crate::command::Refusal;
 use crate::ids::{Role, Timestamp};
 use crate::secrets::SecretKind;
 
-/// Why a key is not shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denial {
+/// The rule that denies a request, in most cases for a key. It is stored by name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum Denial {
     #[error("role {0} may not reveal keys")]
     Role(Role),
     #[error("role {0} may not reveal secrets of kind {1}")]
@@ -36,13 +40,53 @@ pub(super) enum Denial {
     )]
     NoUsers,
     #[error(
-        "the limit is reached: {who} {limit} keys, as many as policy allows in {span}; the next one is possible at {again}"
+        "the limit is reached: {} {limit} keys, as many as policy allows in {}; the next one is possible at {again}",
+        .which.words().0,
+        .which.words().1
     )]
-    Limit { who: &'static str, limit: u32, span: &'static str, again: Timestamp },
+    Limit { which: Limit, limit: u32, again: Timestamp },
     #[error(
         "{DENIALS_PER_HOUR_MAX} of your requests came to nothing within an hour: this one was not looked at; the next one is at {again}"
     )]
     TooManyDenials { again: Timestamp },
+    #[error("the node did not say how this agent or importer has proved its name: try again")]
+    NoCredential,
+}
+
+/// One of the policy's limits of reveals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Limit {
+    PersonPerHour,
+    PersonPerDay,
+    ClusterPerHour,
+    ClusterPerDay,
+}
+
+impl Limit {
+    fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::PersonPerHour => ("you have revealed", "an hour"),
+            Self::PersonPerDay => ("you have revealed", "a day"),
+            Self::ClusterPerHour => ("everybody together has revealed", "an hour"),
+            Self::ClusterPerDay => ("everybody together has revealed", "a day"),
+        }
+    }
+}
+
+impl Denial {
+    /// What callers are told of it.
+    pub fn cause(self) -> Option<DenialCause> {
+        Some(match self {
+            Self::Role(_) | Self::Kind(..) | Self::Lost => DenialCause::Role,
+            Self::NotYourMachine | Self::NeedsUser(_) | Self::NoUserNamed(_) | Self::WrongUser(_) => {
+                DenialCause::User
+            }
+            Self::NoUsers => DenialCause::NoUsers,
+            Self::NotInGroups | Self::AlsoOutsideGroups => DenialCause::Scope,
+            Self::Limit { again, .. } | Self::TooManyDenials { again } => DenialCause::Limit(again),
+            Self::NoCredential => return None,
+        })
+    }
 }
 
 impl From<Denial> for Refusal {
@@ -67,21 +111,27 @@ pub enum DenialCause {
 }
 
 impl DenialCause {
-    /// The cause of a stored denial. Released levels store only its text, so this is the one place that reads it.
-    pub fn of(refusal: &str) -> Option<Self> {
-        if refusal.contains("; the next one is ") {
-            return refusal.rsplit(' ').next()?.parse().ok().map(Self::Limit);
+    /// The form in messages and metadata.
+    #[doc(hidden)]
+    pub fn code(self) -> String {
+        match self {
+            Self::Role => "role".to_owned(),
+            Self::User => "user".to_owned(),
+            Self::NoUsers => "no-users".to_owned(),
+            Self::Scope => "scope".to_owned(),
+            Self::Limit(again) => format!("limit {}", again.0),
         }
-        if refusal.starts_with("no user is on record") {
-            return Some(Self::NoUsers);
+    }
+
+    /// Reads a [code](Self::code); `None` for one of a later release.
+    #[doc(hidden)]
+    pub fn from_code(code: &str) -> Option<Self> {
+        match code.strip_prefix("limit ") {
+            Some(again) => again.parse().ok().map(Timestamp).map(Self::Limit),
+            None => [Self::Role, Self::User, Self::NoUsers, Self::Scope]
+                .into_iter()
+                .find(|cause| cause.code() == code),
         }
-        if refusal.contains(" in your groups") {
-            return Some(Self::Scope);
-        }
-        if refusal.contains("a user of") {
-            return Some(Self::User);
-        }
-        refusal.contains(" may not reveal ").then_some(Self::Role)
     }
 }
 
@@ -90,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_of_each_denial_gives_its_cause() {
+    fn each_denial_has_the_cause_that_its_released_text_gives() {
         let (role, again) = (Role::Helpdesk, Timestamp(1_700_000_000_000));
         for (denial, cause) in [
             (Denial::Role(role), DenialCause::Role),
@@ -103,13 +153,11 @@ mod tests {
             (Denial::NotInGroups, DenialCause::Scope),
             (Denial::AlsoOutsideGroups, DenialCause::Scope),
             (Denial::NoUsers, DenialCause::NoUsers),
-            (
-                Denial::Limit { who: "you have revealed", limit: 2, span: "a day", again },
-                DenialCause::Limit(again),
-            ),
+            (Denial::Limit { which: Limit::PersonPerDay, limit: 2, again }, DenialCause::Limit(again)),
             (Denial::TooManyDenials { again }, DenialCause::Limit(again)),
         ] {
             assert_eq!(DenialCause::of(&denial.to_string()), Some(cause), "{denial}");
+            assert_eq!([denial.cause(), DenialCause::from_code(&cause.code())], [Some(cause); 2]);
         }
     }
 }

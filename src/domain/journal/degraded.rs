@@ -8,13 +8,14 @@ use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, Journal
 use crate::apply::gone;
 use crate::command::{DecideApproval, Refusal};
 use crate::disclosure::{
-    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, check_denials, is_for,
+    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, is_for, limit_denials,
 };
 use crate::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::latest::{Denial, Source};
 use crate::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};
-use crate::records::{Approval, LogPosition, RevealTally, Source};
-use crate::scope::Members;
+use crate::records::{Approval, LogPosition, RevealTally};
+pub use crate::released::disclosure::{Circumstances, decide_approval, decide_reveal};
 use crate::state::{Rows, StateError};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.
@@ -43,9 +44,10 @@ impl<'a> PendingEntries<'a> {
     }
 }
 
-/// The circumstances of a request that no quorum answers.
+/// The situation of a request that no quorum answers.
 #[derive(Debug, Clone, Copy)]
-pub struct Circumstances<'a> {
+#[doc(hidden)]
+pub struct Situation<'a> {
     /// The id of the request.
     pub request: RequestId,
     /// A random id, by which the second person names the request if it needs approval.
@@ -57,6 +59,9 @@ pub struct Circumstances<'a> {
     /// The last entry of the log that this node has applied.
     pub position: LogPosition,
 }
+
+/// `Ok` is a new decision. It must be in the journal before it takes effect. `Err` is an answer that needs no new entry.
+pub(crate) type Decision = Result<JournalEvent, DegradedOutcome>;
 
 /// The answer of a node without a quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,49 +77,51 @@ pub enum DegradedOutcome {
     Waits(Box<DegradedAsk>),
 }
 
-/// Decides about a reveal without a quorum. The inner `Ok` is a new decision. It must be in the journal
-/// before it takes effect. The inner `Err` is an answer that needs no new entry.
+/// Decides about a reveal without a quorum. If a rule denies it, that rule is left in `denial`.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn decide_reveal<R: Rows>(
+#[doc(hidden)]
+pub fn judge_reveal<R: Rows>(
     rows: &R,
     pending: &PendingEntries<'_>,
-    circumstances: &Circumstances<'_>,
+    situation: &Situation<'_>,
     asked: &RevealRequest<'_>,
-) -> Result<Result<JournalEvent, DegradedOutcome>, StateError> {
+    denial: &mut Option<Denial>,
+) -> Result<Decision, StateError> {
     // A client takes a denial without a quorum to the next node, which may have the key.
     let is_denied_by_one_behind = |reveal: &DegradedReveal| {
         reveal.denied.is_some()
-            && reveal.source.node != circumstances.source.node
-            && reveal.knowledge.position.index < circumstances.position.index
+            && reveal.source.node != situation.source.node
+            && reveal.knowledge.position.index < situation.position.index
     };
-    let before = match pending.of(circumstances.request) {
+    let before = match pending.of(situation.request) {
         // The reveals of a node that left go on record, and get nobody a key here.
         Some(entry) if lookup::has_departed(rows, entry.what.source().node)? => None,
         Some(entry) if is_outdated(rows, pending, entry, asked)? => None,
         Some(entry) if entry.what.reveal().is_some_and(is_denied_by_one_behind) => None,
         before => before,
     };
-    let elsewhere = before.and_then(|before| before.what.asked_elsewhere(circumstances));
+    let elsewhere = before.and_then(|before| before.what.asked_elsewhere(situation));
     if let Some(before) = before
         && (elsewhere.is_none() || !before.what.is_of_reveal(asked))
     {
         return Ok(Err(repeated(before, before.what.is_of_reveal(asked))));
     }
-    let Some(grounds) = Grounds::read(rows, pending, circumstances, asked.at)? else {
+    let Some(grounds) = Grounds::read(rows, pending, situation, asked.at)? else {
         return Ok(Err(DegradedOutcome::Closed));
     };
     if let Err(invalid) = grounds.policy.reasons.admit_at(lookup::feature_level(rows)?, asked.reason) {
         return Ok(Err(DegradedOutcome::Refused(invalid.into())));
     }
-    if let Err(refusal) = grounds.check_denials(rows, asked.by)? {
-        return Ok(Err(DegradedOutcome::Refused(refusal)));
+    if let Err(limit) = grounds.check_denials(rows, asked.by)? {
+        *denial = Some(limit);
+        return Ok(Err(DegradedOutcome::Refused(limit.into())));
     }
     let asked = RevealRequest { at: grounds.at, ..*asked };
     let reveal_grounds = RevealGrounds {
         policy: &grounds.policy,
-        members: Members::of(rows, circumstances.source)?,
+        members: situation.source.members(rows)?,
         person: grounds.tally(rows, Some(asked.by.person()))?,
         cluster: grounds.tally(rows, None)?,
         always_approve: grounds.policy.without_quorum == WithoutQuorum::Approve,
@@ -122,10 +129,10 @@ pub fn decide_reveal<R: Rows>(
     };
     let reveal = |machine, denied, approval| {
         Ok(Ok(JournalEvent::Reveal(DegradedReveal {
-            request: circumstances.request,
+            request: situation.request,
             at: grounds.at,
             by: asked.by.clone(),
-            source: circumstances.source.without_rights(),
+            source: situation.source.without_rights().to_released(),
             key_id: asked.key_id,
             machine,
             user: asked.user.cloned(),
@@ -135,7 +142,9 @@ pub fn decide_reveal<R: Rows>(
             knowledge: grounds.knowledge,
         })))
     };
-    let machine = match disclosure::decide(rows, &reveal_grounds, &asked)? {
+    let decision;
+    (decision, *denial) = disclosure::judge(rows, &reveal_grounds, &asked)?;
+    let machine = match decision {
         Disclosure::Granted(granted) => {
             let Granted { key, approval, .. } = *granted;
             if !approval.as_ref().is_some_and(|approval| grounds.is_used(approval)) {
@@ -156,37 +165,40 @@ pub fn decide_reveal<R: Rows>(
     let before = waiting.and_then(|approval| asked_for(pending.own, approval.id)).or(elsewhere);
     Ok(match before {
         Some(ask) => Err(DegradedOutcome::Waits(Box::new(ask.clone()))),
-        None => grounds.ask(pending, circumstances, &asked, machine),
+        None => grounds.ask(pending, situation, &asked, machine),
     })
 }
 
 /// Decides for a second person, `by`, about a reveal that was asked for at this node without a quorum.
-/// Returns the same as [`decide_reveal`].
+/// Returns the same as [`judge_reveal`].
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn decide_approval<R: Rows>(
+#[doc(hidden)]
+pub fn judge_approval<R: Rows>(
     rows: &R,
     pending: &PendingEntries<'_>,
-    circumstances: &Circumstances<'_>,
+    situation: &Situation<'_>,
     by: &Identity,
     at: Timestamp,
     decide: &DecideApproval,
-) -> Result<Result<JournalEvent, DegradedOutcome>, StateError> {
-    if let Some(before) = pending.of(circumstances.request) {
+    denial: &mut Option<Denial>,
+) -> Result<Decision, StateError> {
+    if let Some(before) = pending.of(situation.request) {
         return Ok(Err(repeated(before, before.what.is_of_decision(by, decide))));
     }
     let Some(known) = asked_for(pending.own, decide.approval) else {
         return Ok(Err(DegradedOutcome::Closed));
     };
-    let Some(grounds) = Grounds::read(rows, pending, circumstances, at)? else {
+    let Some(grounds) = Grounds::read(rows, pending, situation, at)? else {
         return Ok(Err(DegradedOutcome::Closed));
     };
-    if let Err(refusal) = grounds.check_denials(rows, by)? {
-        return Ok(Err(DegradedOutcome::Refused(refusal)));
+    if let Err(limit) = grounds.check_denials(rows, by)? {
+        *denial = Some(limit);
+        return Ok(Err(DegradedOutcome::Refused(limit.into())));
     }
     let open = open_approvals(rows, pending.own, grounds.at)?;
-    let is_in_scope = Members::of(rows, circumstances.source)?.may_decide(rows, known.key_id)?;
+    let is_in_scope = situation.source.members(rows)?.may_decide(rows, known.key_id)?;
     let denied = match open.iter().find(|asked| asked.id == decide.approval && is_in_scope) {
         None => Some(gone(decide.approval)),
         Some(asked) => match grounds.policy.may_approve(by, &asked.asked_by.person()) {
@@ -199,10 +211,10 @@ pub fn decide_approval<R: Rows>(
         },
     };
     Ok(Ok(JournalEvent::ApprovalDecided(DegradedDecision {
-        request: circumstances.request,
+        request: situation.request,
         at: grounds.at,
         by: by.clone(),
-        source: circumstances.source.without_rights(),
+        source: situation.source.without_rights().to_released(),
         approval: decide.approval,
         key_id: known.key_id,
         asked_by: known.by.clone(),
@@ -261,9 +273,9 @@ fn repeated(before: &JournalEntry, is_same: bool) -> DegradedOutcome {
 
 impl JournalEvent {
     /// The request for approval, if this is one that another node journalled. This node may journal its own.
-    fn asked_elsewhere(&self, circumstances: &Circumstances<'_>) -> Option<&DegradedAsk> {
+    fn asked_elsewhere(&self, situation: &Situation<'_>) -> Option<&DegradedAsk> {
         match self {
-            Self::ApprovalAsked(ask) => Some(ask).filter(|ask| ask.source.node != circumstances.source.node),
+            Self::ApprovalAsked(ask) => Some(ask).filter(|ask| ask.source.node != situation.source.node),
             Self::ApprovalDecided(_) | Self::Reveal(_) => None,
         }
     }
@@ -313,7 +325,7 @@ impl<'a> Grounds<'a> {
     fn read<R: Rows>(
         rows: &R,
         pending: &PendingEntries<'a>,
-        circumstances: &Circumstances<'_>,
+        situation: &Situation<'_>,
         at: Timestamp,
     ) -> Result<Option<Self>, StateError> {
         let (policy, policy_version) = match lookup::policy_record(rows)? {
@@ -331,10 +343,10 @@ impl<'a> Grounds<'a> {
         }
         // Setting this node's clock back must not shorten a limit or revive an approval. Times of other nodes
         // do not count: a clock that runs ahead there would expire limits and approvals here.
-        let own = unrecorded.iter().filter(|event| event.source().node == circumstances.source.node);
+        let own = unrecorded.iter().filter(|event| event.source().node == situation.source.node);
         let last = own.map(|event| event.at()).max().unwrap_or_default();
         let at = at.max(lookup::heads(rows)?.last_stamp).max(last);
-        let Circumstances { position, quorum_age_ms, .. } = *circumstances;
+        let Situation { position, quorum_age_ms, .. } = *situation;
         let knowledge = Knowledge { position, quorum_age_ms, policy_version };
         Ok(Some(Self { policy, knowledge, unrecorded, at }))
     }
@@ -352,14 +364,14 @@ impl<'a> Grounds<'a> {
     }
 
     /// As apply does, but with the denials in journals. A refusal here leaves no trace.
-    fn check_denials<R: Rows>(&self, rows: &R, by: &Identity) -> Result<Result<(), Refusal>, StateError> {
+    fn check_denials<R: Rows>(&self, rows: &R, by: &Identity) -> Result<Result<(), Denial>, StateError> {
         let person = by.person();
         let mut denied = lookup::denials(rows, &person)?.slots;
         let unrecorded = self.unrecorded.iter().filter(|event| event.is_denial());
         for event in unrecorded.filter(|event| event.by().person() == person) {
             denied.count_late(event.at(), self.at);
         }
-        Ok(check_denials(&denied, self.at))
+        Ok(limit_denials(&denied, self.at))
     }
 
     /// Whether a journalled reveal used this approval, which was given under a quorum.
@@ -371,7 +383,7 @@ impl<'a> Grounds<'a> {
     fn ask(
         &self,
         pending: &PendingEntries<'_>,
-        circumstances: &Circumstances<'_>,
+        situation: &Situation<'_>,
         asked: &RevealRequest<'_>,
         machine: MachineId,
     ) -> Result<JournalEvent, DegradedOutcome> {
@@ -383,11 +395,11 @@ impl<'a> Grounds<'a> {
             ))));
         }
         Ok(JournalEvent::ApprovalAsked(DegradedAsk {
-            request: circumstances.request,
+            request: situation.request,
             at: self.at,
             by: asked.by.clone(),
-            source: circumstances.source.without_rights(),
-            approval: circumstances.drawn,
+            source: situation.source.without_rights().to_released(),
+            approval: situation.drawn,
             key_id: asked.key_id,
             machine,
             user: asked.user.cloned(),

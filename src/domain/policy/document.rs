@@ -14,8 +14,8 @@ use super::retention::Retention;
 use super::{Domains, patterns, ticket};
 use crate::command::Refusal;
 use crate::features::FeatureLevel;
+use crate::growth::Document;
 use crate::ids::{Identity, Invalid, MachineId, Role};
-use crate::json;
 use crate::legacy;
 use crate::records::Approval;
 use crate::secrets::SecretKind;
@@ -224,12 +224,7 @@ impl Policy {
     /// # Errors
     /// [`Invalid`] with the path of the setting at fault.
     pub fn from_json(text: &str) -> Result<Self, Invalid> {
-        if text.len() > POLICY_MAX_BYTES {
-            return Err(Invalid::new("policy", format!("at most {POLICY_MAX_BYTES} bytes")));
-        }
-        let policy: Self = json::read("policy", "policy", text)?;
-        policy.check()?;
-        Ok(policy)
+        <Self as Document>::read(text)
     }
 
     /// Reads a stored policy, which was checked when it was set.
@@ -237,7 +232,7 @@ impl Policy {
     /// # Errors
     /// [`StateError`] if it does not decode: this release is older than the one that accepted it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        serde_json::from_str(text).map_err(|error| StateError(error.into()))
+        Ok(crate::latest::Policy::stored(text)?.released)
     }
 
     /// As JSON, with every setting written out.

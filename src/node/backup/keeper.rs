@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use strongroom_config::{BackupSettings, Config};
 use strongroom_domain::backup::{BackupAction, DrillOutcome};
-use strongroom_domain::command::{Action, Command, Reply};
+use strongroom_domain::command;
+use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::latest::Command;
 use strongroom_protocol::signed::Manifest;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::staging::discard;
@@ -111,6 +113,13 @@ impl BackupKeeper {
     /// A drill that fails is an outcome.
     pub async fn drill(
         &self,
+        command: &(dyn Fn(Action) -> command::Command + Sync),
+    ) -> Result<(PathBuf, DrillOutcome), BackupError> {
+        self.drill_with(&|action| Command::from(&command(action))).await
+    }
+
+    pub(crate) async fn drill_with(
+        &self,
         command: &(dyn Fn(Action) -> Command + Sync),
     ) -> Result<(PathBuf, DrillOutcome), BackupError> {
         let _alone =
@@ -133,7 +142,7 @@ impl BackupKeeper {
             Err(error) => outcome.fault = Some(chain(&error)),
         }
         tracing::info!(path = %path.display(), fault = outcome.fault, "a drill has ended");
-        self.record(&command(Action::Backup(BackupAction::Drilled(outcome.clone())))).await?;
+        self.commit(&command(Action::Backup(BackupAction::Drilled(outcome.clone())))).await?;
         Ok((path, outcome))
     }
 
@@ -172,7 +181,11 @@ impl BackupKeeper {
     ///
     /// # Errors
     /// As [`Consensus::propose`](crate::raft::Consensus::propose); [`NodeError::Refused`].
-    pub async fn record(&self, command: &Command) -> Result<(), NodeError> {
+    pub async fn record(&self, command: &command::Command) -> Result<(), NodeError> {
+        self.commit(&command.into()).await
+    }
+
+    pub(crate) async fn commit(&self, command: &Command) -> Result<(), NodeError> {
         let committed = self.node.propose_within(command, RECORD_TIMEOUT).await?;
         match committed.reply {
             Reply::BackupRecorded => self.node.wait_applied(committed.position.index).await,

@@ -113,7 +113,7 @@ impl BackupKeeper {
             let command = self.node.own_command(Action::Backup(BackupAction::Verified(manifest.point())));
             let is_recorded = match self.own_record().await {
                 Some(record) => {
-                    record.verified == Some(manifest.point()) || self.record(&command).await.is_ok()
+                    record.verified == Some(manifest.point()) || self.commit(&command).await.is_ok()
                 }
                 None => false,
             };
@@ -139,7 +139,7 @@ impl BackupKeeper {
             if drill
                 .is_none_or(|(at, last)| is_due(at, every, now()) || (last.fault.is_some() && backup.at > at))
             {
-                if let Err(error) = self.drill(&|action| self.node.own_command(action)).await {
+                if let Err(error) = self.drill_with(&|action| self.node.own_command(action)).await {
                     tracing::warn!(error = chain(&error), "a drill is postponed");
                 }
                 sleep(every.min(RETRY_AFTER_MAX)).await;

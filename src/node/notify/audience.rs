@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings};
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::audit::{AuditEvent, AuditRecord};
 use strongroom_domain::ids::Timestamp;
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
@@ -22,11 +23,14 @@ pub(super) fn messages<R: Rows>(
     settings: &ReceiverSettings,
     record: &AuditRecord,
 ) -> Result<Vec<Message>, StateError> {
-    let (message, facts) = (Message::of(record), Facts::of(&record.event));
+    let (message, facts) = (Message::of(record), record.event.facts());
     let is_wanted = settings.events.iter().any(|event| event == EVERY_EVENT || message.is_about(event));
     let is_for_users = !settings.user_domains.is_empty()
         && facts.outcome == AuditOutcome::Allowed
-        && matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. });
+        && matches!(
+            record.event.released(),
+            Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. })
+        );
     let needs_machine = is_for_users || (is_wanted && !settings.groups.is_empty());
     let machine = if needs_machine { machine_of(rows, &facts, record.at)? } else { None };
     if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use strongroom_domain::ids::Timestamp;
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::notify::{GivenUp, ReceiverRecord};
 use strongroom_domain::state::{Rows, StateError};
@@ -32,7 +33,7 @@ impl Backlog {
     pub fn read_all<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
         let newest = lookup::heads(rows)?.audit.sequence;
         let read = |receiver: ReceiverRecord| {
-            let oldest = lookup::audit(rows, receiver.position, 1)?.pop();
+            let oldest = AuditRecord::after(rows, receiver.position, 1)?.pop();
             let lag = Duration::from_millis(oldest.map_or(0, |record| at.0.saturating_sub(record.at.0)));
             Ok(Self { records: newest.saturating_sub(receiver.position), lag, receiver })
         };

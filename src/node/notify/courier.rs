@@ -9,6 +9,7 @@ use std::time::Duration;
 use strongroom_config::ReceiverSettings;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::state::{Rows, StateError};
@@ -237,7 +238,7 @@ impl Batch {
         }
         let (mut batch, mut bytes) =
             (Self { after, last: after, unsent: VecDeque::new(), given_up: None, failures: 0 }, 0);
-        for record in lookup::audit(rows, after, lookup::AUDIT_PAGE_MAX)? {
+        for record in AuditRecord::after(rows, after, lookup::AUDIT_PAGE_MAX)? {
             let messages = audience::messages(rows, &policy, settings, &record)?;
             bytes += messages.iter().map(|message| message.line.len()).sum::<usize>();
             batch.unsent.extend(messages);

@@ -4,9 +4,10 @@
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
-use strongroom_domain::audit::{AuditEvent, AuditRecord, line, record_hash};
 use strongroom_domain::ids::Timestamp;
+use strongroom_domain::latest::AuditRecord;
 use uuid::Uuid;
 
 use crate::raft::now;
@@ -48,14 +49,16 @@ pub(super) struct Message {
 
 impl Message {
     pub fn of(record: &AuditRecord) -> Self {
-        let (line, facts) = (line::render(record), Facts::of(&record.event));
+        let (line, facts) = (record.line(), record.event.facts());
         let fields: Value = serde_json::from_str(&line).unwrap_or_default();
         let event = fields["event"].as_str().unwrap_or_default().to_owned();
         let is_denied = facts.outcome == AuditOutcome::Denied;
-        let waits =
-            matches!(record.event, AuditEvent::ApprovalAsked { .. } | AuditEvent::ExemptionRequested { .. });
+        let waits = matches!(
+            record.event.released(),
+            Some(AuditEvent::ApprovalAsked { .. } | AuditEvent::ExemptionRequested { .. })
+        );
         Self {
-            id: format!("msg_{}_{}", record.sequence, HEXLOWER.encode(&record_hash(record)[..16])),
+            id: format!("msg_{}_{}", record.sequence, HEXLOWER.encode(&record.hash()[..16])),
             sequence: record.sequence,
             at: record.at,
             is_denied,

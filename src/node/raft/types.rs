@@ -1,12 +1,14 @@
 //! openraft's type parameters for this group. Code outside `raft` uses the types of the domain instead.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::NodeId;
+use strongroom_domain::latest::{Answer, Command};
 use strongroom_store::format::{self, Payload};
 use uuid::Uuid;
 
@@ -16,9 +18,14 @@ use uuid::Uuid;
 pub struct EncodedCommands(pub Vec<Bytes>);
 
 impl EncodedCommands {
-    /// An entry with a single command.
-    pub fn one(command: &Command) -> Self {
-        Self(vec![format::encode(command).into()])
+    /// An entry with a single command, for a cluster at `level`.
+    pub fn at_level(command: &Command, level: FeatureLevel) -> Self {
+        Self(vec![format::encode(&command.stored(level)).into()])
+    }
+
+    /// An entry with a single command, for a cluster whose members all run this release.
+    pub fn one<'a>(command: impl Into<Cow<'a, Command>>) -> Self {
+        Self::at_level(&command.into(), FeatureLevel::SUPPORTED)
     }
 
     /// The payload to store in the log.
@@ -43,7 +50,7 @@ impl fmt::Display for EncodedCommands {
 /// The replies of apply to the commands of an entry, in order. Empty for blank
 /// entries and membership changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replies(pub Vec<Reply>);
+pub struct Replies(pub Vec<Answer>);
 
 impl fmt::Display for Replies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

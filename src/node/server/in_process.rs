@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_client::Client;
 use strongroom_config::Config;
 use strongroom_domain::ids::NodeId;
-use strongroom_domain::records::Source;
+use strongroom_domain::latest::Source;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -113,7 +113,7 @@ pub(crate) async fn add(leader: &Node, address: &str) -> Result<(), NodeError> {
     let (progress, _listening) = mpsc::channel(PROGRESS_MAX);
     let order = ChangeContext {
         by: "spiffe://test/operator/ops".parse().unwrap(),
-        source: Source { node: leader.options().id, address: "192.0.2.1:1".to_owned() },
+        source: Source::new(leader.options().id, "192.0.2.1:1"),
         at: crate::raft::now(),
         progress,
     };

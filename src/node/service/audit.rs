@@ -11,22 +11,22 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::audit::ChainHead;
-use strongroom_domain::audit::context::{PolicyVersion, approver};
-use strongroom_domain::audit::line::render;
+use strongroom_domain::audit::context::{PolicyVersion, approver_of};
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::audit::readers::Reader;
+use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, NodeId, Timestamp, UserName};
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::records::AuditRecord;
 use strongroom_domain::secrets::check_is_none;
 use strongroom_domain::state::StateError;
-use strongroom_protocol::proto::audit_part::Part;
-use strongroom_protocol::proto::peer::AuditCheckpointRequest;
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::audit_part::Part;
+use strongroom_protocol::proto::latest::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,
     ReadAuditRequest,
 };
+use strongroom_protocol::proto::peer::AuditCheckpointRequest;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;
 use tokio::time::timeout;
@@ -133,11 +133,11 @@ impl Service {
     ) -> Result<Option<String>, ServiceError> {
         let after = lookup::audit_expiry(&self.node.view()?)?.last.sequence;
         let (mut found, mut window) =
-            (version.find_in(&[]), Window { after, to: sequence.saturating_sub(1) });
+            (version.find_among(&[]), Window { after, to: sequence.saturating_sub(1) });
         while found.is_none() && !window.is_empty() {
             let read = move |view: &View| {
                 let mut rest = window;
-                Ok((version.find_in(&rest.next_page(view, &Filter::default(), true)?), rest))
+                Ok((version.find_among(&rest.next_records(view, &Filter::default(), true)?), rest))
             };
             (found, window) = self.read_state(read).await?;
         }
@@ -197,18 +197,21 @@ impl AuditReader {
         let read = move |view: &View| {
             // Read from the newest one on, the trail only ends earlier.
             let is_overtaken = !newest_first && window.is_overtaken(view)?;
-            let records =
-                if window.is_empty() { Vec::new() } else { window.next_page(view, &filter, newest_first)? };
-            let approvers = records.iter().map(|record| approver(view, record));
-            let approvers = approvers.collect::<Result<Vec<_>, StateError>>()?;
-            Ok((records, approvers, window, is_overtaken))
+            let records = if window.is_empty() {
+                Vec::new()
+            } else {
+                window.next_records(view, &filter, newest_first)?
+            };
+            let contexts = records.iter().map(|record| context(view, record));
+            let contexts = contexts.collect::<Result<Vec<_>, StateError>>()?;
+            Ok((records, contexts, window, is_overtaken))
         };
-        let (mut records, approvers, mut window, is_overtaken) = self.service.read_state(read).await?;
+        let (mut records, contexts, mut window, is_overtaken) = self.service.read_state(read).await?;
         if is_overtaken {
             return Err(overtaken());
         }
         // An old program gets all records before the first one that it cannot check, and the error on the next page.
-        if let Some(place) = records.iter().position(|record| !self.program.can_check(record)) {
+        if let Some(place) = records.iter().position(|record| !record.is_readable_by(self.program)) {
             let unknown = records[place].sequence;
             if place == 0 {
                 return Err(released::too_old_for(unknown));
@@ -231,7 +234,7 @@ impl AuditReader {
             _ if self.newest_first => window.to,
             _ => window.after,
         };
-        Ok(AuditPage { records: records.iter().zip(approvers).map(line).collect(), reached, truncated })
+        Ok(AuditPage { records: records.iter().zip(contexts).map(line).collect(), reached, truncated })
     }
 }
 
@@ -242,8 +245,17 @@ pub(super) fn overtaken() -> ServiceError {
     )
 }
 
-fn line((record, approver): (&AuditRecord, Option<String>)) -> AuditLine {
-    AuditLine { seq: record.sequence, line: render(record), approver: approver.unwrap_or_default() }
+/// What other rows say about a record: who approved it, and why it was denied.
+fn context(view: &View, record: &AuditRecord) -> Result<AuditLine, StateError> {
+    Ok(AuditLine {
+        approver: approver_of(view, record)?.unwrap_or_default(),
+        denial: record.denial_cause(view)?.map(DenialCause::code).unwrap_or_default(),
+        ..AuditLine::default()
+    })
+}
+
+fn line((record, context): (&AuditRecord, AuditLine)) -> AuditLine {
+    AuditLine { seq: record.sequence, line: record.line(), ..context }
 }
 
 impl Service {

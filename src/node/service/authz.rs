@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use strongroom_domain::apply::too_new;
-use strongroom_domain::command::{Action, Command};
+use strongroom_domain::command::Action;
 use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, Identity, RequestId, Role};
+use strongroom_domain::ids::{Identity, RequestId, Role};
+use strongroom_domain::latest::{AnyAction, Command, Credential, Source};
 use strongroom_domain::policy::{self, Operation};
-use strongroom_domain::records::Source;
 use strongroom_domain::scope::{Members, SCOPED_ROLES};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
@@ -25,7 +25,7 @@ use crate::raft::NodeError;
 pub struct Caller {
     /// Its identity.
     pub identity: Identity,
-    /// The node it called, and the address it called from.
+    /// The node it called, the address it called from, and what it has shown.
     pub source: Source,
     /// The certificate of its connection, if the service must check that it is still valid: a connection can outlast
     /// its certificate.
@@ -34,24 +34,30 @@ pub struct Caller {
 
 impl Caller {
     /// A caller whose credential was checked for this very request. The service checks its role, but no certificate.
-    pub fn verified(identity: Identity, source: Source) -> Self {
-        Self { identity, source, certificate: None }
+    pub fn verified(identity: Identity, source: impl Into<Source>) -> Self {
+        Self { identity, source: source.into(), certificate: None }
     }
 
     /// The command for `action` in the caller's name, as of now.
-    pub(super) fn command(&self, request: RequestId, action: Action) -> Command {
-        Command { request, at: now(), by: self.identity.clone(), source: self.source.clone(), action }
+    pub(super) fn command(&self, request: RequestId, action: impl Into<AnyAction>) -> Command {
+        Command {
+            request,
+            at: now(),
+            by: self.identity.clone(),
+            source: self.source.clone(),
+            action: action.into(),
+        }
     }
 
     /// As [`Caller::command`], for an action whose repetition apply recognises by its content, such as one on
     /// many records. It needs no request id from the caller.
-    pub(super) fn bulk_command(&self, action: Action) -> Command {
+    pub(super) fn bulk_command(&self, action: impl Into<AnyAction>) -> Command {
         self.command(RequestId(Uuid::new_v4()), action)
     }
 
     /// As [`Caller::command`], for a part of an import. Calls with one trace id are one import, whose rows do not replace
     /// each other's users.
-    pub(super) fn import_command(&self, action: Action) -> Command {
+    pub(super) fn import_command(&self, action: impl Into<AnyAction>) -> Command {
         let trace = TraceId::current().unwrap_or_else(TraceId::draw);
         self.command(RequestId::of_import(trace.as_str()), action)
     }
@@ -60,8 +66,7 @@ impl Caller {
 impl Service {
     /// The caller behind a connection from `address` that has proved `certificate`.
     pub fn caller_with(&self, certificate: PeerCertificate, address: SocketAddr) -> Caller {
-        let source = self.with_device(self.source(address), certificate.device);
-        let source = certificate.profile().into_iter().fold(source, Source::with_profile);
+        let source = self.source(address).with(credential_of(&certificate));
         Caller { identity: certificate.identity.clone(), source, certificate: Some(Arc::new(certificate)) }
     }
 
@@ -78,7 +83,7 @@ impl Service {
 
     /// This node, and the `address` of a client.
     pub fn source(&self, address: SocketAddr) -> Source {
-        Source { node: self.node_id(), address: address.to_string() }
+        Source::new(self.node_id(), address.to_string())
     }
 
     /// Checks that the role of `caller` may do `operation` for all machines. So an operation that knows nothing of
@@ -108,7 +113,7 @@ impl Service {
         if !SCOPED_ROLES.contains(&caller.identity.role) || operation == Operation::Status {
             return Ok(Members::default());
         }
-        Ok(Members::of(&self.node.view()?, &caller.source)?)
+        Ok(caller.source.members(&self.node.view()?)?)
     }
 
     /// As [`Service::authorize_within`], for operations whose denials are audited: a denial by role is returned as a
@@ -142,7 +147,7 @@ impl Service {
         }
         let role = caller.identity.role;
         if !policy::allows(role, operation) {
-            tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.network_address(), "denied");
+            tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.address, "denied");
             let denied = ServiceError::permission_denied(format!("role {role} may not {operation}"));
             return Ok(Some(denied.with_cause(DenialCause::Role)));
         }
@@ -205,15 +210,10 @@ impl Service {
         Err(ServiceError::unavailable(too_new(required, allowed).to_string()))
     }
 
-    /// Whether the cluster has assignments, and its commands may have [credentials](strongroom_domain::credential). A node
+    /// Whether the cluster has assignments, and its commands may have credentials. A node
     /// that cannot read its level fails the request elsewhere.
     pub fn has_assignments(&self) -> bool {
         !self.node.feature_level().is_ok_and(|level| level < FeatureLevel::VERSION_0_2)
-    }
-
-    /// `source`, for a call that may be of a `device`.
-    pub fn with_device(&self, source: Source, device: Option<DeviceId>) -> Source {
-        device.filter(|_| self.has_assignments()).into_iter().fold(source, Source::with_device)
     }
 
     /// Checks whether a stream that was authorised may continue. A node that is stopping finishes its streams.
@@ -286,6 +286,15 @@ impl Service {
             Some(why) => Err(NodeError::Quarantined(why).into()),
             None => Ok(()),
         }
+    }
+}
+
+/// What a certificate of this cluster says about its holder.
+pub(crate) fn credential_of(certificate: &PeerCertificate) -> Credential {
+    match (certificate.profile(), certificate.device) {
+        (Some(profile), _) => Credential::Profile(profile),
+        (None, Some(device)) => Credential::Device(device),
+        (None, None) => Credential::IssuedByHand,
     }
 }
 

@@ -61,7 +61,7 @@ impl Service {
         let caller = caller.clone();
         let answer = self.finish_anyway(async move {
             let (path, DrillOutcome { backup_index, keys_opened, fault }) =
-                backups.drill(&|action| caller.bulk_command(action)).await?;
+                backups.drill_with(&|action| caller.bulk_command(action)).await?;
             let (file, fault) = (path.display().to_string(), fault.unwrap_or_default());
             Ok(DrillResponse { node, file, backup_index, cluster_index, keys_opened, fault })
         });
@@ -120,7 +120,7 @@ impl Service {
         let audited = self.require_level(FeatureLevel::BACKUPS).is_ok()
             && (backup.manifest.quorum || self.node.leader_in_contact().is_some());
         if audited {
-            self.backups.record(&caller.bulk_command(Action::Backup(BackupAction::Export))).await?;
+            self.backups.commit(&caller.bulk_command(Action::Backup(BackupAction::Export))).await?;
         }
         tracing::info!(by = %caller.identity, audited, "a backup is sent");
         serving.send(BackupChunk { data: backup.heading(), last: false }).await?;

@@ -12,6 +12,7 @@ use strongroom_domain::command::{Action, Refusal, Reply};
 use strongroom_domain::credential::Subject;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{Role, UserName};
+use strongroom_domain::latest::Credential;
 use strongroom_domain::people::{Person, taken};
 use strongroom_domain::scope::Scope;
 use strongroom_util::mutex::lock;
@@ -113,8 +114,13 @@ impl Service {
         if self.node.leader_in_contact().is_none() {
             return Ok(None);
         }
-        let caller =
-            Caller { source: caller.source.clone().with_subject(&sign_in.subject), ..caller.clone() };
+        let caller = Caller {
+            source: caller
+                .source
+                .clone()
+                .with(Credential::Account { subject: sign_in.subject.clone(), scope: Scope::ALL }),
+            ..caller.clone()
+        };
         let action = Action::Access(AccessAction::SignIn(sign_in.name.clone(), sign_in.claimed.clone()));
         let Ok(committed) = self.node.propose_within(&caller.bulk_command(action), self.reveal_timeout).await
         else {

@@ -8,7 +8,6 @@ use strongroom_domain::ids::{Identity, Role, Timestamp, UserName};
 use strongroom_domain::lookup;
 use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
 use strongroom_domain::rotation::MachineKeyState;
-use strongroom_domain::scope::Members;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::proto::{Freshness, RecoverResponse};
 use strongroom_protocol::signed::receipt::disclosure::{
@@ -64,7 +63,7 @@ impl Service {
             let none = RevealTally::none(None);
             let grounds = RevealGrounds {
                 policy: &lookup::policy(view)?,
-                members: Members::of(view, &source)?,
+                members: source.members(view)?,
                 person: none.clone(),
                 cluster: none,
                 always_approve: false,
@@ -72,7 +71,7 @@ impl Service {
             };
             let Reveal { key_id, user, reason } = &reveal;
             let request = RevealRequest { by: &by, key_id: *key_id, user: user.as_ref(), reason, at: now() };
-            Ok(matches!(rules::decide(view, &grounds, &request)?, Disclosure::Denied { .. }))
+            Ok(matches!(rules::judge(view, &grounds, &request)?.0, Disclosure::Denied { .. }))
         });
         denied.await
     }

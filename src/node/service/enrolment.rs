@@ -8,8 +8,8 @@ use strongroom_domain::enrolment::{
 };
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::records::Source;
 use strongroom_domain::secret::Secret;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::proto::{

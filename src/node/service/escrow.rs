@@ -111,7 +111,7 @@ impl Service {
             let escrow = seal(&keyring, &deposit, &machine, None)?;
             let action = if deposit.pending { Action::EscrowPending(escrow) } else { Action::Escrow(escrow) };
             let command = caller.command(request, action);
-            let Committed { position, reply } = self.commit_to_end(command, Some(deadline)).await?;
+            let Committed { position, reply, .. } = self.commit_to_end(command, Some(deadline)).await?;
             let Reply::OldDataKey { current } = reply else { return Ok(reply) };
             self.node.options().metrics.sealed_again.inc();
             tracing::debug!(index = position.index, current, "sealed with an outdated state: sealing again");

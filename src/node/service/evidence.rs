@@ -163,7 +163,7 @@ impl Service {
             let filter = filter.clone();
             let read = move |view: &View| {
                 let (mut rest, is_overtaken) = (window, window.is_overtaken(view)?);
-                Ok((rest.next_page(view, &filter, false)?, rest, is_overtaken))
+                Ok((rest.next_records(view, &filter, false)?, rest, is_overtaken))
             };
             let (page, rest, is_overtaken) = self.read_state(read).await?;
             if is_overtaken {
@@ -172,7 +172,7 @@ impl Service {
             window = rest;
             let mut explained = Vec::with_capacity(page.len());
             for record in page {
-                let before = match PolicyVersion::set_by(&record.event) {
+                let before = match record.event.released().and_then(PolicyVersion::set_by) {
                     Some((version, _)) => self.find_policy(version.previous(), record.sequence).await?,
                     None => None,
                 };
@@ -180,7 +180,7 @@ impl Service {
             }
             let add = move |view: &View| {
                 for (record, before) in &explained {
-                    records.add(view, record, before.as_deref())?;
+                    records.include(view, record, before.as_deref())?;
                 }
                 Ok(records)
             };

@@ -1,9 +1,10 @@
 //! The node's part in a command that moves keys: it seals them for the places that apply asks for, and sends the command
 //! again. A dry run does the same on a copy of the state.
 
-use strongroom_domain::apply::{apply, sealed_digest};
-use strongroom_domain::command::{Command, Reply, ResealedKey};
+use strongroom_domain::apply::sealed_digest;
+use strongroom_domain::command::{Reply, ResealedKey};
 use strongroom_domain::filing::{SealedCopy, SealingRequest};
+use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::state::StateError;
@@ -31,8 +32,7 @@ impl Service {
             match committed.reply {
                 Reply::NeedsSealing(requests) => {
                     self.wait_for_keyring(committed.position.index, deadline).await?;
-                    command.action =
-                        command.action.with_sealings(seal_copies(&*self.node.keyring()?, requests)?);
+                    command = command.with_sealings(seal_copies(&*self.node.keyring()?, requests)?);
                 }
                 Reply::Unfinished => {}
                 _ => return Ok(committed),
@@ -75,10 +75,8 @@ fn rehearse(
     keyring: &Keyring,
 ) -> Result<Reply, NodeError> {
     for _ in 0..ROUNDS_MAX {
-        match apply(state, LogPosition { index: last.index + 1, ..last }, &command)? {
-            Reply::NeedsSealing(requests) => {
-                command.action = command.action.with_sealings(seal_copies(keyring, requests)?)
-            }
+        match command.apply(state, LogPosition { index: last.index + 1, ..last })?.reply {
+            Reply::NeedsSealing(requests) => command = command.with_sealings(seal_copies(keyring, requests)?),
             Reply::Unfinished => {}
             reply => return Ok(reply),
         }

@@ -8,9 +8,9 @@ use strongroom_domain::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
     ProfileRecord, Seat,
 };
+use strongroom_domain::latest::Source;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::records::Source;
 use strongroom_domain::rows::number_key;
 use strongroom_domain::scope::Scope;
 use strongroom_domain::state::{Rows as _, StateError};
@@ -181,7 +181,7 @@ impl Service {
         let holder = Caller::verified(id.invitee(self.tls.identity().cluster, Role::Agent), source);
         let action = InvitationAction::Redeem { id, public_key: key.hash, peer_address };
         self.change_access(&holder, action).await.inspect_err(|error| {
-            tracing::warn!(invitation = %id, address = holder.source.network_address(), why = error.message(), "a token is refused");
+            tracing::warn!(invitation = %id, address = holder.source.address, why = error.message(), "a token is refused");
         })?;
         if is_for_nodes { self.seat_of(&key) } else { self.certify_profile(&key).await }
     }

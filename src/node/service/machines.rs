@@ -74,7 +74,7 @@ impl Service {
             }
             false => Action::ImportMachines(machines),
         });
-        let Committed { position, reply } = self.commit(&command).await?;
+        let Committed { position, reply, .. } = self.commit(&command).await?;
         let outcomes = match reply {
             Reply::MachinesImported(outcomes) if outcomes.len() == count => outcomes,
             other => return Err(unexpected(&other)),

@@ -54,9 +54,10 @@ use std::time::Duration;
 
 pub use error::{ErrorKind, ServiceError};
 pub use serving::{NodeStreams, RequestStream, ResponseStream};
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::command::Reply;
 use strongroom_domain::compliance::waiting::WaitingExemptions;
 use strongroom_domain::ids::NodeId;
+use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::policy::document::Policy;
@@ -190,7 +191,7 @@ impl Service {
 
 fn unless_refused(committed: Committed) -> Result<Committed, ServiceError> {
     match committed.reply {
-        Reply::Refused(refusal) => Err(refusal.into()),
+        Reply::Refused(refusal) => Err(ServiceError::refused(refusal, committed.denial)),
         _ => Ok(committed),
     }
 }

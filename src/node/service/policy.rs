@@ -1,9 +1,11 @@
 //! The reveal policy, and approvals by a second person.
 
-use strongroom_domain::command::{Action, Command, DecideApproval, Reply, SetPolicy};
+use strongroom_domain::command::{Action, DecideApproval, Reply, SetPolicy};
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{Invalid, RequestId};
 use strongroom_domain::journal::{DegradedDecision, JournalEvent};
+use strongroom_domain::latest;
+use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
@@ -27,8 +29,8 @@ impl Service {
     ) -> Result<ShowPolicyResponse, ServiceError> {
         let members = self.authorize_within(caller, Operation::ShowPolicy)?;
         let freshness = self.fresh(request.consistency).await?;
-        let view = self.node.view()?;
-        let (record, mut policy) = (lookup::policy_record(&view)?, lookup::policy(&view)?);
+        let record = lookup::policy_record(&self.node.view()?)?;
+        let mut policy = latest::Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         members.scope().hide_others(&mut policy);
         Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
@@ -49,7 +51,9 @@ impl Service {
     ) -> Result<SetPolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetPolicy)?;
         let SetPolicyRequest { request_id, policy, replaces } = request;
-        let policy = Policy::from_json(&policy)?;
+        let policy = latest::Policy::from_json(&policy)?;
+        latest::Policy::required_level(&policy.to_json())
+            .map_or(Ok(()), |level| self.require_level(level))?;
         if !policy.domains.is_empty() {
             // An older leader would accept the policy, but older members could not read it.
             self.require_level(FeatureLevel::NAMES)?;
@@ -138,7 +142,7 @@ impl Service {
         command: &Command,
         no_quorum: NodeError,
     ) -> Result<DecideApprovalResponse, ServiceError> {
-        let (entry, freshness) = self.decide_without_quorum(command, no_quorum).await?;
+        let (entry, _, freshness) = self.decide_without_quorum(command, no_quorum).await?;
         match entry.what {
             JournalEvent::ApprovalDecided(DegradedDecision { denied: Some(refusal), .. }) => {
                 Err(error::degraded(refusal))

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use strongroom_domain::command::{Action, Command, Refusal, Reply, Reveal};
+use strongroom_domain::command::{Action, Refusal, Reply, Reveal};
 use strongroom_domain::ids::KeyId;
 use strongroom_domain::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::latest::{Command, Denial};
 use strongroom_domain::lookup::{self, FoundKeys, Query};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
@@ -146,7 +147,7 @@ impl Service {
         if query.user.is_some() || query.seen_by.is_some() {
             query.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
         }
-        let members = Members::of(&self.node.view()?, &caller.source)?;
+        let members = caller.source.members(&self.node.view()?)?;
         let found = self.run_query(query, members).await?;
         Ok(FindResponse {
             keys: found.keys.into_iter().map(wire::key).collect(),
@@ -207,7 +208,7 @@ impl Service {
         let revealed = match committed.reply {
             Reply::Revealed(revealed) => revealed,
             Reply::ApprovalAsked(request) => return Err(error::needs_approval(&request)),
-            Reply::Refused(refusal) => return Err(refusal.into()),
+            Reply::Refused(refusal) => return Err(ServiceError::refused(refusal, committed.denial)),
             other => return Err(unexpected(&other)),
         };
         if let Some(behind) = self.apply_unless_cut_off(revealed.position.index, began).await? {
@@ -299,7 +300,7 @@ impl Service {
         wants_package: bool,
         no_quorum: NodeError,
     ) -> Result<RecoverResponse, ServiceError> {
-        let (entry, freshness) = self.decide_without_quorum(command, no_quorum).await?;
+        let (entry, denial, freshness) = self.decide_without_quorum(command, no_quorum).await?;
         let granted = match entry.what {
             JournalEvent::Reveal(reveal) => reveal,
             JournalEvent::ApprovalAsked(request) => return Err(error::needs_approval_alone(&request)),
@@ -308,13 +309,13 @@ impl Service {
             }
         };
         if let Some(refusal) = granted.denied {
-            return Err(error::degraded_reveal(refusal, freshness.node));
+            return Err(error::degraded_reveal(refusal, denial, freshness.node));
         }
         let Some(key) = self.sealed_key(granted.key_id).await? else {
             // Another node answered this very request and told this one, which lags behind and does not have
             // the key yet.
             let absent = Refusal::NotFound(format!("no key {} is kept", granted.key_id));
-            return Err(error::degraded_reveal(absent, freshness.node));
+            return Err(error::degraded_reveal(absent, None, freshness.node));
         };
         let key = self.unless_refiled(Some(key), granted.knowledge.position.index)?;
         let allowed = AllowedReveal {
@@ -344,23 +345,24 @@ impl Service {
     }
 
     /// Decides `command` at this node alone, because of `no_quorum`, and writes the decision to its journal.
-    /// Also returns the freshness of the state it was decided by.
+    /// Also returns the rule behind a denial, and the freshness of the state it was decided by.
     pub(super) async fn decide_without_quorum(
         &self,
         command: &Command,
         no_quorum: NodeError,
-    ) -> Result<(JournalEntry, Freshness), ServiceError> {
+    ) -> Result<(JournalEntry, Option<Denial>, Freshness), ServiceError> {
         // These were checked before, but may have changed during the wait for a quorum.
         self.refuse_if_removed()?;
         self.refuse_in_quarantine()?;
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         let freshness = wire::freshness(&self.node, "degraded");
-        match self.node.maintenance.degraded_reveals.decide(command).await? {
+        let (outcome, denial) = self.node.maintenance.degraded_reveals.decide(command).await?;
+        match outcome {
             DegradedOutcome::Closed => Err(no_quorum.into()),
             // By the policy that this node has: another node may have a newer one.
-            DegradedOutcome::Refused(refusal) => Err(error::degraded(refusal)),
+            DegradedOutcome::Refused(refusal) => Err(ServiceError::refused(refusal, denial).degraded()),
             DegradedOutcome::Waits(request) => Err(error::needs_approval_alone(&request)),
-            DegradedOutcome::Journalled(entry) => Ok((*entry, freshness)),
+            DegradedOutcome::Journalled(entry) => Ok((*entry, denial, freshness)),
         }
     }
 

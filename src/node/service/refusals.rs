@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{MachineId, is_plain};
-use strongroom_domain::records::Source;
+use strongroom_domain::latest::Source;
 use strongroom_domain::secrets::check_is_none;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 use strongroom_util::mutex::lock;
@@ -145,7 +145,7 @@ fn entry(attempt: &DeviceAttempt<'_>, error: &ServiceError) -> DeviceRefusal {
     // An id is short and printable, and holds no recovery key.
     let machine = MachineId::called(attempt.machine).ok().or_else(|| MachineId::of_serial(attempt.machine));
     // The port differs for each connection.
-    let address = attempt.source.network_address().parse::<SocketAddr>();
+    let address = attempt.source.address.parse::<SocketAddr>();
     let at = now().0;
     DeviceRefusal {
         request: request.to_owned(),
@@ -194,7 +194,7 @@ mod tests {
     const KEY: &str = "AB12-CD34-EF56-GH78-IJ90-KLMN";
 
     fn refused(machine: &str, port: usize, is_authenticated: bool, message: &str) -> DeviceRefusal {
-        let source = &Source { node: 1, address: format!("192.0.2.1:{port}") };
+        let source = &Source::new(1, format!("192.0.2.1:{port}"));
         let attempt = DeviceAttempt { request: DeviceRequest::Checkin, machine, source, is_authenticated };
         entry(&attempt, &ServiceError::permission_denied(message))
     }

@@ -115,7 +115,7 @@ impl Service {
     }
 
     async fn relay(&self, node: NodeId, caller: &Caller, question: Question) -> Option<Answer> {
-        let (by, source_address) = (caller.identity.to_string(), caller.source.address.clone());
+        let (by, source_address) = (caller.identity.to_string(), caller.source.to_released().address);
         let (request, mut client) =
             (RelayRequest { by, source_address, question: Some(question) }, self.node.member_client(node)?);
         match timeout(RELAY_TIMEOUT, client.relay(request)).await.ok()? {
@@ -152,10 +152,9 @@ impl Service {
         let RelayRequest { by, source_address, question } = request;
         let identity: Identity = by.parse()?;
         // The source is this node: a journal entry names the node that decided.
-        let source = Source { node: self.node.options().id, address: source_address };
+        let source = Source { node: self.node.options().id, address: source_address }.parsed();
         // The audit trail would never take a journal entry of such a caller.
-        if identity.cluster != self.tls.identity().cluster
-            || source.network_address().len() > SOURCE_ADDRESS_MAX_BYTES
+        if identity.cluster != self.tls.identity().cluster || source.address.len() > SOURCE_ADDRESS_MAX_BYTES
         {
             return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
         }

@@ -1,10 +1,10 @@
 //! Key rotation on a device: which keys the device must replace, and its confirmation that it uses a new one.
 
-use strongroom_domain::apply::apply;
-use strongroom_domain::command::{Action, Command, ConfirmKey, Reply};
+use strongroom_domain::command::{Action, ConfirmKey, Reply};
 use strongroom_domain::compliance::contact::is_contact_due;
 use strongroom_domain::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use strongroom_domain::ids::{Invalid, KeyId, Timestamp};
+use strongroom_domain::latest::Command;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::{KeyRecord, KeyState};
 use strongroom_domain::state::StateError;
@@ -100,7 +100,7 @@ impl Service {
         let command = caller.command(wire::request_id(&request_id)?, action);
         let repeated = self.repeated_confirmation(&command, key_id).await?;
         let is_repeated = repeated.is_some();
-        let Committed { position, reply } = match repeated {
+        let Committed { position, reply, .. } = match repeated {
             Some(repeated) => repeated,
             None => self.commit(&command).await?,
         };
@@ -150,7 +150,8 @@ fn may_be_repeated(view: &View, key_id: KeyId, at: Timestamp) -> Result<bool, St
 fn rehearse(view: View, command: &Command) -> Result<Option<Committed>, StateError> {
     let (position, audited) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
     let mut copy = Transaction::over(view);
-    let reply = apply(&mut copy, position, command)?;
-    let is_repeated = matches!(reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
-    Ok(is_repeated.then_some(Committed { position, reply }))
+    let answer = command.apply(&mut copy, position)?;
+    let is_repeated =
+        matches!(answer.reply, Reply::KeyConfirmed(_)) && lookup::heads(&copy)?.audit == audited;
+    Ok(is_repeated.then_some((position, answer).into()))
 }

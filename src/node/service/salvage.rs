@@ -99,7 +99,7 @@ impl Service {
     ) -> Result<Option<Vec<SalvageOutcome>>, ServiceError> {
         let count = keys.len();
         let command = caller.bulk_command(Action::Salvage(keys));
-        let Committed { position, reply } = self.commit_by(deadline, &command).await?;
+        let Committed { position, reply, .. } = self.commit_by(deadline, &command).await?;
         match reply {
             Reply::Salvaged(outcomes) if outcomes.len() == count => {
                 tracing::info!(by = %caller.identity, index = position.index, count, "lost keys were restored");

@@ -2,7 +2,6 @@
 
 use strongroom_domain::lookup::{self, Query};
 use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::scope::Members;
 use strongroom_domain::search::term::Term;
 use strongroom_domain::search::{FoundMachine, search};
 use strongroom_protocol::proto::{self, SearchRequest, SearchResponse};
@@ -54,7 +53,7 @@ impl Service {
             let census = service.caught_up(Effort::Visit);
             let view = service.node.view()?;
             query.domains = lookup::policy(&view)?.domains;
-            Ok(search(&Members::of(&view, &source)?.over(&view), &census, &term, &query, now())?)
+            Ok(search(&source.members(&view)?.over(&view), &census, &term, &query, now())?)
         })
         .await?;
         Ok(SearchResponse {

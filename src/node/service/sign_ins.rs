@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::command::{Action, Command, NoteSignIn, SignInWay};
+use strongroom_domain::command::{Action, NoteSignIn, SignInWay};
 use strongroom_domain::ids::Role;
+use strongroom_domain::latest::Command;
 use strongroom_util::mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -71,7 +72,7 @@ impl Service {
         }
         // Without the profile, or revoking it would keep a sign-in that still waits out of the trail.
         let caller = Caller { source: caller.source.without_rights(), ..caller };
-        let address = caller.source.network_address();
+        let address = caller.source.address.as_str();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned();
         let SignIns { queue, added } = &self.sessions.sign_ins;
         let mut queue = lock(queue);

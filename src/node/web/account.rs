@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::command::Refusal;
 use strongroom_domain::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
 use strongroom_domain::invitations::ProfileRecord;
+use strongroom_domain::latest::Credential;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::typed::lower;
 use strongroom_protocol::tls::PeerCertificate;
@@ -62,7 +63,7 @@ impl Account {
     pub fn of_profile(id: DeviceId, http: &HttpRequest) -> Result<Option<Self>, ServiceError> {
         let service = &http.web.service;
         let Some(profile) = ProfileRecord::read(&service.node.view()?, id)? else { return Ok(None) };
-        http.profile.get_or_init(|| id);
+        http.credential.get_or_init(|| Credential::Profile(id));
         let mut others: Vec<_> = profile.identities(&service.tls.identity().cluster).collect();
         Ok(Some(Self { first: others.remove(0), others, sign_in: None, profile: Some(id) }))
     }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use strongroom_domain::ids::{DeviceId, Identity, Invalid};
-use strongroom_domain::records::Source;
+use strongroom_domain::ids::{Identity, Invalid};
+use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::scope::Scope;
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 
 use super::Web;
-use crate::service::authz::Caller;
+use crate::service::authz::{Caller, credential_of};
 use crate::service::bindings::SignIn;
 use crate::service::{API_MESSAGE_MAX_BYTES, ServiceError};
 
@@ -54,8 +54,8 @@ pub(super) struct HttpRequest {
     pub connection: WebConnection,
     /// The caller's account at the identity provider, once a session or a token has proved it.
     pub sign_in: OnceLock<SignIn>,
-    /// The caller's profile, once a session or a certificate has proved it.
-    pub profile: OnceLock<DeviceId>,
+    /// The caller's profile or service token, once that is proved.
+    pub credential: OnceLock<Credential>,
 }
 
 impl HttpRequest {
@@ -71,7 +71,7 @@ impl HttpRequest {
                 format!("at most {API_MESSAGE_MAX_BYTES} bytes, sent within {} s", BODY_TIMEOUT.as_secs()),
             )
         });
-        Self { web, head, id, body, connection, sign_in: OnceLock::new(), profile: OnceLock::new() }
+        Self { web, head, id, body, connection, sign_in: OnceLock::new(), credential: OnceLock::new() }
     }
 
     pub fn announce_long_answer(&self) {
@@ -132,17 +132,17 @@ impl HttpRequest {
     pub fn caller(&self, identity: &Identity) -> Caller {
         let service = &self.web.service;
         let certificate = self.connection.certificate.as_ref().filter(|own| own.identity == *identity);
-        let source = match self
-            .sign_in
-            .get()
-            .filter(|sign_in| service.has_assignments() || !sign_in.scopes.is_empty())
-        {
-            Some(SignIn { subject, scopes, .. }) => {
-                self.source().with_subject_in(subject, scopes.get(&identity.role).unwrap_or(&Scope::ALL))
-            }
-            None => service.with_device(self.source(), certificate.and_then(|own| own.device)),
+        let sign_in =
+            self.sign_in.get().filter(|sign_in| service.has_assignments() || !sign_in.scopes.is_empty());
+        let credential = match (self.credential.get(), sign_in) {
+            (Some(credential), _) => credential.clone(),
+            (None, Some(SignIn { subject, scopes, .. })) => Credential::Account {
+                subject: subject.clone(),
+                scope: scopes.get(&identity.role).unwrap_or(&Scope::ALL).clone(),
+            },
+            (None, None) => certificate.map_or(Credential::Unstated, credential_of),
         };
-        let source = self.profile.get().copied().into_iter().fold(source, Source::with_profile);
+        let source = self.source().with(credential);
         Caller { identity: identity.clone(), source, certificate: certificate.cloned().map(Arc::new) }
     }
 

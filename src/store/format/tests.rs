@@ -8,6 +8,7 @@
 mod access;
 mod compliance;
 mod corrections;
+mod growth;
 mod invitations;
 mod lineage;
 mod notify;
@@ -48,7 +49,7 @@ use crate::applied::Applied;
 use crate::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
-const GOLDEN: [&str; 10] = [
+const GOLDEN: [&str; 11] = [
     include_str!("../testdata/golden.txt"),
     include_str!("../testdata/golden-invitations.txt"),
     include_str!("../testdata/golden-access.txt"),
@@ -59,6 +60,7 @@ const GOLDEN: [&str; 10] = [
     include_str!("../testdata/golden-recipients.txt"),
     include_str!("../testdata/golden-retention.txt"),
     include_str!("../testdata/golden-revocation.txt"),
+    include_str!("../testdata/golden-growth.txt"),
 ];
 /// `expected failure: hex`, one a line; each is refused as a command.
 const REFUSED: &str = include_str!("../testdata/refused.txt");

@@ -21,7 +21,6 @@ mod states;
 
 use std::path::Path;
 
-use strongroom_domain::apply::apply;
 use strongroom_domain::records::LogPosition;
 use strongroom_domain::unapplied::Unapplied;
 
@@ -150,7 +149,7 @@ impl Remains {
             if self.lacks_entries {
                 commands_in(&entry.record)
                     .iter()
-                    .for_each(|command| self.unapplied.add(entry.position, command));
+                    .for_each(|command| self.unapplied.collect(entry.position, command));
                 continue;
             }
             self.position = Some(entry.position);
@@ -161,7 +160,7 @@ impl Remains {
         let index = |position: Option<LogPosition>| position.map(|position| position.index);
         self.lacks_entries |= self.log.has_lost_end || index(self.log.last) > index(self.position);
         for (position, record) in self.log.damaged.iter().filter(|(position, _)| !is_applied(position)) {
-            commands_in(record).iter().for_each(|command| self.damaged.add(*position, command));
+            commands_in(record).iter().for_each(|command| self.damaged.collect(*position, command));
         }
         self.damaged.dispute();
         self.log.entries = entries;
@@ -170,7 +169,7 @@ impl Remains {
     fn apply_entry(&mut self, entry: &ScannedEntry) -> Result<(), Box<dyn std::error::Error>> {
         if let Payload::Commands(commands) = Payload::decode(&entry.record)? {
             for command in commands {
-                apply(&mut self.state, entry.position, &format::decode(command)?)?;
+                format::decode_command(command)?.apply(&mut self.state, entry.position)?;
             }
         }
         Ok(())
@@ -179,7 +178,7 @@ impl Remains {
     /// Reads the keys that were cut off: those that the node has kept, and those that are still in the files of its log.
     fn read_cut_off(&mut self) {
         for (position, record) in &self.log.cut_off {
-            commands_in(record).iter().for_each(|command| self.unapplied.add(*position, command));
+            commands_in(record).iter().for_each(|command| self.unapplied.collect(*position, command));
         }
         let files = match CutOff::of(&self.directory).files() {
             Ok(files) => files.iter().map(|file| CutOff::read(file)).collect(),

@@ -4,6 +4,7 @@
 mod assignments;
 mod computers;
 mod corrections;
+mod credentials;
 mod devices;
 mod names;
 mod oracle;
@@ -89,7 +90,7 @@ impl Caller {
 
 impl Fleet {
     fn new() -> Self {
-        Self::at_level(FeatureLevel::VERSION_0_2)
+        Self::at_level(FeatureLevel::SUPPORTED)
     }
 
     fn at_level(level: FeatureLevel) -> Self {

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use self::coverage::Coverage;
 use self::replica::ByteReplica;
-use crate::command::{Command, Reply};
+use crate::command::Reply;
 use crate::features::FeatureLevel;
+use crate::latest::StoredCommand;
 use crate::lookup;
 use crate::records::LogPosition;
 
@@ -42,8 +43,8 @@ fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
     for Log { test, steps } in decode::<Vec<Log>>(&lz4_flex::decompress_size_prepended(LEVEL_12).unwrap()) {
         let mut replica = ByteReplica::default();
         for (number, step) in steps.iter().enumerate() {
-            let command: Command = decode(&step.command);
-            assert_eq!(encode(&command), step.command, "{command:?}");
+            let command = decode::<StoredCommand<'_>>(&step.command).into_command();
+            assert_eq!(encode(&command.stored(FeatureLevel::VERSION_0_2)), step.command, "{command:?}");
             let level = lookup::feature_level(&replica).unwrap();
             let (reply, effect) = replica.apply(step.position, &command);
             assert_eq!(effect, step.effect, "step {number} of {test}:\n{command:?}\nnow answers {reply:?}");
@@ -55,11 +56,11 @@ fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
     assert_eq!(coverage.missing(), Vec::<String>::new());
 }
 
-fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap()
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> T {
     let (value, used) = bincode::serde::decode_from_slice(bytes, bincode::config::standard()).unwrap();
     assert_eq!(used, bytes.len());
     value

@@ -17,9 +17,10 @@ use data_encoding::BASE64;
 
 use super::replica::ByteReplica;
 use super::{Log, Step, decode, encode};
-use crate::command::{Action, Command, Reply};
+use crate::command::{Action, Reply};
 use crate::features::FeatureLevel;
 use crate::ids::Role;
+use crate::latest::{Command, StoredCommand};
 use crate::records::LogPosition;
 use crate::testing;
 
@@ -38,7 +39,12 @@ pub fn record(position: LogPosition, command: &Command, is_first: bool) {
     };
     let mut file = File::options().create(true).append(true).open(folder.join(test)).unwrap();
     if file.metadata().unwrap().len() < TEST_MAX_BYTES {
-        writeln!(file, "{}", BASE64.encode(&encode(&(command, position, is_first)))).unwrap();
+        writeln!(
+            file,
+            "{}",
+            BASE64.encode(&encode(&(command.stored(FeatureLevel::SUPPORTED), position, is_first)))
+        )
+        .unwrap();
     }
 }
 
@@ -53,8 +59,7 @@ fn pin_the_recorded_commands() {
     let mut logs = Vec::new();
     for path in files.map(|file| file.unwrap().path()).collect::<BTreeSet<_>>() {
         let (test, lines) = (path.file_name().unwrap().to_str().unwrap(), fs::read_to_string(&path).unwrap());
-        let recorded: Vec<Recorded> =
-            lines.lines().map(|line| decode(&BASE64.decode(line.as_bytes()).unwrap())).collect();
+        let recorded: Vec<Recorded> = lines.lines().map(read).collect();
         let clusters = recorded.chunk_by(|_, (.., is_first)| !is_first);
         logs.extend(clusters.map(|commands| Log { test: test.to_owned(), steps: steps(commands) }));
     }
@@ -64,23 +69,29 @@ fn pin_the_recorded_commands() {
     file.write_all(&lz4_flex::compress_prepend_size(&encode(&logs))).unwrap();
 }
 
+fn read(line: &str) -> Recorded {
+    let (command, position, is_first) = decode(&BASE64.decode(line.as_bytes()).unwrap());
+    (StoredCommand::into_command(command), position, is_first)
+}
+
 /// Applies the commands of one cluster. If its test stayed below the newest level, they are applied at that level.
 fn steps(recorded: &[Recorded]) -> Vec<Step> {
     let raise = Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED);
-    let stays_below = recorded.iter().all(|(command, ..)| command.action != raise);
+    let stays_below = recorded.iter().all(|(command, ..)| command.action.released() != Some(&raise));
     let (mut replica, mut steps) = (ByteReplica::default(), Vec::new());
     let mut apply = |position, command: &Command| {
         let (reply, effect) = replica.apply(position, command);
-        steps.push(Step { position, command: encode(command), effect });
+        steps.push(Step { position, command: encode(&command.stored(FeatureLevel::SUPPORTED)), effect });
         reply
     };
     for (command, position, _) in recorded {
         // The next release gives a higher level its meaning.
-        if matches!(command.action, Action::RaiseFeatureLevel(level) if level > FeatureLevel::SUPPORTED) {
+        if matches!(command.action.released(), Some(Action::RaiseFeatureLevel(level)) if *level > FeatureLevel::SUPPORTED)
+        {
             continue;
         }
         if apply(*position, command) == Reply::Initialized && stays_below {
-            apply(*position, &testing::command(0, Role::Node, raise.clone()));
+            apply(*position, &Command::from(&testing::command(0, Role::Node, raise.clone())));
         }
     }
     steps

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{decode, encode};
-use crate::apply::apply;
-use crate::command::{Command, Reply};
+use crate::command::Reply;
 use crate::digest::Canonical;
+use crate::latest::Command;
 use crate::records::LogPosition;
 use crate::state::{Row, Rows, State, StateError};
 
@@ -19,15 +19,15 @@ pub struct ByteReplica {
 impl ByteReplica {
     /// Returns the answer, and a digest of it and of the changed rows. The order of the writes does not count.
     pub fn apply(&mut self, position: LogPosition, command: &Command) -> (Reply, [u8; 4]) {
-        let reply = apply(self, position, command).unwrap();
-        let mut digest = Canonical::new("effect").bytes(&encode(&reply));
+        let answer = command.apply(self, position).unwrap();
+        let mut digest = Canonical::new("effect").bytes(&encode(&answer));
         for (key, before) in std::mem::take(&mut self.before) {
             let after = self.rows.get(&key);
             if after != before.as_ref() {
                 digest = digest.bytes(&key).list(after.as_slice(), |digest, value| digest.bytes(value));
             }
         }
-        (reply, *digest.sha256().first_chunk().unwrap())
+        (answer.reply, *digest.sha256().first_chunk().unwrap())
     }
 }
 

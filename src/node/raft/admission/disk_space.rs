@@ -14,8 +14,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use strongroom_domain::command::Action;
 use strongroom_domain::ids::NodeId;
+use strongroom_domain::latest::AnyAction;
 
 use crate::raft::error::NodeError;
 
@@ -42,7 +42,7 @@ impl DiskSpace {
     ///
     /// # Errors
     /// [`NodeError::DiskFull`].
-    pub(in crate::raft) fn check(&self, action: &Action) -> Result<(), NodeError> {
+    pub(in crate::raft) fn check(&self, action: &AnyAction) -> Result<(), NodeError> {
         let full = self.full();
         if full.is_empty() || !action.is_routine() { Ok(()) } else { Err(NodeError::DiskFull(full)) }
     }

@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::command::{Command, Refusal};
+use strongroom_domain::command::Refusal;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_domain::latest::StoredCommand;
 use strongroom_protocol::metadata::NOT_BEGUN_KEY;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::peer::{
@@ -53,17 +54,19 @@ impl Forwarded {
         if body.len() > COMMAND_MAX_BYTES {
             return Err(PeerError::TooLarge { bytes: body.len() }.into());
         }
-        let command: Command = format::decode(&body)?;
+        let stored: StoredCommand<'_> = format::decode(&body)?;
+        let (form, command) = (stored.level_of_form(), stored.into_command());
         let is_routine = command.action.is_routine();
         let kind = command.action.kind();
-        let requires = FeatureLevel::required_by(&command);
+        let requires = command.required_level().max(form);
         Ok(Self { body, at: command.at, source: command.source.node, kind, requires, is_routine })
     }
 
     /// Replaces the timestamp of the command with `now`.
     fn restamped(self, now: Timestamp) -> Result<Self, NodeError> {
-        let command: Command = format::decode(&self.body)?;
-        let body = format::encode(&Command { at: now, ..command }).into();
+        let mut command: StoredCommand<'_> = format::decode(&self.body)?;
+        command.at = now;
+        let body = format::encode(&command).into();
         Ok(Self { body, at: now, ..self })
     }
 }

@@ -5,6 +5,7 @@
 //! silent leader delays a request no longer than the election takes. Repeating a command is
 //! safe: it is recognised by its request id.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +15,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::apply::too_new;
-use strongroom_domain::command::{Command, Reply};
+use strongroom_domain::command::Reply;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::NodeId;
+use strongroom_domain::latest::{Answer, Command, Denial};
 use strongroom_domain::records::LogPosition;
 use strongroom_store::format;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -52,11 +54,26 @@ const NO_RETRY_BEFORE_DEADLINE: Duration = Duration::from_millis(100);
 
 /// A committed command and its reply.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(LogPosition, Answer)", into = "(LogPosition, Answer)")]
 pub struct Committed {
     /// Position of its log entry.
     pub position: LogPosition,
     /// The reply of apply.
     pub reply: Reply,
+    /// As in [`Answer`].
+    pub denial: Option<Denial>,
+}
+
+impl From<(LogPosition, Answer)> for Committed {
+    fn from((position, Answer { reply, denial }): (LogPosition, Answer)) -> Self {
+        Self { position, reply, denial }
+    }
+}
+
+impl From<Committed> for (LogPosition, Answer) {
+    fn from(Committed { position, reply, denial }: Committed) -> Self {
+        (position, Answer { reply, denial })
+    }
 }
 
 /// An encoded command on its way into the log.
@@ -91,8 +108,11 @@ impl Consensus {
     ///   clock, which stamped the command, is wrong.
     /// - [`NodeError::Unconfirmed`]: the command may still take effect. Repeating it
     ///   with the same request id is safe.
-    pub async fn propose(&self, command: &Command) -> Result<Committed, NodeError> {
-        self.propose_within(command, PROPOSE_TIMEOUT).await
+    pub fn propose<'a>(
+        &'a self,
+        command: impl Into<Cow<'a, Command>>,
+    ) -> BoxFuture<'a, Result<Committed, NodeError>> {
+        self.propose_within(command, PROPOSE_TIMEOUT)
     }
 
     /// As [`Consensus::propose`], but waits at most `limit`.
@@ -101,14 +121,13 @@ impl Consensus {
     /// As [`Consensus::propose`].
     pub fn propose_within<'a>(
         &'a self,
-        command: &'a Command,
+        command: impl Into<Cow<'a, Command>>,
         limit: Duration,
     ) -> BoxFuture<'a, Result<Committed, NodeError>> {
+        let command = command.into();
         Box::pin(async move {
-            let outcome = match self.proposal(command) {
-                Ok(proposal) => {
-                    self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await
-                }
+            let outcome = match self.feature_level() {
+                Ok(level) => self.commit_in_form(&command, level, limit).await,
                 Err(error) => Err(error),
             };
             self.options().metrics.raft.proposals.count(match &outcome {
@@ -122,15 +141,34 @@ impl Consensus {
         })
     }
 
+    /// Commits `command` in the form of `level`, which is the level of this replica. If that lags, the form may lack the
+    /// credential that the cluster asks for by now. Apply then changes nothing, and the command is sent again with it.
+    pub(super) fn commit_in_form<'a>(
+        &'a self,
+        command: &'a Command,
+        level: FeatureLevel,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Committed, NodeError>> {
+        Box::pin(async move {
+            let (began, proposal) = (Instant::now(), self.proposal(command, level)?);
+            let committed = self.ask_leader(limit, |leader| self.commit_at(leader, proposal.clone())).await?;
+            if committed.denial != Some(Denial::NoCredential) || level >= FeatureLevel::VERSION_0_3 {
+                return Ok(committed);
+            }
+            self.commit_in_form(command, FeatureLevel::VERSION_0_3, limit.saturating_sub(began.elapsed()))
+                .await
+        })
+    }
+
     /// Checks that this node may take `command` now, and encodes it.
-    fn proposal(&self, command: &Command) -> Result<Proposal, NodeError> {
+    fn proposal(&self, command: &Command, level: FeatureLevel) -> Result<Proposal, NodeError> {
         if let Some(skew) = self.clock_fault() {
             return Err(NodeError::Clock(skew));
         }
         self.core.disk_space.check(&command.action)?;
         let batching = if command.action.is_routine() { Batching::WhenBusy } else { Batching::Never };
-        let requires = FeatureLevel::required_by(command);
-        let command = Bytes::from(format::encode(command));
+        let requires = command.required_level();
+        let command = Bytes::from(format::encode(&command.stored(level)));
         let permit = self.memory_permit(command.len())?;
         Ok(Proposal { command, batching, requires, permit })
     }
@@ -297,7 +335,7 @@ async fn write_entry(raft: &Raft, commands: EncodedCommands) -> Vec<Result<Commi
     match raft.client_write(commands).await {
         Ok(written) => {
             let position = position(&written.log_id);
-            written.data.0.into_iter().map(|reply| Ok(Committed { position, reply })).collect()
+            written.data.0.into_iter().map(|answer| Ok((position, answer).into())).collect()
         }
         Err(error) => {
             let error = match error {

@@ -32,10 +32,9 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::command::{Action, Command};
 use strongroom_domain::ids::{ClusterId, RequestId};
+use strongroom_domain::latest::{AnyAction, Command, Source};
 use strongroom_domain::lookup;
-use strongroom_domain::records::Source;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
@@ -211,13 +210,13 @@ impl Consensus {
     }
 
     /// Creates a command on behalf of this node itself.
-    pub(crate) fn own_command(&self, action: Action) -> Command {
+    pub(crate) fn own_command(&self, action: impl Into<AnyAction>) -> Command {
         Command {
             request: RequestId(Uuid::new_v4()),
             at: now(),
             by: self.core.peers.identity(),
-            source: Source { node: self.options().id, address: String::new() },
-            action,
+            source: Source::new(self.options().id, ""),
+            action: action.into(),
         }
     }
 

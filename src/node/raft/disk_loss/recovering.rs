@@ -283,8 +283,9 @@ impl Consensus {
     pub async fn readmit(&self, member: NodeId) -> Result<LogPosition, NodeError> {
         // A command that changes nothing, and that every release can apply.
         let lowest = FeatureLevel::FIRST;
-        let entry =
-            Forwarded::decode(format::encode(&self.own_command(Action::RaiseFeatureLevel(lowest))).into())?;
+        let entry = Forwarded::decode(
+            format::encode(&self.own_command(Action::RaiseFeatureLevel(lowest)).stored(lowest)).into(),
+        )?;
         let entry = self.commit_forwarded(entry).await?.position;
         tracing::warn!(
             member,

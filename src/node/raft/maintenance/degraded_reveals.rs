@@ -32,12 +32,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::apply::check_entry;
-use strongroom_domain::command::{Action, Command, Reply, Reveal};
+use strongroom_domain::command::{Action, Reply, Reveal};
 use strongroom_domain::disclosure::RevealRequest;
 use strongroom_domain::ids::{Invalid, NodeId, RequestId};
 pub use strongroom_domain::journal::degraded::DegradedOutcome;
-use strongroom_domain::journal::degraded::{self, Circumstances};
+use strongroom_domain::journal::degraded::{self, Situation};
 use strongroom_domain::journal::{JournalEntry, JournalEvent, approvals};
+use strongroom_domain::latest::{Command, Denial};
 use strongroom_domain::lookup;
 use strongroom_domain::records::Approval;
 use strongroom_protocol::proto::peer::KeepJournalRequest;
@@ -122,43 +123,44 @@ impl DegradedReveals {
     /// # Errors
     /// [`NodeError::Journal`] if the journal cannot take the entry: then no key may be shown.
     /// [`NodeError::Store`], [`NodeError::State`] if the replica cannot be read.
-    pub async fn decide(&self, command: &Command) -> Result<DegradedOutcome, NodeError> {
+    pub async fn decide(&self, command: &Command) -> Result<(DegradedOutcome, Option<Denial>), NodeError> {
         let (reveals, command) = (self.clone(), command.clone());
         // The work runs on a thread of its own, so that it finishes even if the caller disconnects.
         let outcome =
             spawn_blocking(move || reveals.decide_alone(&command)).await.map_err(|_| stopping())??;
-        if let DegradedOutcome::Journalled(entry) = &outcome {
+        if let DegradedOutcome::Journalled(entry) = &outcome.0 {
             self.copy_to_peers(std::slice::from_ref(entry), &mut PeerCopies::new()).await;
         }
         Ok(outcome)
     }
 
-    fn decide_alone(&self, command: &Command) -> Result<DegradedOutcome, NodeError> {
+    fn decide_alone(&self, command: &Command) -> Result<(DegradedOutcome, Option<Denial>), NodeError> {
         let Command { request, at, by, source, action } = command;
         let quorum_age = self.consensus.quorum_age();
         let quorum_age_ms = quorum_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let drawn = RequestId(Uuid::new_v4());
+        let mut denial = None;
         let appended = self.journal.append::<DegradedOutcome, NodeError>(|pending| {
             // Read under the lock of the journal: the view then has the records of all entries
             // dropped so far.
             let (position, view) = (self.consensus.applied_position(), self.consensus.view()?);
-            let circumstances = Circumstances { request: *request, drawn, source, quorum_age_ms, position };
-            Ok(match action {
-                Action::Reveal(Reveal { key_id, user, reason }) => {
+            let situation = Situation { request: *request, drawn, source, quorum_age_ms, position };
+            Ok(match action.released() {
+                Some(Action::Reveal(Reveal { key_id, user, reason })) => {
                     let asked = RevealRequest { by, key_id: *key_id, user: user.as_ref(), reason, at: *at };
-                    degraded::decide_reveal(&view, pending, &circumstances, &asked)?
+                    degraded::judge_reveal(&view, pending, &situation, &asked, &mut denial)?
                 }
-                Action::DecideApproval(decide) => {
-                    degraded::decide_approval(&view, pending, &circumstances, by, *at, decide)?
+                Some(Action::DecideApproval(decide)) => {
+                    degraded::judge_approval(&view, pending, &situation, by, *at, decide, &mut denial)?
                 }
-                other => {
-                    let why = format!("the command {} needs a quorum", other.kind());
+                _ => {
+                    let why = format!("the command {} needs a quorum", action.kind());
                     return Err(NodeError::Fatal(why));
                 }
             })
         })?;
         Ok(match appended {
-            Err(outcome) => outcome,
+            Err(outcome) => (outcome, denial),
             Ok(entry) => {
                 tracing::warn!(
                     key_id = %entry.what.key_id(),
@@ -167,7 +169,7 @@ impl DegradedReveals {
                     sequence = entry.place.sequence,
                     "no quorum: this node decided alone and wrote the decision to its journal"
                 );
-                DegradedOutcome::Journalled(Box::new(entry))
+                (DegradedOutcome::Journalled(Box::new(entry)), denial)
             }
         })
     }

@@ -25,13 +25,14 @@
 use std::time::Duration;
 
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
-use strongroom_domain::command::{Action, Command, Refusal, Reply, Reseal, ResealedKey};
+use strongroom_domain::command::{Action, Refusal, Reply, Reseal, ResealedKey};
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{Identity, KeyId, RequestId};
 use strongroom_domain::invitations::InvitationAction;
+use strongroom_domain::latest::{Command, Source};
 use strongroom_domain::lookup;
 use strongroom_domain::recipients::RecipientChange;
-use strongroom_domain::records::{KeyRecord, KeyringRecord, ResealRecord, Source};
+use strongroom_domain::records::{KeyRecord, KeyringRecord, ResealRecord};
 use tokio::time::{Instant, sleep};
 
 use super::index_secrets::index_secrets;
@@ -181,7 +182,10 @@ impl Resealing {
     /// Commits `action`, and waits until this replica has applied it.
     async fn commit(&self, order: &RotationOrder, action: Action) -> Result<Reply, NodeError> {
         let RotationOrder { request, by, source } = order.clone();
-        let committed = self.consensus.propose(&Command { request, at: now(), by, source, action }).await?;
+        let committed = self
+            .consensus
+            .propose(&Command { request, at: now(), by, source, action: action.into() })
+            .await?;
         // The reply to a rotation says all, and a replica that lags must not delay it.
         if !matches!(committed.reply, Reply::KeyringRotated { .. }) {
             self.consensus.wait_applied(committed.position.index).await?;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use strongroom_domain::command::{Action, AdmitNode, Command, RemoveNode, Reply};
+use strongroom_domain::command::{Action, AdmitNode, RemoveNode, Reply};
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, RequestId};
+use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::records::NodeRecord;
 use tokio::time::timeout;
@@ -101,7 +102,7 @@ impl Membership {
     /// Commits a command, but only if this node leads in `term`.
     async fn commit_in_term(&self, term: u64, command: &Command) -> Result<Reply, NodeError> {
         let (responder, answer) = ProgressResponder::complete_only();
-        let commands = EncodedCommands::one(command);
+        let commands = EncodedCommands::at_level(command, self.consensus.feature_level()?);
         let write = self.consensus.raft().write(commands).with_leader(term).responder(responder);
         write.await.map_err(fatal)?;
         let unconfirmed = |_| NodeError::Unconfirmed(COMMAND_TIMEOUT);
@@ -109,7 +110,7 @@ impl Membership {
         let answer = answer.map_err(|_| fatal("the consensus core has ended"))?;
         match answer {
             Ok(written) => {
-                let reply = written.data.0.into_iter().next();
+                let reply = written.data.0.into_iter().next().map(|answer| answer.reply);
                 reply.ok_or_else(|| fatal("a command got no reply"))
             }
             Err(ClientWriteError::ForwardToLeader(to)) => Err(NodeError::NotLeader(to.leader_id)),
@@ -124,7 +125,7 @@ impl Membership {
             at: context.at,
             by: context.by.clone(),
             source: context.source.clone(),
-            action,
+            action: action.into(),
         }
     }
 }

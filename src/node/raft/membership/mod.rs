@@ -34,7 +34,7 @@ use std::fmt;
 use std::time::Duration;
 
 use strongroom_domain::ids::{Identity, NodeId, Timestamp};
-use strongroom_domain::records::Source;
+use strongroom_domain::latest::Source;
 use strongroom_protocol::proto::{self, MemberProgress};
 use tokio::sync::mpsc;
 use tokio::time::timeout;

@@ -166,10 +166,10 @@ fn apply_one(
 pub fn apply_entry(state_store: &StateStore, entry: &EntryOf<TypeConfig>) -> io::Result<Replies> {
     let at = position(&entry.log_id);
     let replies = match &entry.payload {
-        EntryPayload::Blank => state_store.apply(at, Payload::Blank),
-        EntryPayload::Normal(commands) => state_store.apply(at, commands.payload()),
+        EntryPayload::Blank => state_store.apply_and_answer(at, Payload::Blank),
+        EntryPayload::Normal(commands) => state_store.apply_and_answer(at, commands.payload()),
         EntryPayload::Membership(membership) => {
-            state_store.apply(at, Payload::Membership(&encode_membership(membership)))
+            state_store.apply_and_answer(at, Payload::Membership(&encode_membership(membership)))
         }
     };
     Ok(Replies(replies?))

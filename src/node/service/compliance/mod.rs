@@ -5,9 +5,10 @@ mod requirements;
 mod upload;
 
 use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
-use strongroom_domain::compliance::{CompliancePolicy, StateAt};
+use strongroom_domain::compliance::StateAt;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{MachineId, RequestId, Role, Timestamp};
+use strongroom_domain::latest::CompliancePolicy;
 use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind};
@@ -18,7 +19,6 @@ use strongroom_protocol::proto::{
     RequestExemptionRequest, RequestExemptionResponse, SetCompliancePolicyRequest,
     SetCompliancePolicyResponse, ShowCompliancePolicyRequest, ShowCompliancePolicyResponse,
 };
-use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 
 use self::exemption::{StateFilter, entries, list, list_limit, read_decision};
@@ -145,9 +145,8 @@ impl Service {
     ) -> Result<ShowCompliancePolicyResponse, ServiceError> {
         self.authorize(caller, Operation::ReadCompliance)?;
         let freshness = self.fresh(request.consistency).await?;
-        let read =
-            |view: &View| Ok((lookup::compliance_policy_record(view)?, lookup::compliance_policy(view)?));
-        let (record, policy) = self.read_state(read).await?;
+        let record = self.read_state(|view| Ok(lookup::compliance_policy_record(view)?)).await?;
+        let policy = CompliancePolicy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         Ok(ShowCompliancePolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed
@@ -168,6 +167,8 @@ impl Service {
         self.authorize(caller, Operation::SetCompliancePolicy)?;
         let SetCompliancePolicyRequest { request_id, policy, replaces } = request;
         let policy = CompliancePolicy::from_json(&policy)?;
+        CompliancePolicy::required_level(&policy.to_json())
+            .map_or(Ok(()), |level| self.require_level(level))?;
         if !policy.is_released() {
             // An older leader would accept the policy, but older members could not read it.
             self.require_level(FeatureLevel::VERSION_0_2)?;

@@ -193,7 +193,7 @@ impl Service {
         count: usize,
         index: &mut u64,
     ) -> Result<Vec<UploadOutcome>, ServiceError> {
-        let Committed { position, reply } = self.commit(&caller.bulk_command(action)).await?;
+        let Committed { position, reply, .. } = self.commit(&caller.bulk_command(action)).await?;
         *index = position.index.max(*index);
         match reply {
             Reply::ComplianceNoted(outcomes) if outcomes.len() == count => Ok(outcomes),

@@ -7,6 +7,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::compliance::ComplianceRecord;
 use strongroom_domain::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom_domain::people::{Person, UserNames};
 use strongroom_domain::records::{AuditEvent, MachineRecord};
@@ -156,9 +157,9 @@ fn page<R: Rows, T: Row, Id: Clone>(
 
 /// What the records of `by` after the record `audited` say that an undo has changed.
 fn undone<R: Rows>(rows: &R, audited: u64, by: &Identity) -> Result<Vec<StepChange>, StateError> {
-    let records = lookup::audit(rows, audited, AUDIT_PAGE_MAX)?;
+    let records = AuditRecord::after(rows, audited, AUDIT_PAGE_MAX)?;
     let changes = records.iter().filter(|record| record.by == *by).filter_map(|record| {
-        let what = match &record.event {
+        let what = match record.event.released()? {
             AuditEvent::KeyStateChanged { state, .. } => format!("is {state}"),
             AuditEvent::KeyMoved { key_id, from_key_id, from_machine, .. } if key_id == from_key_id => {
                 format!("is moved back from {from_machine}")
@@ -177,7 +178,7 @@ fn undone<R: Rows>(rows: &R, audited: u64, by: &Identity) -> Result<Vec<StepChan
             AuditEvent::MachineReactivated { .. } => "is in use again".to_owned(),
             _ => return None,
         };
-        let Facts { machine, key_id, .. } = Facts::of(&record.event);
+        let Facts { machine, key_id, .. } = record.event.facts();
         let (machine, key_id) = (machine.map(ToString::to_string), key_id.map(|id| id.to_string()));
         Some(StepChange { machine: machine.unwrap_or_default(), key_id: key_id.unwrap_or_default(), what })
     });

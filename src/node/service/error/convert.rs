@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use strongroom_domain::command::{ApprovalAsked, Refusal, Reply};
+use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, NodeId, RequestId};
 use strongroom_domain::journal::DegradedAsk;
 use strongroom_domain::json::plain;
+use strongroom_domain::latest::Denial;
 use strongroom_domain::records::Source;
 use strongroom_domain::state::StateError;
 use strongroom_protocol::proto::RefusedRecord;
@@ -104,8 +106,12 @@ pub fn degraded(refusal: Refusal) -> ServiceError {
 }
 
 /// The refusal of a reveal by `node`, which has no quorum. People must not take a missing key for a lost one.
-pub(in crate::service) fn degraded_reveal(refusal: Refusal, node: NodeId) -> ServiceError {
-    let Refusal::NotFound(what) = refusal else { return degraded(refusal) };
+pub(in crate::service) fn degraded_reveal(
+    refusal: Refusal,
+    denial: Option<Denial>,
+    node: NodeId,
+) -> ServiceError {
+    let Refusal::NotFound(what) = refusal else { return ServiceError::refused(refusal, denial).degraded() };
     let what = format!("{what} at node {node}, which has no quorum: this answer may be incomplete");
     degraded(Refusal::NotFound(what)).with_hint("a node that is down or cut off may have the key")
 }
@@ -127,11 +133,24 @@ pub fn shared(error: Arc<NodeError>) -> ServiceError {
     }
 }
 
+impl ServiceError {
+    /// A refusal of the domain, with the rule behind it if that is known.
+    pub(in crate::service) fn refused(refusal: Refusal, denial: Option<Denial>) -> Self {
+        match denial {
+            // The fault of this node, so the caller tries another.
+            Some(Denial::NoCredential) => Self::unavailable(refusal.to_string()),
+            Some(denial) => Self::denied(denial.cause(), refusal.to_string()),
+            None => refusal.into(),
+        }
+    }
+}
+
+/// A denial up to level 12, or from a journal, has its cause only in its text.
 impl From<Refusal> for ServiceError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Conflict(why) => Self::already_exists(why),
-            Refusal::Denied(why) => Self::denied_in_words(why),
+            Refusal::Denied(why) => Self::denied(DenialCause::of(&why), why),
             Refusal::Invalid(invalid) => invalid.into(),
             Refusal::NotFound(what) => Self::not_found(what),
         }

@@ -13,7 +13,7 @@ pub(super) use remote::{interrupted, is_broken};
 use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::RequestId;
 use strongroom_protocol::metadata::{
-    APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+    APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
 };
 
 /// Why an operation failed. Callers decide by its kind and details; the message is only for people.
@@ -76,9 +76,7 @@ impl ServiceError {
         unimplemented: Unimplemented,
     }
 
-    /// A denial that the domain or another node worded. It comes as a sentence, so its cause is read from that.
-    fn denied_in_words(why: String) -> Self {
-        let cause = DenialCause::of(&why);
+    fn denied(cause: Option<DenialCause>, why: String) -> Self {
         let mut denied = Self::permission_denied(why);
         denied.0.cause = cause;
         denied
@@ -166,6 +164,7 @@ impl ServiceError {
     pub fn details(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
         let flag = |is_set: bool| is_set.then(|| "true".to_owned());
         let details = [
+            (DENIAL_KEY, self.0.cause.map(DenialCause::code)),
             (FIELD_KEY, self.0.field.clone()),
             (HINT_KEY, self.0.hint.clone()),
             (APPROVAL_KEY, self.0.approval.map(|approval| approval.to_string())),

@@ -1,8 +1,9 @@
 //! Errors that come from another node. The service calls other nodes by gRPC, so this file alone knows its statuses.
 
+use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::RequestId;
 use strongroom_protocol::metadata::{
-    APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+    APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
 };
 use strongroom_protocol::proto::peer::RelayedRefusal;
 use tonic::Status;
@@ -12,7 +13,7 @@ use crate::raft::NodeError;
 use crate::raft::membership::Refused;
 
 /// The details of a relayed refusal. "Not begun" is not among them: the first node may have proposed the request.
-const RELAYED_DETAILS: [&str; 4] = [APPROVAL_KEY, DEGRADED_KEY, FIELD_KEY, HINT_KEY];
+const RELAYED_DETAILS: [&str; 5] = [APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY];
 
 impl From<Status> for ServiceError {
     fn from(status: Status) -> Self {
@@ -43,7 +44,9 @@ fn is_relayed(key: &str) -> bool {
 /// The error that another node sent. `detail` looks up its [details](ServiceError::details).
 fn received<'a>(code: i32, message: &str, detail: impl Fn(&str) -> Option<&'a str>) -> ServiceError {
     let mut error = match ErrorKind::from_number(code) {
-        ErrorKind::PermissionDenied => ServiceError::denied_in_words(message.to_owned()),
+        ErrorKind::PermissionDenied => {
+            ServiceError::denied(DenialCause::received(detail(DENIAL_KEY), message), message.to_owned())
+        }
         kind => ServiceError::new(kind, message),
     };
     error.0.field = detail(FIELD_KEY).map(str::to_owned);

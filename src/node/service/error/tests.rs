@@ -21,6 +21,16 @@ fn a_denial_has_the_cause_that_the_domain_finds_in_its_text() {
 }
 
 #[test]
+fn a_typed_denial_keeps_its_cause_on_the_way_whatever_its_text_says() {
+    let text = Refusal::Denied("a later wording about a user of it".to_owned());
+    let denied = ServiceError::refused(text, Some(strongroom_domain::latest::Denial::NotInGroups));
+    let (relayed, sent) = (RelayedRefusal::from(denied.clone()), tonic::Status::from(denied.clone()));
+    for error in [denied, relayed.into(), sent.into()] {
+        assert_eq!(error.denial_cause(), Some(DenialCause::Scope));
+    }
+}
+
+#[test]
 fn other_refusals_have_no_cause() {
     assert_eq!(denial("the enrolment key has expired").denial_cause(), None);
     let conflict = ServiceError::from(Refusal::Conflict("it is a user of another machine".to_owned()));

@@ -253,7 +253,8 @@ impl Service {
         } else {
             Action::EscrowMany(keys.into_iter().map(|(key, _)| BatchedEscrow::from(key)).collect())
         };
-        let Committed { position, reply } = self.commit_by(deadline, &caller.import_command(action)).await?;
+        let Committed { position, reply, .. } =
+            self.commit_by(deadline, &caller.import_command(action)).await?;
         match reply {
             Reply::EscrowedMany(answers) if answers.len() == count => Ok((position.index, answers)),
             other => Err(unexpected(&other)),

@@ -1,6 +1,7 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::command::Command;
 use strongroom_domain::command::Escrow;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{RequestId, Role};

@@ -27,6 +27,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use strongroom_domain::ids::{Invalid, RequestId};
 use strongroom_domain::json;
+use strongroom_domain::latest::Credential;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::text::Utf8;
 use strongroom_protocol::metadata::TraceId;
@@ -154,6 +155,9 @@ async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
                 | OidcError::TooManyGroups => ServiceError::permission_denied(error.to_string()),
             },
         )?;
+    if account.sign_in.is_none() {
+        http.credential.get_or_init(|| Credential::ServiceToken);
+    }
     Ok(account.bound(http).await??)
 }
 

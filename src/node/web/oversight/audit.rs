@@ -8,15 +8,16 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::context::PolicyVersion;
-use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
-use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::line;
 use strongroom_domain::audit::readers::Reader;
+use strongroom_domain::disclosure::DenialCause;
 use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::latest::Event;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::tally::DAY_MS;
-use strongroom_protocol::proto::audit_part::Part;
-use strongroom_protocol::proto::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
+use strongroom_protocol::proto::latest::audit_part::Part;
+use strongroom_protocol::proto::latest::{AuditFilter, AuditLine, CheckpointsRequest, ReadAuditRequest};
 use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
@@ -106,21 +107,25 @@ pub struct RecordAnswer {
     #[schema(value_type = Object)]
     pub record: Value,
     #[serde(skip)]
-    event: AuditEvent,
+    pub cause: Option<DenialCause>,
+    #[serde(skip)]
+    event: Event,
 }
 
 impl RecordAnswer {
     pub fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
         let unreadable = || ServiceError::internal(format!("record {} cannot be read", stored.seq));
-        let parsed = line::parse(&stored.line).map_err(|_| unreadable())?.record;
+        let (parsed, _) = line::read(&stored.line).map_err(|_| unreadable())?;
         let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
-        let (facts, details) = (Facts::of(&parsed.event), &record["details"]);
+        let (facts, details) = (parsed.event.facts(), &record["details"]);
         let reason = [details, &details["reveal"], &details["ask"]]
             .into_iter()
             .find_map(|part| part["reason"].as_str());
-        let denial = match &parsed.event {
-            AuditEvent::RevealReconciled { reveal, .. } => reveal.denied.as_ref().map(ToString::to_string),
-            AuditEvent::ApprovalDecisionReconciled { decision, .. } => {
+        let denial = match parsed.event.released() {
+            Some(AuditEvent::RevealReconciled { reveal, .. }) => {
+                reveal.denied.as_ref().map(ToString::to_string)
+            }
+            Some(AuditEvent::ApprovalDecisionReconciled { decision, .. }) => {
                 decision.denied.as_ref().map(ToString::to_string)
             }
             _ => details["denied"].as_str().map(str::to_owned),
@@ -130,7 +135,7 @@ impl RecordAnswer {
             seq: parsed.sequence,
             at: UtcTime(facts.decided_at.unwrap_or(parsed.at)),
             what: words::event(&parsed.event, denied),
-            kind: EventKind::of(&parsed.event).as_str(),
+            kind: parsed.event.kind().as_str(),
             actor: facts.actor.unwrap_or(&parsed.by).to_string(),
             address: facts.came_in.unwrap_or(&parsed.source).network_address().to_owned(),
             machine: facts.machine.map(ToString::to_string),
@@ -142,13 +147,14 @@ impl RecordAnswer {
             approver: Some(stored.approver.clone()).filter(|approver| !approver.is_empty()),
             degraded: facts.source == AnsweredBy::Degraded,
             record,
+            cause: DenialCause::from_code(&stored.denial),
             event: parsed.event,
         })
     }
 
     /// The version of a policy that this record sets, with every setting.
     pub fn policy(&self) -> Option<(PolicyVersion, Value)> {
-        let (version, policy) = PolicyVersion::set_by(&self.event)?;
+        let (version, policy) = PolicyVersion::set_by(self.event.released()?)?;
         Some((version, serde_json::from_str(&version.written_out(policy)).ok()?))
     }
 
@@ -250,7 +256,7 @@ fn piece_of(part: Option<Part>, is_csv: bool) -> Result<Vec<u8>, ServiceError> {
 
 /// The policy that `record` replaced; `None` if it changed none, or the record of that version has expired.
 pub async fn policy_before(by: Overseer<'_>, record: &RecordAnswer) -> Result<Option<Value>, ServiceError> {
-    let Some((version, _)) = PolicyVersion::set_by(&record.event) else { return Ok(None) };
+    let Some((version, _)) = record.event.released().and_then(PolicyVersion::set_by) else { return Ok(None) };
     by.announce_long_answer(Operation::ReadAudit);
     let before = by.service().replaced_policy(&by.caller(Operation::ReadAudit), version, record.seq).await?;
     Ok(before.and_then(|before| serde_json::from_str(&before).ok()))

@@ -4,10 +4,9 @@ use axum::response::Response;
 use futures_util::stream::{StreamExt as _, try_unfold};
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::ids::MachineId;
+use strongroom_domain::latest::{CompliancePolicy, Policy};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::policy::document::Policy;
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
@@ -93,12 +92,12 @@ impl PolicyKind {
         let effects = match self {
             Self::Reveals => {
                 by.service()
-                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?)
+                    .preview_reveals(&by.caller(Operation::SetPolicy), Policy::from_json(policy)?.released)
                     .await?
             }
             Self::Compliance => {
                 let caller = by.caller(Operation::SetCompliancePolicy);
-                let request = CompliancePolicy::from_json(policy)?;
+                let request = CompliancePolicy::from_json(policy)?.released;
                 by.service().preview_compliance(&caller, request).await?
             }
         };

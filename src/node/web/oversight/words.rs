@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::compliance::{DeviceError, ExemptionRuling, Reason, ReasonKind};
 use strongroom_domain::ids::Identity;
+use strongroom_domain::latest::Event;
 use strongroom_domain::records::KeyState;
 
 /// By section, name and language.
@@ -80,8 +81,12 @@ impl Reader {
 }
 
 /// What a record says has happened. There is no catch-all arm, so a new event must get its words.
-pub fn event(event: &AuditEvent, is_denied: bool) -> &'static str {
+pub fn event(event: &Event, is_denied: bool) -> &'static str {
     use AuditEvent::*;
+    let event = match event {
+        Event::Released(event) => event,
+        Event::Added(added) => match *added {},
+    };
     match event {
         Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",
         Reveal { .. } | RevealReconciled { .. } => "Key shown",

@@ -1,4 +1,5 @@
 use futures_util::future::join_all;
+use strongroom_domain::command::Command;
 use strongroom_domain::command::{Action, Escrow, Reply};
 use strongroom_domain::ids::{KeyId, RequestId};
 use strongroom_domain::records::{Fingerprint, Sealed, Source};

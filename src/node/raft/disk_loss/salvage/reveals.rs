@@ -12,12 +12,12 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::audit::{ChainHead, record_hash};
 use strongroom_domain::command::{Action, Refusal, Reply};
 use strongroom_domain::ids::RequestId;
 use strongroom_domain::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
-use strongroom_domain::records::{AuditEvent, AuditRecord};
+use strongroom_domain::records::AuditEvent;
 use strongroom_domain::state::{Rows, StateError};
 use uuid::Uuid;
 
@@ -68,7 +68,7 @@ fn unknown_reveals<O: Rows, N: Rows>(
     new: &N,
     after: u64,
 ) -> Result<Option<(u64, Vec<JournalEntry>)>, NodeError> {
-    let page = lookup::audit(old, after, PAGE_RECORDS)?;
+    let page = AuditRecord::after(old, after, PAGE_RECORDS)?;
     let Some(last) = page.last().map(|record| record.sequence) else { return Ok(None) };
     let mut entries = Vec::new();
     for record in page {
@@ -79,7 +79,7 @@ fn unknown_reveals<O: Rows, N: Rows>(
 
 /// Whether `record` is that of a reveal, allowed or denied.
 pub(in crate::raft) fn is_reveal(record: &AuditRecord) -> bool {
-    matches!(record.event, AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. })
+    matches!(record.event.released(), Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }))
 }
 
 /// The entry to propose for a `record` of another history; `None` unless it is a reveal that `new` does not know.
@@ -89,7 +89,7 @@ pub(in crate::raft) fn unknown_reveal<N: Rows>(
 ) -> Result<Option<JournalEntry>, StateError> {
     let expiry = lookup::audit_expiry(new)?;
     let has_expired = record.sequence <= expiry.last.sequence && record.at <= expiry.last_at;
-    if has_expired || lookup::audit_head_at(new, record.sequence)? == Some(ChainHead::of(&record)) {
+    if has_expired || lookup::audit_head_at(new, record.sequence)? == Some(record.head()) {
         return Ok(None);
     }
     let Some(entry) = journal_entry(record) else { return Ok(None) };
@@ -119,10 +119,11 @@ fn last_in_common<O: Rows, N: Rows>(old: &O, new: &N) -> Result<u64, StateError>
 /// Turns the audit record of a reveal into a journal entry; `None` for other records. The same record always
 /// gives the same entry, so that it is recorded once, however many nodes propose it.
 fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
-    let hash = record_hash(&record);
+    let hash = record.hash();
     let (half, _) = hash.split_first_chunk::<16>()?;
     let id = uuid::Builder::from_custom_bytes(*half).into_uuid();
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
+    let event = event.into_released()?;
     let reveal = match event {
         AuditEvent::RevealReconciled { reveal, .. } => *reveal,
         AuditEvent::Reveal { key_id, machine, user, reason, denied } => DegradedReveal {

@@ -7,7 +7,8 @@ use strongroom_domain::backup::BackupAction;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::ids::{Invalid, NodeId};
 use strongroom_domain::journal::JournalEntry;
-use strongroom_domain::records::{AuditRecord, KeyringRecord};
+use strongroom_domain::latest::AuditRecord;
+use strongroom_domain::records::KeyringRecord;
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
 use strongroom_store::format;
 

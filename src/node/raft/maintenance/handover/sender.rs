@@ -10,6 +10,7 @@ use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BY
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::ids::{ClusterId, KeyId, NodeId};
 use strongroom_domain::journal::JournalEntry;
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::lookup;
 use strongroom_domain::records::KeyRecord;
 use strongroom_protocol::proto::peer::HandOverRequest;
@@ -173,8 +174,8 @@ impl<'a> Heir<'a> {
         let (mut after, mut left) = (0, 0);
         loop {
             let consensus = self.consensus.clone();
-            let page =
-                on_own_thread(move || Ok(lookup::audit(&consensus.view()?, after, REVEALS_MAX)?)).await?;
+            let page = on_own_thread(move || Ok(AuditRecord::after(&consensus.view()?, after, REVEALS_MAX)?))
+                .await?;
             let Some(last) = page.last() else { return Ok(left) };
             after = last.sequence;
             let records = encoded(page.iter().filter(|record| is_reveal(record)));

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
 use strongroom_domain::ids::{DeviceId, Identity, MachineId, Role};
+use strongroom_domain::latest::Credential;
 use strongroom_domain::secret::Secret;
 use strongroom_protocol::tls::ForeignDevice;
 
@@ -92,7 +93,9 @@ impl<'a> Credentials<'a> {
             address => address,
         };
         let mut caller = http.caller(&identity);
-        caller.source = http.web.service.with_device(caller.source, device);
+        if let Some(device) = device {
+            caller.source.credential = Credential::Device(device);
+        }
         Ok(CheckinSender { caller, proof, network, serial: machine, name: String::new() })
     }
 }

@@ -150,8 +150,7 @@ impl PageRequest {
 
     /// The cause of a denial in short, if it is a known one. A page shows the stored text of any other.
     pub(super) fn short_denial(&self, record: &RecordAnswer) -> Option<Text> {
-        let stored = record.denial.as_deref().filter(|_| record.kind == EventKind::KeysDenied.as_str())?;
-        match DenialCause::of(stored)? {
+        match record.cause? {
             DenialCause::User => Some(self.t("trail.denied_user")),
             DenialCause::NoUsers => Some(self.t("trail.denied_no_users")),
             DenialCause::Scope => Some(self.t("trail.denied_scope")),
@@ -218,7 +217,7 @@ impl RecordPage<'_> {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::ids::Role;
-    use strongroom_protocol::proto::AuditLine;
+    use strongroom_protocol::proto::latest::AuditLine;
 
     use super::*;
     use crate::web::pages::texts::TEXTS;

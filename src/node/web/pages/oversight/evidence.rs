@@ -8,7 +8,7 @@ use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::compliance::Status;
 use strongroom_domain::reports::census::BY_URGENCY;
 use strongroom_domain::tally::DAY_MS;
-use strongroom_protocol::proto::AuditLine;
+use strongroom_protocol::proto::latest::AuditLine;
 use strongroom_protocol::signed::evidence::EvidenceFile;
 
 use super::audit::PolicyChange;
@@ -123,7 +123,12 @@ impl<'a> ShownEvidence<'a> {
 fn trail(list: &BoundedList<ListedRecord>) -> Result<TrailAnswer, ServiceError> {
     let records = list.entries.iter().map(|listed| {
         let (line, approver) = (listed.record.to_string(), listed.approver.clone().unwrap_or_default());
-        RecordAnswer::of(&AuditLine { seq: listed.record["seq"].as_u64().unwrap_or(0), line, approver })
+        RecordAnswer::of(&AuditLine {
+            seq: listed.record["seq"].as_u64().unwrap_or(0),
+            line,
+            approver,
+            ..AuditLine::default()
+        })
     });
     Ok(TrailAnswer { records: records.collect::<Result<_, _>>()?, ..TrailAnswer::default() })
 }

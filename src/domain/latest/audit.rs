@@ -1,0 +1,100 @@
+//! An audit record, whose event may be of a release after 0.2.0.
+
+use serde::{Deserialize, Serialize};
+
+use super::AuditFields;
+use crate::audit::facts::Facts;
+use crate::audit::kind::EventKind;
+use crate::audit::{AuditEvent, ChainHead};
+use crate::disclosure::DenialCause;
+use crate::growth::{AddedRow as _, Grown};
+use crate::ids::{Identity, Timestamp};
+use crate::lookup::AUDIT_PAGE_MAX;
+use crate::records::{LogPosition, Source};
+use crate::rows::number_key;
+use crate::state::{Rows, StateError};
+
+/// One link of the audit chain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditRecord {
+    /// Counts from 1 without gaps.
+    pub sequence: u64,
+    /// Hash of the record before (zeros for the first).
+    pub previous: [u8; 32],
+    /// The time, by the stamp of the command.
+    pub at: Timestamp,
+    /// The caller.
+    pub by: Identity,
+    /// The node and the network address that the request came from. It is hashed, so it keeps its released form.
+    pub source: Source,
+    /// The log entry that holds the command.
+    pub position: LogPosition,
+    /// What happened.
+    pub event: Event,
+}
+
+/// What an audit record is about.
+pub type Event = Grown<AuditEvent, AddedEvent>;
+
+/// The events of releases after 0.2.0. Their names differ from those of [`AuditEvent`], and their fields have names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum AddedEvent {
+    /// Shows that every reader of the trail takes an added event.
+    #[cfg(test)]
+    ExampleNoted {
+        /// Any machine.
+        machine: crate::ids::MachineId,
+    },
+}
+
+impl AuditRecord {
+    /// The records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn after<R: Rows>(rows: &R, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
+        rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
+    }
+
+    /// The head of the chain once this record is appended.
+    pub fn head(&self) -> ChainHead {
+        ChainHead { sequence: self.sequence, hash: self.hash() }
+    }
+
+    /// The cause, if this is a denied reveal.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn denial_cause<R: Rows>(&self, rows: &R) -> Result<Option<DenialCause>, StateError> {
+        if self.event.kind() != EventKind::KeysDenied {
+            return Ok(None);
+        }
+        let denial = AuditFields::read(rows, &number_key(self.sequence))?.and_then(|fields| fields.denial);
+        Ok(denial.map_or_else(|| self.cause_in_text(), super::Denial::cause))
+    }
+}
+
+impl Event {
+    /// What it says about machines, keys, users and its outcome.
+    pub fn facts(&self) -> Facts<'_> {
+        match self {
+            Self::Released(event) => Facts::of(event),
+            Self::Added(added) => match *added {
+                #[cfg(test)]
+                AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
+            },
+        }
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> EventKind {
+        match self {
+            Self::Released(event) => EventKind::of(event),
+            Self::Added(added) => match *added {
+                #[cfg(test)]
+                AddedEvent::ExampleNoted { .. } => EventKind::Machines,
+            },
+        }
+    }
+}

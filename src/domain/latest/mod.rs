@@ -1,0 +1,15 @@
+//! Today's form of each type that has [grown](crate::growth) since its release, under the released name. Our own code
+//! uses these. They are no part of the library's promise, so they can change with any release; their bytes cannot.
+
+mod audit;
+mod command;
+mod policy;
+mod rows;
+mod source;
+
+pub use self::audit::{AddedEvent, AuditRecord, Event};
+pub use self::command::{AddedAction, Answer, AnyAction, Command, StoredCommand};
+pub use self::policy::{CompliancePolicy, Policy};
+pub use self::rows::{AuditFields, LevelFields, RequestFields};
+pub use self::source::{Credential, Source};
+pub use crate::disclosure::denial::Denial;

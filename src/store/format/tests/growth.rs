@@ -1,0 +1,61 @@
+//! Golden vectors of what level 13 stores beside released values.
+
+use strongroom_domain::credential::Subject;
+use strongroom_domain::growth::AddedRow as _;
+use strongroom_domain::ids::{DeviceId, Role};
+use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
+use strongroom_domain::scope::Scope;
+use strongroom_domain::state::{self, State, StateError};
+
+use super::*;
+
+#[test]
+fn credentials_keep_decoding() {
+    let (id, subject) = (DeviceId(Uuid::from_u128(7)), Subject::new("issuer", "a").unwrap());
+    for (name, credential) in [
+        ("command by hand", Credential::IssuedByHand),
+        ("command by device", Credential::Device(id)),
+        ("command by profile", Credential::Profile(id)),
+        ("command by account", Credential::Account { subject, scope: Scope::new(["lab"]).unwrap() }),
+        ("command by service", Credential::ServiceToken),
+    ] {
+        let mut command = latest::Command::from(&command(Action::SignOut(1)));
+        command.source.credential = credential;
+        check(name, &command.stored(FeatureLevel::VERSION_0_3));
+    }
+}
+
+#[test]
+fn denials_and_added_rows_keep_their_bytes() {
+    let denial = Some(Denial::WrongUser(Role::Helpdesk));
+    check("reply with denial", &Answer { reply: Reply::Refused(Refusal::Denied("no".to_owned())), denial });
+    let mut written = Written(Vec::new());
+    AuditFields { denial }.put(&mut written, &[1]);
+    RequestFields { denial }.put(&mut written, &[2]);
+    LevelFields { proofs_since: Timestamp(3) }.put(&mut written, &[]);
+    check("added rows", &written.0);
+}
+
+/// The table, key and value of each row that was put.
+struct Written(Vec<(u8, Vec<u8>, Vec<u8>)>);
+
+impl state::Rows for Written {
+    fn row<R: Row>(&self, _: &[u8]) -> Result<Option<R>, StateError> {
+        unreachable!()
+    }
+
+    fn rows<R: Row>(&self, _: &[u8], _: Option<&[u8]>, _: usize) -> Result<Vec<R>, StateError> {
+        unreachable!()
+    }
+}
+
+impl State for Written {
+    fn put<R: Row>(&mut self, row: &R) {
+        assert_eq!(encode(&decode::<R>(&encode(row)).unwrap()), encode(row));
+        self.0.push((R::TABLE as u8, row.key(), encode(row)));
+    }
+
+    fn delete<R: Row>(&mut self, _: &[u8]) {
+        unreachable!()
+    }
+}
