@@ -56,6 +56,15 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
+fn the_first_screen_of_the_readme_has_the_demo_and_the_test_command_of_the_gate() {
+    let readme = read(&root().join("README.md"));
+    for command in ["cargo run --release -- demo ", "./tests/run "] {
+        assert!(readme.lines().take(15).any(|line| line.starts_with(command)), "{command}");
+    }
+    assert!(read(&root().join(".ci/run")).contains(" ./tests/run\n"));
+}
+
+#[test]
 fn no_page_is_too_long() {
     let readme = read(&root().join("README.md")).lines().count();
     assert!(readme <= README_LINES_MAX, "README.md has {readme} lines");
