@@ -22,6 +22,7 @@ pub mod https;
 pub mod metrics;
 pub mod notify;
 pub mod raft;
+mod released;
 pub mod seal;
 pub mod server;
 pub mod service;

@@ -3,5 +3,6 @@
 pub mod clock;
 pub mod metadata;
 pub mod proto;
+mod released;
 pub mod signed;
 pub mod tls;

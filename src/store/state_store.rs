@@ -388,6 +388,28 @@ impl StateStore {
         }
     }
 
+    /// The state as it would be with every entry of `log`, committed or not. Changes nothing. Blocks.
+    ///
+    /// # Errors
+    /// As [`StateStore::apply`]; [`StoreError::Log`] if the log cannot be read.
+    #[deprecated(note = "`server::offline::OfflineDisk` reads the keys of a stopped node")]
+    pub fn preview(&self, log: &Log) -> Result<Transaction, StoreError> {
+        let mut next = self.applied_index() + 1;
+        let mut preview = Transaction::over(self.view()?);
+        loop {
+            let records = log.read_blocking(next, u64::MAX, REPLAY_MAX_BYTES).map_err(StoreError::Log)?;
+            let Some((last, _)) = records.last() else { return Ok(preview) };
+            next = last.index + 1;
+            for (position, record) in &records {
+                if let Payload::Commands(commands) = decode_payload(*position, record)? {
+                    for bytes in commands {
+                        apply::apply(&mut preview, *position, &decode_command(*position, bytes)?)?;
+                    }
+                }
+            }
+        }
+    }
+
     /// Reads all rows again and compares them with the digest. Slow; the database is not written meanwhile.
     ///
     /// # Errors

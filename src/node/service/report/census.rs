@@ -73,11 +73,15 @@ pub struct FleetPart {
 impl FleetPart {
     /// Why a visitor must not take this for the state of things, if there is a reason.
     pub fn why_outdated(&self) -> Option<&'static str> {
-        if !self.census.is_current {
-            return Some("newer ones are being counted: look again in a minute");
-        }
-        self.census.is_cut().then_some("the groups overlap in too many ways to count them all")
+        why_outdated(&self.census)
     }
+}
+
+pub(crate) fn why_outdated(census: &KeptCensus) -> Option<&'static str> {
+    if !census.is_current {
+        return Some("newer ones are being counted: look again in a minute");
+    }
+    census.is_cut().then_some("the groups overlap in too many ways to count them all")
 }
 
 impl Service {
