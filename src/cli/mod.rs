@@ -263,7 +263,9 @@ fn command() -> clap::Command {
             "hook" | "restore" | "show" | "verify" => offline(command),
             _ => command,
         }),
-        "keyring" if cfg!(unix) => subcommand.mut_subcommand("open", offline),
+        "keyring" if cfg!(unix) => {
+            subcommand.mut_subcommand("open", offline).mut_subcommand("reseal-identity", offline)
+        }
         _ => subcommand,
     })
 }

@@ -212,6 +212,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "backup restore acme.backup --dry-run",
             "backup hook freeze",
             "cert adopt > cluster-ca.crt",
+            "keyring reseal-identity --dry-run",
             "install --dry-run",
             "uninstall",
         ],

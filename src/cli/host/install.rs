@@ -1,12 +1,13 @@
 //! `strongroom install` and `strongroom uninstall`, for systems without the Debian package.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap_complete::Shell;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::tpm::{self, SEALED_IDENTITY, Sealing};
 use crate::cli::output::{Printer, table};
 use crate::cli::{Failure, manual};
 use crate::install::{InstallReport, InstallStep, Installer, ProgramFiles};
@@ -47,11 +48,35 @@ impl InstallCommand {
             fish: manual::completions(Shell::Fish),
             zsh: manual::completions(Shell::Zsh),
         };
-        if self.dry_run {
-            return print(printer, &installer.plan(&program)?, None);
+        let mut report = if self.dry_run {
+            installer.plan(&program)?
+        } else {
+            ignore_signals()?;
+            installer.install(&program)?
+        };
+        report.notes.extend(self.reseal_identity());
+        print(printer, &report, (!self.dry_run).then_some("Strongroom is installed."))
+    }
+
+    /// Does what the package's `postinst` does. A failure is only a note, because the program is installed by now.
+    fn reseal_identity(&self) -> Option<String> {
+        let path = self.root.canonicalize().ok()?.join(SEALED_IDENTITY.trim_start_matches('/'));
+        if !path.exists() {
+            return None;
         }
-        ignore_signals()?;
-        print(printer, &installer.install(&program)?, Some("Strongroom is installed."))
+        if path != Path::new(SEALED_IDENTITY) {
+            return Some(
+                "Run `strongroom keyring reseal-identity` on that machine: it needs its own TPM.".into(),
+            );
+        }
+        match tpm::reseal(&path, self.dry_run) {
+            Ok(Sealing::Current) => None,
+            Ok(sealing) => Some(sealing.text(&path)),
+            Err(Failure { message, hint, .. }) => Some(format!(
+                "Warning: {message}{}.",
+                hint.map(|hint| format!("; {hint}")).unwrap_or_default()
+            )),
+        }
     }
 }
 

@@ -22,6 +22,7 @@ mod server;
 mod service_user;
 mod setup;
 mod terminal;
+mod tpm;
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;

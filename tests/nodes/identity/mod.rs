@@ -1,6 +1,7 @@
 //! A node's identity: both names of its file, `identity.command`, and the warning about an unencrypted file.
 
 mod recipes;
+mod tpm;
 
 use std::fs;
 

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use data_encoding::BASE64;
 use strongroom::seal::NodeKey;
@@ -14,18 +14,22 @@ use super::*;
 const INIT: &str = "init --config node-1/node.toml --offline-identity-out offline";
 
 /// `systemd-creds` with the TPM whose state is in `tpm/`; without that folder there is none. Each call gets a fresh
-/// process, which stands in for the kernel's resource manager.
-const WITH_SOFTWARE_TPM: &str = r#"#!/bin/sh
+/// process, which stands in for the kernel's resource manager. The file `updated` changes PCR 7.
+pub const WITH_SOFTWARE_TPM: &str = r#"#!/bin/sh
+unset LD_PRELOAD
 if [ -d tpm ]; then
     swtpm socket --tpm2 --daemon --tpmstate dir="$PWD/tpm" --pid file="$PWD/pid" --flags not-need-init,startup-clear \
         --server type=unixio,path="$PWD/socket" --ctrl type=unixio,path="$PWD/socket.ctrl" || exit
-    trap 'kill "$(cat pid)"; while [ -e pid ]; do sleep 0.01; done' EXIT
+    export TPM2TOOLS_TCTI="swtpm:path=$PWD/socket"
+    # A TPM locks itself after a few stops without a shutdown.
+    trap 'tpm2 shutdown --clear; kill "$(cat pid)"; while [ -e pid ]; do sleep 0.01; done' EXIT
+    [ ! -e updated ] || tpm2 pcrextend "7:sha256=$(printf %064d 1)" || exit
 fi
 PATH=${PATH#*:} systemd-creds --tpm2-device="swtpm:path=$PWD/socket" "$@"
 "#;
 
 /// The block of the page that has `part`, with its files in `dir`.
-fn block(part: &str, dir: &Path) -> String {
+pub fn block(part: &str, dir: &Path) -> String {
     let mut blocks = include_str!("../../../docs/identity.md").split("```").skip(1).step_by(2);
     let (_language, block) =
         blocks.find(|block| block.contains(part)).expect(part).split_once('\n').expect(part);
@@ -33,7 +37,7 @@ fn block(part: &str, dir: &Path) -> String {
     block.replace("/etc/strongroom", dir).replace("/var/lib/strongroom", dir).replace("[identity]\n", "")
 }
 
-fn install(path: &Path, script: &str) {
+pub fn install(path: &Path, script: &str) {
     // By a child: a file that this process has open may still be open in the child of another test, and not run.
     let mut copy = Command::new("cp");
     copy.arg("/dev/stdin").arg(path);
@@ -41,22 +45,35 @@ fn install(path: &Path, script: &str) {
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("executable");
 }
 
+pub fn has_software_tpm() -> bool {
+    let has_all = ["swtpm", "tpm2", "systemd-creds"]
+        .iter()
+        .all(|tool| Command::new(tool).arg("--version").output().is_ok());
+    if !has_all {
+        eprintln!("SKIPPED: swtpm, tpm2-tools or systemd-creds is not installed");
+    }
+    has_all
+}
+
+/// A shell in `dir`, which looks there first for tools. `$0` is the program.
+pub fn shell(dir: &Path, script: &str) -> Command {
+    let path = format!("{}:{}", dir.display(), std::env::var("PATH").expect("a path"));
+    let mut shell = without_settings("sh");
+    shell.args(["-c", script]).arg(program()).current_dir(dir).env("PATH", path);
+    // Where systemd would keep the key that it uses in place of a TPM.
+    shell.env("SYSTEMD_CREDENTIAL_SECRET", dir.join("credential.secret"));
+    shell
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
-    if ["swtpm", "systemd-creds"].iter().any(|tool| Command::new(tool).arg("--version").output().is_err()) {
-        return eprintln!("SKIPPED: swtpm or systemd-creds is not installed");
+    if !has_software_tpm() {
+        return;
     }
     let test = laid_out(&plan(""));
     let dir = test.dir.path();
     install(&dir.join("systemd-creds"), WITH_SOFTWARE_TPM);
-    let shell = |script: &str| -> Output {
-        let path = format!("{}:{}", dir.display(), std::env::var("PATH").expect("a path"));
-        let mut shell = without_settings("sh");
-        shell.args(["-c", script]).arg(program()).current_dir(dir).env("PATH", path);
-        // Where systemd would keep the key that it uses in place of a TPM.
-        shell.env("SYSTEMD_CREDENTIAL_SECRET", dir.join("credential.secret"));
-        run(shell, "")
-    };
+    let shell = |script: &str| run(shell(dir, script), "");
     NodeKey::load_or_create(&dir.join("identity.key")).expect("made");
     let seal = block("systemd-creds encrypt", dir);
     assert!(!shell(&seal).status.success() && !dir.join("identity.cred").exists());

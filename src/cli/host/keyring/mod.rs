@@ -2,6 +2,7 @@
 
 mod open;
 mod recipient;
+mod reseal_identity;
 
 use clap::Subcommand;
 
@@ -14,6 +15,7 @@ pub(in crate::cli) enum HostKeyringCommand {
     /// Add, remove or list the offline recipients, whose identities open backups and disks.
     #[command(subcommand)]
     Recipient(recipient::RecipientCommand),
+    ResealIdentity(reseal_identity::ResealIdentityCommand),
 }
 
 impl HostKeyringCommand {
@@ -21,6 +23,7 @@ impl HostKeyringCommand {
         match self {
             Self::Open(open) => open.run(printer).await,
             Self::Recipient(recipient) => recipient.run(global, printer).await,
+            Self::ResealIdentity(reseal) => reseal.run(printer),
         }
     }
 }

@@ -6,7 +6,8 @@
 //! |---|---|---|
 //! | missing | missing | no node; data that is found belongs to somebody else |
 //! | missing | exists | the data is that of the command in the note, which can go on with it |
-//! | exists | either | the data is complete, and is never made again |
+//! | exists | exists | the data is complete, and is never made again; `setup` still owes the profile and the token |
+//! | exists | missing | the command has finished |
 //!
 //! A run that fails removes what it has made itself, until [`Host::keep`]. The installer's journal does not fit
 //! here: it also takes back a run that was killed, and by then the cluster may have admitted the node.
@@ -25,6 +26,7 @@ use strongroom_util::error::chain;
 
 use super::settings::Addresses;
 use super::systemd;
+use crate::cli::host::tpm::SEALED_IDENTITY;
 use crate::cli::output::shell_word;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure};
@@ -42,7 +44,7 @@ pub(super) struct Host {
     pub(super) is_service: bool,
     /// What a failure removes, the last first. `None` once the node must stay.
     made: Option<Vec<Made>>,
-    _lock: File,
+    lock: File,
 }
 
 /// Something that this run has made.
@@ -92,7 +94,7 @@ impl Host {
             }
             TryLockError::Error(error) => unusable(error),
         })?;
-        Ok(Self { dir, is_service, made: Some(made), _lock: lock })
+        Ok(Self { dir, is_service, made: Some(made), lock })
     }
 
     pub(super) fn config_path(&self) -> PathBuf {
@@ -202,14 +204,14 @@ impl Host {
             && !self.is_sealed()
             && let Some(sealed) = systemd::seal_new_identity()?
         {
-            self.write(Path::new(systemd::SEALED_IDENTITY), &sealed, 0o600)?;
+            self.write(Path::new(SEALED_IDENTITY), &sealed, 0o600)?;
         }
         Ok(())
     }
 
     /// Whether the node's identity is sealed to the TPM.
     pub(super) fn is_sealed(&self) -> bool {
-        self.is_service && Path::new(systemd::SEALED_IDENTITY).exists()
+        self.is_service && Path::new(SEALED_IDENTITY).exists()
     }
 
     /// Where the node's identity is, for a person.
@@ -301,8 +303,8 @@ impl Host {
         let note = self.dir.join(NOTE_FILE);
         let failure = match outcome {
             Ok(done) => {
-                // The note does no harm beside the configuration.
-                let _ = fs::remove_file(note);
+                // If a power cut brought the note back, the next `setup` would act as the first one.
+                let _ = fs::remove_file(note).and_then(|()| self.lock.sync_all());
                 return Ok(done);
             }
             Err(failure) => failure,

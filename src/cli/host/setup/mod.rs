@@ -30,7 +30,8 @@ const FIRST_NODE: NodeId = 1;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("source").args(["cluster", "restore"]).required(true).multiple(true))]
 pub(in crate::cli) struct SetupCommand {
-    /// The name of the new cluster, such as acme. If this host is a node of it already, only a new token is made.
+    /// The name of the new cluster, such as acme. If this host is a node of it already, a token is made only
+    /// while the cluster has fewer than three nodes.
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterName>,
     /// The name of the administrator. By default the user behind sudo, or else admin.

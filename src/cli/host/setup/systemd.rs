@@ -1,11 +1,10 @@
 //! The installed service: its paths, its drop-ins, and the TPM.
 
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use strongroom_node::seal::NodeKey;
 
+use crate::cli::host::tpm::{self, SEALED_IDENTITY};
 use crate::cli::{Exit, Failure};
 use crate::install::tool;
 
@@ -13,7 +12,6 @@ pub(super) const CONFIG_DIR: &str = "/etc/strongroom";
 pub(in crate::cli) const DATA_DIR: &str = "/var/lib/strongroom";
 pub(super) const BACKUPS: &str = "/var/backups/strongroom";
 pub(super) const DROP_INS: &str = "/etc/systemd/system/strongroom.service.d";
-pub(super) const SEALED_IDENTITY: &str = "/etc/strongroom/identity.cred";
 /// For commands that root runs. The service gets the identity from systemd.
 pub(super) const IDENTITY_SECTION: &str = "\n[identity]\n\
     command = [\"systemd-creds\", \"decrypt\", \"--name=identity\", \"/etc/strongroom/identity.cred\", \"-\"]\n";
@@ -66,7 +64,7 @@ pub(super) fn drop_ins(is_sealed: bool) -> impl Iterator<Item = (PathBuf, &'stat
 
 /// Draws an identity, and returns it sealed to the TPM; `None` on a host without one.
 pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
-    match encrypt(NodeKey::generate().to_text().expose()) {
+    match tpm::seal(&NodeKey::generate(), Path::new(CONFIG_DIR)) {
         Ok(sealed) => Ok(Some(sealed)),
         // A fault must not silently put the identity on the disk in the clear.
         Err(error) if Path::new(TPM_DEVICE).exists() => Err(Failure::failed(format!(
@@ -75,16 +73,6 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
         .with_hint("install the TPM libraries (tpm2-tools on Debian), or give --no-tpm for a plain file")),
         Err(_) => Ok(None),
     }
-}
-
-fn encrypt(identity: &[u8]) -> io::Result<Vec<u8>> {
-    // A pipe holds far more than an identity, so this does not block.
-    let (reader, mut writer) = io::pipe()?;
-    writer.write_all(identity)?;
-    drop(writer);
-    let arguments = ["encrypt", "--with-key=tpm2", "--tpm2-pcrs=7", "--name=identity", "-", "-"];
-    tool::run(tool::command("systemd-creds").args(arguments).stdin(Stdio::from(reader)))
-        .map(String::into_bytes)
 }
 
 /// Gives the data that root has made to the user of the service.
