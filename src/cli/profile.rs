@@ -10,6 +10,7 @@ use clap::Args;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress};
 use strongroom_domain::ids::Role;
+use strongroom_domain::secret::Secret;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::proto::{Credential, DeviceCertificate, Directory};
 use strongroom_protocol::tls::ca::FORMER_CA_FILE;
@@ -37,7 +38,7 @@ pub(super) struct LoginCommand {
 
 impl LoginCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let token = read_token(self.token.as_deref())?;
+        let token = Token::parse(token_text(self.token.as_deref())?.expose())?;
         let dir = global.profile.clone().or_else(system::default_profile);
         let dir = dir.ok_or_else(|| {
             Failure::new(Exit::Invalid, "profile: there is no home directory").with_hint("give --profile DIR")
@@ -59,11 +60,8 @@ impl LoginCommand {
 }
 
 /// The token in an argument, or on standard input.
-pub(super) fn read_token(argument: Option<&str>) -> Result<Token, Failure> {
-    Ok(match argument.filter(|text| *text != "-") {
-        Some(text) => Token::parse(text.as_bytes())?,
-        None => Token::parse(input::token()?.expose())?,
-    })
+pub(super) fn token_text(argument: Option<&str>) -> Result<Secret, Failure> {
+    argument.filter(|text| *text != "-").map_or_else(input::token, |text| Ok(text.to_owned().into()))
 }
 
 /// Redeems `token` for the profile in `dir`. It can be repeated.

@@ -5,6 +5,7 @@ mod authority;
 mod host;
 mod interrupted;
 mod people;
+mod repeated;
 mod restore;
 mod tokens;
 
@@ -55,6 +56,7 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
             (&before["cluster"], &before["ca_fingerprint"])
         );
         assert_ne!(again["join_token"], before["join_token"]);
+        assert_ne!(again["join_token"], "");
     }
     assert_eq!(fs::read(host.at("offline")).unwrap(), identity);
     host.refuses(host.install("setup --cluster other"), 5, "node 1 of cluster acme");

@@ -19,7 +19,7 @@ fn browse(host: &Host, url: &str) -> String {
 }
 
 #[track_caller]
-fn assert_fails(command: Command, code: i32, part: &str) {
+pub fn assert_fails(command: Command, code: i32, part: &str) {
     let (found, error) = failure(&run(command, ""));
     assert!(found == code && error.to_string().contains(part), "{found}: {error}");
 }

@@ -40,27 +40,38 @@ pub(in crate::cli) struct JoinCommand {
 
 impl JoinCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let token = profile::read_token(self.token.as_deref())?;
-        if !token.is_for_nodes() {
+        let text = profile::token_text(self.token.as_deref())?;
+        // On a complete cluster `setup` prints an empty token, which a script that is repeated passes on.
+        let is_empty = text.expose().trim_ascii().is_empty();
+        let token = (!is_empty).then(|| Token::parse(text.expose())).transpose()?;
+        if token.as_ref().is_some_and(|token| !token.is_for_nodes()) {
             return Err(Failure::new(Exit::Invalid, "token: it is for a person").with_hint(
                 "use it with `strongroom login`; `strongroom member invite` makes one for nodes",
             ));
         }
         let mut host = Host::open(self.host.dir.as_deref())?;
-        let outcome = Box::pin(self.join(&token, &mut host, global, printer)).await;
+        let outcome = Box::pin(self.join(token.as_ref(), &mut host, global, printer)).await;
         host.end(outcome)
     }
 
     async fn join(
         &self,
-        token: &Token,
+        token: Option<&Token>,
         host: &mut Host,
         global: &Global,
         printer: Printer,
     ) -> Result<(), Failure> {
-        let config = match host.existing()? {
-            Some(config) => self.repeat(token, config, host, global).await?,
-            None => self.enrol(token, host, global).await?,
+        let config = match (host.existing()?, token) {
+            (Some(config), Some(token)) => self.repeat(token, config, host, global).await?,
+            (Some(config), None) => self.host.check_same(&config, &host.how_to_clear()).map(|()| config)?,
+            (None, Some(token)) => self.enrol(token, host, global).await?,
+            (None, None) => {
+                return Err(Failure::new(
+                    Exit::Invalid,
+                    "token: it is empty, and this host is not a node yet",
+                )
+                .with_hint("`strongroom member invite` makes one"));
+            }
         };
         let mut status = None;
         if host.is_service {

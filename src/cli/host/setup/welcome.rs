@@ -1,4 +1,7 @@
 //! The end of `setup`: a token for the other hosts, and a profile and a sign-in link for the administrator.
+//!
+//! Only the first run invites as the node, which needs no second person. Configuration management repeats `setup` and logs
+//! its output. So a later run has only the rights of the profile, and uses none of them once the cluster is complete.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,18 +13,18 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{Identity, NodeId, Role, Timestamp};
 use strongroom_node::server::{Server, StopSignals};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
-use strongroom_protocol::proto::{InviteRequest, StatusResponse};
-use strongroom_protocol::tls::{Tls, TlsPaths, fingerprint};
+use strongroom_protocol::proto::{Directory, Invitation, InviteRequest, StatusResponse};
+use strongroom_protocol::tls::{Tls, TlsPaths, Token, fingerprint};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::host::{Host, conflict};
+use super::host::{Host, Purpose, conflict};
 use crate::cli::host::node_config::{client_of, local_api};
 use crate::cli::output::{facts, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, profile, system};
 
-/// With these, the cluster tolerates one failure.
-const INVITED_NODES: u32 = 2;
+/// With this many nodes, the cluster tolerates one failure.
+const COMPLETE_NODES: u32 = 3;
 const INVITATION_HOURS: u32 = 24;
 /// None of them is shown a key: the administrator invites the help desk.
 const ADMINISTRATOR_ROLES: [Role; 4] = [Role::Operator, Role::Officer, Role::Auditor, Role::Importer];
@@ -57,12 +60,19 @@ pub(super) struct Welcome {
     sealed_to_tpm: bool,
     /// Of the cluster's first CA, which every backup carries.
     ca_fingerprint: String,
+    /// Empty if no token was made, and so is its expiry.
     join_token: String,
     join_token_expires_at: String,
+    /// Empty if the cluster accepts no profile at that place.
     admin: String,
     profile: PathBuf,
-    /// `None` if the configuration has no sign-in links.
+    /// `None` if the configuration has no sign-in links, or no token was made.
     sign_in_link: Option<String>,
+    #[serde(skip)]
+    missing_nodes: u32,
+    /// The id of the token's invitation, if it waits for a second person.
+    #[serde(skip)]
+    to_approve: Option<String>,
 }
 
 impl Administrator {
@@ -101,6 +111,12 @@ impl Administrator {
             Err(ClientError::Denied(_) | ClientError::Refused { .. }) => Ok(None),
             answer => Ok(answer.map(|_| Some((client, name)))?),
         }
+    }
+
+    /// Whether the profile knows the current CA. One from before a restore does not.
+    fn has_logged_in(&self, directory: &Directory) -> bool {
+        let tls = Tls::load(TlsPaths::profile(&self.profile));
+        tls.is_ok_and(|tls| tls.trust().certificates().any(|der| **der == *directory.authority))
     }
 
     async fn log_in(&self, node: &Client, host: &mut Host) -> Result<(), Failure> {
@@ -145,19 +161,41 @@ async fn ask(
     global: &Global,
 ) -> Result<Welcome, Failure> {
     let (node, status) = wait_until_ready(config, global).await?;
-    let request = InviteRequest { nodes: INVITED_NODES, hours: INVITATION_HOURS, ..InviteRequest::default() };
-    let (invitation, token) = node.invite(request).await?;
     let directory = node.directory().await?;
-    // A profile from before a restore has the addresses of the lost hosts.
-    if origin != Origin::Existing || administrator.client(config, global).await?.is_none() {
-        administrator.log_in(&node, host).await?;
+    let missing_nodes = COMPLETE_NODES.saturating_sub(status.nodes.len() as u32);
+    let has_logged_in = administrator.has_logged_in(&directory);
+    let mut person = None;
+    // A profile from before a restore has the addresses of the lost hosts, so it does not count.
+    if origin == Origin::Existing || has_logged_in {
+        person = administrator.client(config, global).await?;
     }
-    // Until here nobody had the means to escrow a key.
-    host.keep();
-    let (person, admin) = administrator.client(config, global).await?.ok_or_else(|| {
-        Failure::failed(format!("the node refuses the new profile {}", administrator.profile.display()))
-    })?;
+    // People may have gone on without finishing an interrupted run, so its note alone proves nothing.
+    let is_revoked = has_logged_in && person.is_none();
+    let is_unfinished = host.unfinished()?.is_some_and(|work| work.purpose != Purpose::Join);
+    let mut invited = None;
+    if is_unfinished && status.nodes.len() == 1 && !is_revoked {
+        invited = Some(invite_nodes(&node, missing_nodes).await?);
+        if origin != Origin::Existing || person.is_none() {
+            administrator.log_in(&node, host).await?;
+        }
+        // Until here nobody had the means to escrow a key.
+        host.keep();
+        person = Some(administrator.client(config, global).await?.ok_or_else(|| {
+            Failure::failed(format!("the node refuses the new profile {}", administrator.profile.display()))
+        })?);
+    } else if let Some((person, _)) = person.as_ref().filter(|_| missing_nodes > 0) {
+        invited = match invite_nodes(person, missing_nodes).await {
+            Err(ClientError::Denied(_)) => None,
+            answer => Some(answer?),
+        };
+    }
+    let ((invitation, token), (person, admin)) = (invited.unzip(), person.unzip());
     let has_links = config.web.as_ref().is_some_and(|web| web.sign_in_links);
+    let sign_in_link = match person {
+        Some(person) if has_links && token.is_some() => Some(person.sign_in_link().await?.url),
+        _ => None,
+    };
+    let expires_at = invitation.as_ref().map(|invitation| Timestamp(invitation.expires_at_ms).to_string());
     Ok(Welcome {
         origin,
         cluster: status.cluster,
@@ -167,12 +205,20 @@ async fn ask(
         config: host.config_path(),
         sealed_to_tpm: host.is_sealed(),
         ca_fingerprint: fingerprint(directory.former_authorities.first().unwrap_or(&directory.authority)),
-        join_token: token.text().expose_text().unwrap_or_default().to_owned(),
-        join_token_expires_at: Timestamp(invitation.expires_at_ms).to_string(),
-        admin,
+        join_token: token.and_then(|token| token.text().expose_text().map(str::to_owned)).unwrap_or_default(),
+        join_token_expires_at: expires_at.unwrap_or_default(),
+        admin: admin.unwrap_or_default(),
         profile: administrator.profile.clone(),
-        sign_in_link: if has_links { Some(person.sign_in_link().await?.url) } else { None },
+        sign_in_link,
+        missing_nodes,
+        to_approve: invitation
+            .filter(|invitation| invitation.state != "valid")
+            .map(|invitation| invitation.id),
     })
+}
+
+async fn invite_nodes(inviter: &Client, nodes: u32) -> Result<(Invitation, Token), ClientError> {
+    inviter.invite(InviteRequest { nodes, hours: INVITATION_HOURS, ..InviteRequest::default() }).await
 }
 
 /// Waits until the node can make invitations, and returns a client of it.
@@ -207,11 +253,12 @@ impl Welcome {
             Origin::Copied => "a copy",
             Origin::Existing => "unchanged",
         };
+        let holder = if admin.is_empty() { "none that the cluster accepts" } else { admin };
         let pairs = [
             ("cluster", format!("{cluster_name} ({cluster}), {origin}")),
             ("node", format!("{node} at {address}")),
             ("identity", host.identity_text().to_owned()),
-            ("profile", format!("{admin}, in {}", self.profile.display())),
+            ("profile", format!("{holder}, in {}", self.profile.display())),
             ("CA", self.ca_fingerprint.clone()),
         ];
         let program = match (host.is_service, std::env::var_os("SUDO_USER")) {
@@ -234,10 +281,31 @@ impl Welcome {
             (!host.is_service)
                 .then(|| ("Start the node, unless it runs:".to_owned(), Some(host.start_command()))),
             (self.origin == Origin::Restored).then(|| (AFTER_A_RESTORE.to_owned(), None)),
+            admin.is_empty().then(|| {
+                let roles = ADMINISTRATOR_ROLES.map(Role::as_str).join(",");
+                let config = shell_word(&self.config);
+                let command = format!("strongroom access invite NAME --role {roles} --as-node {config}");
+                ("If no administrator is left, invite one as root on this host:".to_owned(), Some(command))
+            }),
+            self.to_approve.as_ref().map(|id| {
+                (
+                    "Have another officer approve the token:".to_owned(),
+                    Some(format!("strongroom access approve {id}")),
+                )
+            }),
             (!is_copy).then(|| {
-                let text = format!(
-                    "Run this on two more hosts, before {join_token_expires_at}. Guard it like a password."
-                );
+                if join_token.is_empty() {
+                    let why = if self.missing_nodes == 0 {
+                        "The cluster is complete"
+                    } else {
+                        "There is no operator's profile here"
+                    };
+                    let text = format!("{why}, so no token was made. To add a node, an operator runs:");
+                    return (text, Some("strongroom member invite".to_owned()));
+                }
+                let hosts = if self.missing_nodes == 1 { "one more host" } else { "two more hosts" };
+                let text =
+                    format!("Run this on {hosts}, before {join_token_expires_at}. Guard it like a password.");
                 (text, Some(format!("strongroom join{dir} {join_token}")))
             }),
             self.sign_in_link
