@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::apply::{missing, package_bytes};
 use super::command::{Action, Escrow, SalvagedKey};
 use super::filing::Filing;
+use super::growth::Grown;
 use super::latest::Command;
 use super::lookup;
 use super::names::speaks_for;
@@ -44,7 +45,13 @@ impl Unapplied {
     #[doc(hidden)]
     pub fn collect(&mut self, position: LogPosition, command: &Command) {
         self.collect_keyring(command);
-        let Some(action) = command.action.released() else { return };
+        let action = match &command.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => match *added {
+                #[cfg(test)]
+                super::latest::AddedAction::Example(_) => return,
+            },
+        };
         let offered = |escrow: &Escrow, state| {
             // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
             let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
@@ -72,7 +79,13 @@ impl Unapplied {
     /// Adds the keyring of a command, if it has one.
     #[doc(hidden)]
     pub fn collect_keyring(&mut self, command: &Command) {
-        let Some(action) = command.action.released() else { return };
+        let action = match &command.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => match *added {
+                #[cfg(test)]
+                super::latest::AddedAction::Example(_) => return,
+            },
+        };
         let keyring = match action {
             Action::Initialize(first) => &first.keyring,
             Action::AdmitNode(admit) => &admit.keyring,

@@ -172,9 +172,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".strongroom.v1.peer.RelayedKey.response")
         .skip_debug(SECRET_MESSAGES);
     let config = printed(config, &descriptors);
-    config.clone().compile_fds(build_forms::released(&descriptors))?;
+    config.clone().compile_fds(build_forms::released(&public))?;
 
-    let (latest, shared) = build_forms::latest(&public);
+    let (mut latest, shared) = build_forms::latest(&public);
+    // Nodes pass requests on with their added fields.
+    latest.file.extend(descriptors.file.into_iter().filter(|file| file.name().ends_with("peer.proto")));
     std::fs::create_dir_all(out.join("latest"))?;
     let share = |config: Builder, name| {
         config.extern_path(format!("{PACKAGE}{name}"), format!("crate::proto::{name}"))

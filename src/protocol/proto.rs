@@ -12,6 +12,8 @@ mod status;
 use std::fmt;
 
 pub use self::advice::plain_identity;
+#[doc(inline)]
+pub use self::latest::peer;
 pub use self::status::status_text;
 
 tonic::include_proto!("strongroom.v1");
@@ -22,15 +24,15 @@ pub mod latest {
     pub use super::*;
 
     include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.rs"));
-}
 
-/// The messages and the service between nodes.
-pub mod peer {
-    tonic::include_proto!("strongroom.v1.peer");
+    /// The messages and the service between nodes.
+    pub mod peer {
+        include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.peer.rs"));
 
-    impl AsRef<[u8]> for ForwardedCommand {
-        fn as_ref(&self) -> &[u8] {
-            &self.body
+        impl AsRef<[u8]> for ForwardedCommand {
+            fn as_ref(&self) -> &[u8] {
+                &self.body
+            }
         }
     }
 }

@@ -90,7 +90,9 @@ fn a_node_reads_the_audit_trail_in_its_latest_form() {
         for statement in code(&text).collect::<String>().split(';') {
             let imports_record = statement.starts_with("use ") && statement.contains("AuditRecord");
             let is_released = (imports_record && !statement.contains("::latest::"))
-                || ["lookup::audit(", "line::parse("].iter().any(|call| statement.contains(call));
+                || ["lookup::audit(", "line::parse(", "expiry::due(", "window.next_page("]
+                    .iter()
+                    .any(|call| statement.contains(call));
             assert!(!is_released, "{}: {statement}", path.display());
         }
     }

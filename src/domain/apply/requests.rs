@@ -122,10 +122,12 @@ fn digest(command: &Command) -> [u8; 32] {
     let canonical = Canonical::new(REQUEST_LABEL).text(&command.by.to_string());
     let action = match &command.action {
         Grown::Released(action) => action,
-        Grown::Added(action) => {
-            let text = serde_json::to_string(action).expect("names and ids, and no I/O");
-            return canonical.number(100).text(&text).sha256();
-        }
+        Grown::Added(added) => match *added {
+            #[cfg(test)]
+            crate::latest::AddedAction::Example(ref machine) => {
+                return canonical.number(100).text(machine.as_str()).sha256();
+            }
+        },
     };
     let canonical = match action {
         Action::Initialize(initialize) => canonical.number(1).uuid(initialize.cluster.0),

@@ -30,7 +30,8 @@ pub struct Command {
 /// What a command does.
 pub type AnyAction = Grown<Action, AddedAction>;
 
-/// The actions of releases after 0.2.0.
+/// The actions of releases after 0.2.0. No match on it has a catch-all arm, so the compiler finds every place that must
+/// know a new one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum AddedAction {
@@ -94,7 +95,10 @@ impl Command {
     pub fn with_sealings(self, sealings: Vec<SealedCopy>) -> Self {
         match self.action {
             Grown::Released(action) => Self { action: action.with_sealings(sealings).into(), ..self },
-            Grown::Added(_) => self,
+            Grown::Added(ref added) => match *added {
+                #[cfg(test)]
+                AddedAction::Example(_) => self,
+            },
         }
     }
 
@@ -130,7 +134,13 @@ impl StoredCommand<'_> {
 impl AnyAction {
     /// As [`Action::is_routine`].
     pub fn is_routine(&self) -> bool {
-        self.released().is_some_and(Action::is_routine)
+        match self {
+            Self::Released(action) => action.is_routine(),
+            Self::Added(added) => match *added {
+                #[cfg(test)]
+                AddedAction::Example(_) => false,
+            },
+        }
     }
 
     /// The name, for logs.

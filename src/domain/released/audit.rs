@@ -11,6 +11,7 @@ use crate::ids::{Identity, Invalid, Timestamp};
 use crate::latest;
 use crate::lookup::AUDIT_PAGE_MAX;
 use crate::records::{LogPosition, Source};
+use crate::reports::AuditedRequest;
 use crate::state::{Rows, StateError};
 
 /// One link of the audit chain.
@@ -170,6 +171,13 @@ impl PeriodRecords {
         policy_before: Option<&str>,
     ) -> Result<(), StateError> {
         self.include(rows, &record.to_latest(), policy_before)
+    }
+}
+
+impl<'a> AuditedRequest<'a> {
+    /// The request in `record`, if that is one.
+    pub fn of(record: &'a AuditRecord) -> Option<Self> {
+        Self::in_event(&record.event, record.sequence, record.at, &record.by, &record.source)
     }
 }
 

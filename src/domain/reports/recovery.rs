@@ -6,7 +6,8 @@ use super::row::{Cell, columns};
 use crate::audit::facts::{AnsweredBy, Facts};
 use crate::audit::query::is_named;
 use crate::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
-use crate::records::{AuditEvent, AuditRecord};
+use crate::latest::AuditRecord;
+use crate::records::{AuditEvent, Source};
 use crate::secrets::SecretKind;
 
 columns! {
@@ -45,8 +46,20 @@ pub struct AuditedRequest<'a> {
 
 impl<'a> AuditedRequest<'a> {
     /// The request in `record`, if that is one.
-    pub fn of(record: &'a AuditRecord) -> Option<Self> {
-        let (reason, (status, details)) = match &record.event {
+    #[doc(hidden)]
+    pub fn in_record(record: &'a AuditRecord) -> Option<Self> {
+        let AuditRecord { sequence, at, by, source, event, .. } = record;
+        Self::in_event(event.released()?, *sequence, *at, by, source)
+    }
+
+    pub(crate) fn in_event(
+        event: &'a AuditEvent,
+        sequence: u64,
+        at: Timestamp,
+        by: &'a Identity,
+        source: &Source,
+    ) -> Option<Self> {
+        let (reason, (status, details)) = match event {
             AuditEvent::Reveal { reason, denied, .. } => (reason, outcome(denied.as_ref())),
             AuditEvent::ApprovalAsked { reason, approval, expires_at, .. } => {
                 (reason, waiting(*approval, *expires_at))
@@ -57,11 +70,11 @@ impl<'a> AuditedRequest<'a> {
             }
             _ => return None,
         };
-        let facts = Facts::of(&record.event);
+        let facts = Facts::of(event);
         Some(Self {
-            at: facts.decided_at.unwrap_or(record.at),
-            by: facts.actor.unwrap_or(&record.by),
-            node: facts.came_in.unwrap_or(&record.source).node,
+            at: facts.decided_at.unwrap_or(at),
+            by: facts.actor.unwrap_or(by),
+            node: facts.came_in.unwrap_or(source).node,
             key_id: facts.key_id?,
             machine: facts.machine,
             user: facts.user,
@@ -69,7 +82,7 @@ impl<'a> AuditedRequest<'a> {
             status,
             details,
             decided: facts.source,
-            sequence: record.sequence,
+            sequence,
         })
     }
 

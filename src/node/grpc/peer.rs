@@ -158,7 +158,7 @@ impl PeerService for Service {
         let change =
             wire::membership_change(&request.change.unwrap_or_default()).map_err(ServiceError::from)?;
         let source = Source { node: request.source_node, address: request.source_address }.parsed();
-        let caller = Caller::verified(request.by.parse().map_err(ServiceError::from)?, source);
+        let caller = Caller::checked(request.by.parse().map_err(ServiceError::from)?, source);
         Ok(streamed(self.change_membership_here(change, caller)))
     }
 

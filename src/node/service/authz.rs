@@ -34,8 +34,8 @@ pub struct Caller {
 
 impl Caller {
     /// A caller whose credential was checked for this very request. The service checks its role, but no certificate.
-    pub fn verified(identity: Identity, source: impl Into<Source>) -> Self {
-        Self { identity, source: source.into(), certificate: None }
+    pub fn checked(identity: Identity, source: Source) -> Self {
+        Self { identity, source, certificate: None }
     }
 
     /// The command for `action` in the caller's name, as of now.

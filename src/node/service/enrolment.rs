@@ -198,7 +198,7 @@ impl Service {
                     ServiceError::permission_denied("this cluster does not know the enrolment key")
                 })?;
             }
-            let holder = Caller::verified(id.holder(identity.cluster.clone()), source);
+            let holder = Caller::checked(id.holder(identity.cluster.clone()), source);
             self.change_enrolment(
                 &holder,
                 EnrolmentAction::Enrol { enrolment_key: id, machine, public_key: key.hash },
@@ -235,7 +235,7 @@ impl Service {
         if !is_enrolled_as(&machine)? {
             self.require_level(FeatureLevel::VERSION_0_2)?;
             let action = EnrolmentAction::EnrolComputer { certificate, public_key: key.hash };
-            self.change_enrolment(&Caller::verified(identity.clone(), source), action).await?;
+            self.change_enrolment(&Caller::checked(identity.clone(), source), action).await?;
         }
         self.note_authority(DeviceId::of(&key.hash)).await?;
         self.certify(identity, &key)

@@ -178,7 +178,7 @@ impl Service {
             };
             return Err(Invalid::new("token", expected).into());
         }
-        let holder = Caller::verified(id.invitee(self.tls.identity().cluster, Role::Agent), source);
+        let holder = Caller::checked(id.invitee(self.tls.identity().cluster, Role::Agent), source);
         let action = InvitationAction::Redeem { id, public_key: key.hash, peer_address };
         self.change_access(&holder, action).await.inspect_err(|error| {
             tracing::warn!(invitation = %id, address = holder.source.address, why = error.message(), "a token is refused");
@@ -227,7 +227,7 @@ impl Service {
         });
         let invitee = joining.invitation.invitee(caller.identity.cluster.clone(), Role::Operator);
         let (service, caller) = (self.clone(), caller.clone());
-        let operator = Caller::verified(invitee, caller.source.clone());
+        let operator = Caller::checked(invitee, caller.source.clone());
         let note = async move {
             service.commit(&caller.bulk_command(Action::Invitation(InvitationAction::Joined))).await.map(drop)
         };

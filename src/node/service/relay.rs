@@ -158,7 +158,7 @@ impl Service {
         {
             return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
         }
-        let caller = Caller::verified(identity, source);
+        let caller = Caller::checked(identity, source);
         self.check_bound(&caller)?;
         let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
             Question::Find(find) => {

@@ -34,7 +34,7 @@ async fn delete_expired(consensus: &Consensus) -> Result<(), NodeError> {
         let (reader, began) = (consensus.clone(), Instant::now());
         let is_due = on_own_thread(move || {
             let view = reader.view()?;
-            Ok(lookup::audit_expiry(&view)?.has_rows_left() || expiry::due(&view, now())?.is_some())
+            Ok(lookup::audit_expiry(&view)?.has_rows_left() || expiry::last_due(&view, now())?.is_some())
         });
         if !is_due.await? {
             break;

@@ -138,7 +138,10 @@ impl ServiceError {
     pub(in crate::service) fn refused(refusal: Refusal, denial: Option<Denial>) -> Self {
         match denial {
             // The fault of this node, so the caller tries another.
-            Some(Denial::NoCredential) => Self::unavailable(refusal.to_string()),
+            Some(Denial::NoCredential) => {
+                tracing::error!("this node has proposed a command without the credential of its caller");
+                Self::unavailable(refusal.to_string())
+            }
             Some(denial) => Self::denied(denial.cause(), refusal.to_string()),
             None => refusal.into(),
         }

@@ -227,10 +227,10 @@ impl ReportSender {
             if window.is_overtaken(&view).map_err(NodeError::State)? {
                 return Err(ReportError(overtaken()));
             }
-            let page = window.next_page(&view, &Filter::default(), false).map_err(NodeError::State)?;
+            let page = window.next_records(&view, &Filter::default(), false).map_err(NodeError::State)?;
             let mut rows = Vec::new();
             for request in
-                page.iter().filter_map(AuditedRequest::of).filter(|request| request.matches(filter))
+                page.iter().filter_map(AuditedRequest::in_record).filter(|request| request.matches(filter))
             {
                 let key = lookup::key(&view, request.key_id).map_err(NodeError::State)?;
                 // As of the report's own index: this view may be newer.

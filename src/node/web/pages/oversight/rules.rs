@@ -61,8 +61,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
     for kind in PolicyKind::ALL {
         let stored = kind.show(by).await?;
         if kind == PolicyKind::Reveals {
-            let policy = serde_json::from_value(stored.policy.clone());
-            summary = who_sees_what(v, &policy.map_err(|error| ServiceError::internal(error.to_string()))?);
+            summary = who_sees_what(v, &Policy::stored(&stored.policy.to_string())?);
         }
         policies.push((kind, stored, sections_of(kind)));
     }
