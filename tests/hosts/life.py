@@ -400,6 +400,10 @@ class Life:
         status = ask(self.desk, f"status {AS_OPERATOR}")
         expect(status["cluster"] != old_cluster and status["leader"] == 1, status)
 
+    def follows(self, page):
+        """Whether this scene must run all marked blocks of a page. upgrade.py has the other pages."""
+        return page != "identity"
+
     STEPS = (
         six_commands_make_a_cluster,
         an_invited_person_gets_the_key_of_an_enrolled_laptop,
@@ -423,13 +427,13 @@ class Life:
     )
 
 
-def main():
-    life, start = Life(*sys.argv[1:]), time.monotonic()
+def play(life):
+    start = time.monotonic()
     try:
-        for step in Life.STEPS:
+        for step in life.STEPS:
             print(f"hosts: {step.__name__.replace('_', ' ')}", flush=True)
             step(life)
-        life.manual.expect_all_run()
+        life.manual.expect_all_run(life.follows)
     except (Failure, RuntimeError) as failure:
         for host in (host for host in life.hosts.values() if host.init):
             journal = host.attempt(f"journalctl --no-pager -u 'strongroom*' -u haproxy -n {JOURNAL_LINES}")[1]
@@ -439,4 +443,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    play(Life(*sys.argv[1:]))

@@ -45,5 +45,6 @@ class Manual:
                     self.words[word] = printed[1]
         return shown
 
-    def expect_all_run(self):
-        expect(not self.not_run, f"the manual says that this test runs {sorted(self.not_run)}")
+    def expect_all_run(self, is_due):
+        missed = sorted(section for section in self.not_run if is_due(section[0]))
+        expect(not missed, f"the manual says that this test runs {missed}")
