@@ -13,7 +13,7 @@ use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::raft::types::TypeConfig;
 use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;
-use strongroom::store::format::{self, Payload};
+use strongroom::store::format::Payload;
 use strongroom::store::log::LogOptions;
 use strongroom::store::policy::SnapshotPolicy;
 use strongroom::store::state_store::StateStoreOptions;
