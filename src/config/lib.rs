@@ -176,7 +176,7 @@ impl NodeLimits {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RaftSettings {
     /// Interval of the leader's heartbeats, in milliseconds: 10 to 10,000, default 100. It must be well above
-    /// the longest round trip between two nodes: a later answer does not count, and no leader would last.
+    /// the longest round trip between two nodes: a leader whose answers come late accepts no writes.
     pub heartbeat_ms: u64,
     /// Shortest wait of a follower between the end of the lease and an election, in milliseconds: at least
     /// three heartbeats, default 400.

@@ -9,7 +9,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::raft::ClientWriteResponse;
 use openraft::{AsyncRuntime as _, ReadPolicy};
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::Command;
 use strongroom::domain::ids::{KeyId, NodeId, RequestId};
 use strongroom::domain::lookup;
@@ -23,6 +22,7 @@ use uuid::Uuid;
 
 use crate::host::Life;
 use crate::mutation::Mutation;
+use crate::runtime::SimRuntime;
 use crate::types::{Raft, Simulated};
 use crate::world::World;
 

@@ -1,16 +1,17 @@
 //! Simulated clients. They escrow, reveal and look up keys at random nodes, and retry if they get no answer.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::{Action, Command, Reply};
 use strongroom::domain::ids::NodeId;
 use strongroom::raft::Committed;
 
+use crate::runtime::SimRuntime;
 use crate::sample;
 use crate::world::World;
 
@@ -35,8 +36,8 @@ impl Clients {
     }
 
     /// Goes on until `until`, by simulated time, or until something does not hold.
-    pub async fn run(&self, until: Duration) {
-        while World::elapsed() < until && self.world.broken().is_none() {
+    pub async fn run(&self, until: &Cell<Duration>) {
+        while World::elapsed() < until.get() && self.world.broken().is_none() {
             SimRuntime::sleep(Duration::from_millis(2 + self.world.draw(80))).await;
             let nodes: Vec<NodeId> = self.world.in_use().iter().map(|host| host.id).collect();
             let Some(at) = self.world.one_of(&nodes) else { continue };

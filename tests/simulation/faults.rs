@@ -1,24 +1,28 @@
 //! Injects faults into the network, the disks, the clocks and the nodes of a run.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
 
 use crate::clients::Clients;
-use crate::host::{DatabaseFate, Host};
+use crate::host::{DatabaseFate, ELECTION_MAX_MS, Host};
 use crate::links::Links;
 use crate::members;
 use crate::mutation::Mutation;
+use crate::runtime::SimRuntime;
 use crate::world::World;
 
 /// How far a clock is set, either way.
 const CLOCK_JUMP_MAX_MS: u64 = 2 * 3_600_000;
 /// Longest a node stays down.
 const DOWN_MAX_MS: u64 = 1_500;
+/// Time for nodes to start, for the lease of their last leader to end, and for two elections.
+const ELECTION_WAIT: Duration = Duration::from_millis(DOWN_MAX_MS + 3 * ELECTION_MAX_MS);
 
 /// The network as it mostly is.
 pub fn calm() -> Links {
@@ -26,14 +30,14 @@ pub fn calm() -> Links {
 }
 
 /// Causes faults until `until`, by simulated time, or until something does not hold.
-pub async fn cause(world: &Arc<World>, clients: &Arc<Clients>, until: Duration) {
-    while World::elapsed() < until && world.broken().is_none() {
+pub async fn cause(world: &Arc<World>, clients: &Arc<Clients>, until: &Cell<Duration>) {
+    while World::elapsed() < until.get() && world.broken().is_none() {
         SimRuntime::sleep(Duration::from_millis(20 + world.draw(350))).await;
         world.look_around();
         if let Some(life) = world.one_of(&nodes(world)).and_then(|id| world.life_of(id)) {
             world.look_at_replica(&life);
         }
-        match world.draw(100) {
+        match world.draw(104) {
             0..=17 => cut(world),
             18..=27 => world.change_links(|links| links.cut.clear()),
             28..=45 => crash_one(world),
@@ -43,11 +47,63 @@ pub async fn cause(world: &Arc<World>, clients: &Arc<Clients>, until: Duration) 
             66..=73 => change_network_quality(world),
             74..=79 => slow_disk(world),
             80..=82 => power_cut(world),
-            83..=86 => lose_some(world),
+            83..=86 => lose_some(world, victim(world)),
             87..=90 => transfer(world).await,
-            _ => members::change(world, clients),
+            91..=99 => members::change(world, clients),
+            100..=101 => in_extra_time(until, Box::pin(depose_leader(world, clients))).await,
+            _ => in_extra_time(until, lose_deciding_copy(world, clients)).await,
         }
     }
+}
+
+/// Runs a fault that outlasts an election, and postpones `until` by the time that it took. Other faults follow each
+/// other too quickly for that.
+pub async fn in_extra_time(until: &Cell<Duration>, fault: impl Future<Output = ()>) {
+    let left = until.replace(Duration::MAX).saturating_sub(World::elapsed());
+    fault.await;
+    until.set(World::elapsed() + left);
+}
+
+/// Cuts `side` off from the other nodes, until it has elected a leader and stored a key, or has had time to.
+pub async fn elect_among(world: &Arc<World>, clients: &Clients, side: &[NodeId]) {
+    separate(world, side);
+    let end = World::elapsed() + ELECTION_WAIT;
+    let leads =
+        |id: &&NodeId| world.life_of(**id).and_then(|life| life.raft()).is_some_and(|raft| raft.is_leader());
+    while World::elapsed() < end {
+        SimRuntime::sleep(Duration::from_millis(50)).await;
+        if let Some(leader) = side.iter().find(leads) {
+            clients.escrow(*leader).await;
+            break;
+        }
+    }
+    world.change_links(|links| links.cut.clear());
+}
+
+fn separate(world: &World, side: &[NodeId]) {
+    let others = nodes(world).into_iter().filter(|node| !side.contains(node));
+    let cut =
+        others.flat_map(|other| side.iter().flat_map(move |node| [(*node, other), (other, *node)])).collect();
+    world.change_links(|links| links.cut = cut);
+}
+
+/// Replaces the leader while it has an entry that no other node has.
+async fn depose_leader(world: &Arc<World>, clients: &Clients) {
+    let Some((leader, _)) = world.leader() else { return };
+    let others: Vec<_> = nodes(world).into_iter().filter(|node| *node != leader).collect();
+    join(elect_among(world, clients, &others), clients.escrow(leader)).await;
+}
+
+/// A bare majority stores a key. One of them loses data, and then reaches only the nodes that never had the key.
+async fn lose_deciding_copy(world: &Arc<World>, clients: &Clients) {
+    let Some((leader, raft)) = world.leader() else { return };
+    let majority = raft.voter_ids().count() / 2 + 1;
+    let side: Vec<_> = raft.voter_ids().filter(|voter| *voter != leader).take(majority).collect();
+    let Some((loser, behind)) = side.split_first() else { return };
+    separate(world, behind);
+    clients.escrow(leader).await;
+    lose_some(world, world.in_use().into_iter().find(|host| host.id == *loser));
+    elect_among(world, clients, &side).await;
 }
 
 /// Everything works again: nodes that are down start on what they have.
@@ -133,8 +189,8 @@ pub fn crash(world: &Arc<World>, host: &Arc<Host>) {
 
 /// Makes one node lose a part of its data, but only if all other copies exist. Data that is on no disk cannot be
 /// recovered.
-fn lose_some(world: &Arc<World>) {
-    if let Some(host) = victim(world).filter(|_| world.is_whole()) {
+fn lose_some(world: &Arc<World>, host: Option<Arc<Host>>) {
+    if let Some(host) = host.filter(|_| world.is_whole()) {
         let written = host.disk().unsynced();
         host.crash(world, written, DatabaseFate::Kept);
         host.lose(world);

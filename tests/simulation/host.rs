@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
+use openraft::raft::VoteRequest;
 use strongroom::domain::command::{Action, Command};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role, Timestamp};
@@ -25,6 +25,7 @@ use crate::log::SimulatedLog;
 use crate::mutation::Mutation;
 use crate::opening;
 use crate::replica::Replica;
+use crate::runtime::SimRuntime;
 use crate::sample;
 use crate::types::Raft;
 use crate::wire::Wires;
@@ -116,6 +117,17 @@ impl Life {
     pub fn begins_new_term(&self) -> bool {
         let mut running = self.host.running();
         running.life == self.number && !std::mem::replace(&mut running.has_new_term, true)
+    }
+
+    /// Makes a former leader lead again without an election, by handing it its own committed vote.
+    fn resume_old_term(&self) {
+        let disk = self.host.disk();
+        let led =
+            disk.written().vote.filter(|vote| vote.committed && vote.leader_id.voted_for == self.host.id);
+        if let Some((vote, raft)) = led.zip(self.raft()) {
+            let request = VoteRequest::new(vote, disk.written().last());
+            SimRuntime::spawn(async move { drop(raft.vote(request).await) });
+        }
     }
 
     /// Its consensus core, once it runs.
@@ -214,9 +226,6 @@ impl Host {
         let life = Arc::new(Life { world: world.clone(), host: self.clone(), number });
         let (log, replica) = (SimulatedLog::new(life.clone()), Replica::new(life.clone()));
         let mut config = self.options(world).consensus(&"acme".parse().unwrap()).unwrap();
-        if world.is_mutated(Mutation::ResumeOldTerm) {
-            config.enable_leader_restore = Some(true);
-        }
         config.enable_elect = voting_state.votes();
         match Raft::new(self.id, Arc::new(config), Wires::new(life.clone()), log, replica).await {
             Ok(raft) if life.is_on() => self.running().raft = Some(raft),
@@ -226,6 +235,9 @@ impl Host {
             Err(error) => return world.fail(format!("node {} does not start: {error}", self.id)),
         }
         world.look_at_replica(&life);
+        if world.is_mutated(Mutation::ResumeOldTerm) {
+            life.resume_old_term();
+        }
         life.clone().watch_salvage();
         life.clone().watch_commits();
         if voting_state == VotingState::None {

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
 use tokio::sync::oneshot;
 
 use crate::host::Life;
+use crate::runtime::SimRuntime;
 use crate::types::Raft;
 use crate::world::World;
 

@@ -10,16 +10,16 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::VoteOf;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use openraft_rt_sim::SimRuntime;
 use strongroom::raft::types::{LogId, Vote};
 
 use crate::disk::{Disk, Write};
 use crate::host::Life;
 use crate::mutation::Mutation;
+use crate::runtime::SimRuntime;
 use crate::types::{Entry, Simulated};
 
 /// Between two syncs of how far the log is committed.
-const COMMIT_SYNC: Duration = Duration::from_millis(250);
+pub const COMMIT_SYNC: Duration = Duration::from_millis(250);
 
 /// The log of one life of a node; readers are clones. After the crash that ends it, nothing is read or written by it.
 #[derive(Clone)]

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `domain::apply`, lookups, the audit chain | clients, and the check of the answers that they got ([`oracle`]) |
 //! | the state store with its database, snapshots and flusher, in a temporary directory; `raft::storage` opens it after a crash | the disk under the log, including unsynced writes ([`disk`]) |
-//! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`openraft_rt_sim`]) |
+//! | `raft::storage::state_machine`, the formats of `raft::storage::log_store`, and openraft with the product's settings | the network ([`links`], [`wire`]) and time ([`runtime`]) |
 //!
 //! Code that is bound to sockets or to tokio's clock cannot be simulated: `raft::Node` with its peers, journal, repairs
 //! and reads. The simulation has stand-ins for its forwarding ([`asking`]), its recovery of lost logs and its
@@ -27,7 +27,7 @@
 //!
 //! # Determinism
 //!
-//! One thread runs all tasks of a run on openraft's simulated runtime, in the order in which they became ready. All
+//! One thread runs all tasks of a run on a simulated [`runtime`], in the order in which they became ready. All
 //! randomness comes from the seed. The store's own threads work only on request, and are awaited within one step, so
 //! their speed does not matter. A test compares two runs of the same seed step by step.
 //!
@@ -43,7 +43,7 @@
 //! | a vote is not persisted; a voter returns with a wiped disk | one vote per voter and term; one leader per term; the same entries everywhere |
 //! | a snapshot is reported as installed, but is not | the store refuses an entry that leaves a gap; answers differ |
 //! | a quorum read skips ReadIndex | no quorum read is older than what was known |
-//! | a restarted leader resumes its old term | the same entries everywhere; these seeds found this in openraft's default settings |
+//! | a restarted leader resumes its old term | the same entries everywhere |
 //! | a retried request gets a new id | no request is audited twice |
 //!
 //! # Running it
@@ -70,6 +70,7 @@ mod oracle;
 mod recovering;
 mod replica;
 mod run;
+mod runtime;
 mod salvage;
 mod scenarios;
 mod skewed;

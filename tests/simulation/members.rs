@@ -7,7 +7,6 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::{Action, AdmitNode, RemoveNode};
 use strongroom::domain::ids::{NodeId, Role};
 use strongroom::domain::lookup;
@@ -15,6 +14,7 @@ use strongroom::domain::records::{KeyringRecord, NodeRecord};
 
 use crate::clients::Clients;
 use crate::host::DatabaseFate;
+use crate::runtime::SimRuntime;
 use crate::sample;
 use crate::types::{Raft, Simulated};
 use crate::world::World;
@@ -35,7 +35,7 @@ pub fn change(world: &Arc<World>, clients: &Arc<Clients>) {
         let metrics = raft.metrics();
         let config = &metrics.borrow_watched().membership_config;
         let voters: BTreeSet<NodeId> = config.voter_ids().collect();
-        let learners: Vec<NodeId> = config.membership().learner_ids().collect();
+        let learners: Vec<NodeId> = config.membership().non_write_voter_ids().collect();
         (voters, learners)
     };
     let change = Change { world: world.clone(), clients: clients.clone(), leader, raft };
@@ -53,7 +53,7 @@ pub fn change(world: &Arc<World>, clients: &Arc<Clients>) {
                 world.one_of(&voters.iter().copied().filter(|id| *id != leader).collect::<Vec<_>>());
             SimRuntime::spawn(async move { change.hand_over(successor).await });
         }
-        (2, _, Some(voter)) if voters.len() > VOTERS_MIN => {
+        (1 | 2, _, Some(voter)) if voter != leader && voters.len() > VOTERS_MIN => {
             SimRuntime::spawn(async move { change.remove(voter).await });
         }
         _ => {}

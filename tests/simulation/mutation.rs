@@ -16,8 +16,7 @@ pub enum Mutation {
     InstallNothing,
     /// A quorum read is answered from the replica as it is (etcd #20418).
     ReadWithoutReadIndex,
-    /// A leader that starts again goes on in its old term, as openraft has it by default, though its disk may lack what
-    /// followers have committed.
+    /// A leader that starts again goes on in its old term, though its disk may lack what followers have committed.
     ResumeOldTerm,
     /// A request that is sent again, or comes twice, has an id of its own each time.
     RetryAsNewRequest,

@@ -2,6 +2,7 @@
 //! itself. If a majority has forgotten an entry, histories diverge and Raft guarantees nothing. Even then, no
 //! acknowledged key may be missing in the end, unless it is on no disk at all.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -11,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::Action;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role};
@@ -26,8 +26,10 @@ use crate::clients::Clients;
 use crate::disk::Disk;
 use crate::faults;
 use crate::host::{Host, Life};
+use crate::log::COMMIT_SYNC;
 use crate::opening;
 use crate::run::{CLIENTS, settle};
+use crate::runtime::SimRuntime;
 use crate::salvage;
 use crate::sample;
 use crate::world::World;
@@ -48,9 +50,9 @@ pub async fn whole(world: &Arc<World>, clients: &Arc<Clients>) {
     }
     world.ledger().let_histories_part();
     let (least, most) = CHAOS_MS;
-    let until = World::elapsed() + Duration::from_millis(least + world.draw(most - least));
+    let until = &Cell::new(World::elapsed() + Duration::from_millis(least + world.draw(most - least)));
     let asking = join_all((0..CLIENTS).map(|_| clients.run(until)));
-    join(asking, cause(world, until)).await;
+    join(asking, cause(world, clients, until)).await;
     faults::heal(world).await;
     settle(world, clients).await;
     if world.counts().contains_key(LEFT_TO_AN_OPERATOR) {
@@ -114,25 +116,41 @@ fn state_of(life: &Arc<Life>) -> Option<Digest> {
     Some(life.storage().ok()?.state_store.digest())
 }
 
-async fn cause(world: &Arc<World>, until: Duration) {
+async fn cause(world: &Arc<World>, clients: &Clients, until: &Cell<Duration>) {
     let mut images = BTreeMap::new();
-    while World::elapsed() < until && world.broken().is_none() {
+    while World::elapsed() < until.get() && world.broken().is_none() {
         SimRuntime::sleep(Duration::from_millis(20 + world.draw(350))).await;
-        match world.draw(100) {
+        match world.draw(103) {
             0..=14 => faults::cut(world),
             15..=34 => world.change_links(|links| links.cut.clear()),
             35..=49 => faults::crash_one(world),
             50..=59 => faults::snapshot(world).await,
             60..=64 => faults::slow_disk(world),
-            65..=84 => take_image(world, &mut images),
-            _ => put_back(world, &images),
+            65..=84 => take_image(world, faults::victim(world), &mut images),
+            85..=99 => drop(put_back(world, &images)),
+            _ => faults::in_extra_time(until, part_histories(world, clients, &mut images)).await,
         }
     }
 }
 
+/// Stores a key, puts some disks back to the time before it, and lets those nodes elect a leader alone.
+async fn part_histories(world: &Arc<World>, clients: &Clients, images: &mut BTreeMap<NodeId, Image>) {
+    faults::heal(world).await;
+    let all: Vec<_> = world.in_use().iter().map(|host| host.id).collect();
+    for host in world.in_use() {
+        take_image(world, Some(host), images);
+    }
+    faults::elect_among(world, clients, &all).await;
+    SimRuntime::sleep(2 * COMMIT_SYNC).await;
+    let older = put_back(world, images);
+    if older.len() > all.len() / 2 {
+        faults::elect_among(world, clients, &older).await;
+    }
+}
+
 /// Of a node that is well, as it is after a power cut.
-fn take_image(world: &Arc<World>, images: &mut BTreeMap<NodeId, Image>) {
-    let Some(host) = faults::victim(world) else { return };
+fn take_image(world: &Arc<World>, host: Option<Arc<Host>>, images: &mut BTreeMap<NodeId, Image>) {
+    let Some(host) = host else { return };
     if host.life(world).is_none_or(|life| life.voting_state() != VotingState::Full) {
         return;
     }
@@ -143,9 +161,11 @@ fn take_image(world: &Arc<World>, images: &mut BTreeMap<NodeId, Image>) {
 
 /// After a power cut, some nodes start with an older disk. All nodes stop, because a running node would know what the
 /// others had acknowledged, and keep them from voting. If those are a majority, an operator would have to step in.
-fn put_back(world: &Arc<World>, images: &BTreeMap<NodeId, Image>) {
+/// Returns the nodes with an older disk.
+fn put_back(world: &Arc<World>, images: &BTreeMap<NodeId, Image>) -> Vec<NodeId> {
+    let mut older = Vec::new();
     if images.is_empty() {
-        return;
+        return older;
     }
     faults::power_cut(world);
     let before = on_any_disk(world, Entries::All);
@@ -156,12 +176,14 @@ fn put_back(world: &Arc<World>, images: &BTreeMap<NodeId, Image>) {
             world.count("disks that came back older");
             copy(&image_of(&host), host.dir()).expect("it is copied");
             *host.disk() = disk.clone();
+            older.push(host.id);
         }
     }
     // An entry of which nobody knows that it is committed gives way to any leader's, as Raft has it.
     let destroyed = before.difference(&on_any_disk(world, Entries::Committed)).copied().collect();
     let forgotten = world.oracle().forget(destroyed);
     (0..forgotten).for_each(|_| world.count("keys destroyed everywhere"));
+    older
 }
 
 /// Which entries of a log count.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use openraft::AsyncRuntime as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::Action;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::NodeId;
@@ -20,6 +19,7 @@ use strongroom::raft::types::{EncodedCommands, LogId, Vote};
 use strongroom::store::watermark::{LogWatermark, Shortfall};
 
 use crate::host::{DatabaseFate, ELECTION_MAX_MS, Life};
+use crate::runtime::SimRuntime;
 use crate::types::Simulated;
 use crate::world::World;
 

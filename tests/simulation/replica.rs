@@ -13,13 +13,13 @@ use openraft::AsyncRuntime as _;
 use openraft::OptionalSend;
 use openraft::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use openraft_rt_sim::SimRuntime;
 use strongroom::raft::storage::state_machine::{StateMachine, apply_entry};
 use strongroom::raft::types::{LogId, Replies, TypeConfig};
 use strongroom::store::snapshot::SnapshotFile;
 
 use crate::host::Life;
 use crate::mutation::Mutation;
+use crate::runtime::SimRuntime;
 use crate::skewed;
 use crate::types::{Entry, Simulated};
 

@@ -1,5 +1,6 @@
 //! One run: the cluster forms, suffers faults, and heals.
 
+use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::command::Action;
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role};
@@ -16,6 +16,7 @@ use crate::clients::Clients;
 use crate::faults;
 use crate::mutation::Mutation;
 use crate::older;
+use crate::runtime::SimRuntime;
 use crate::sample;
 use crate::world::{Counts, World};
 
@@ -66,8 +67,7 @@ pub fn run_as(
     play: impl AsyncFnOnce(Arc<World>, Arc<Clients>),
 ) -> Outcome {
     let world = World::new(seed, mutation, watched == Watched::Told);
-    let mut runtime = SimRuntime::with_seed(seed);
-    runtime.record_trace(watched == Watched::Recorded);
+    let mut runtime = SimRuntime::start(seed, watched == Watched::Recorded);
     let ran = catch_unwind(AssertUnwindSafe(|| runtime.block_on(form_and(&world, play))));
     if let Err(panic) = ran {
         let said = panic.downcast_ref::<String>().cloned();
@@ -77,11 +77,11 @@ pub fn run_as(
     let outcome = Outcome {
         broken: world.broken(),
         trace: world.trace(),
-        schedule: runtime.take_trace(),
+        schedule: runtime.take_schedule(),
         counts: world.counts(),
     };
     // Tasks hold on to the world, and the world to tasks.
-    runtime.block_on(async { world.end() });
+    world.end();
     outcome
 }
 
@@ -94,7 +94,7 @@ async fn form_and(world: &Arc<World>, play: impl AsyncFnOnce(Arc<World>, Arc<Cli
 /// Faults for a while, and then none.
 async fn whole(world: &Arc<World>, clients: &Arc<Clients>) {
     let (least, most) = CHAOS_MS;
-    let until = World::elapsed() + Duration::from_millis(least + world.draw(most - least));
+    let until = &Cell::new(World::elapsed() + Duration::from_millis(least + world.draw(most - least)));
     let asking = join_all((0..CLIENTS).map(|_| clients.run(until)));
     join(asking, faults::cause(world, clients, until)).await;
     faults::heal(world).await;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing, package_bytes};
 use strongroom::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
 use strongroom::domain::lookup;
@@ -15,6 +14,7 @@ use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::replaced::Replaced;
 
 use crate::host::Life;
+use crate::runtime::SimRuntime;
 
 /// Between two looks at whether there is something to give back.
 const LOOK_EVERY: Duration = Duration::from_millis(300);

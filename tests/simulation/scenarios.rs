@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::EntryPayload;
 use openraft::{AsyncRuntime as _, ChangeMembers, Membership};
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
+use strongroom::raft::disk_loss::terms::move_to_term;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::Member;
 
@@ -19,6 +19,7 @@ use crate::host::DatabaseFate;
 use crate::links::Links;
 use crate::mutation::Mutation;
 use crate::run::{Outcome, Watched, run_as, settle};
+use crate::runtime::SimRuntime;
 use crate::sample;
 use crate::world::World;
 
@@ -64,6 +65,27 @@ fn lose_what_followers_committed(mutation: Option<Mutation>) -> Outcome {
         faults::heal(&world).await;
         settle(&world, &clients).await;
     })
+}
+
+/// A restarted follower may have an older disk, so the lease of its saved leader must not keep it in an old term.
+#[test]
+fn a_restarted_follower_takes_a_new_term_at_once_and_a_working_leader_does_not() {
+    const NEW_TERM: u64 = 1_000_000;
+    let outcome = run_as(SEED, None, Watched::No, async |world, clients| {
+        settle(&world, &clients).await;
+        let (leader, _) = world.leader().expect("it has formed");
+        let follower = world.hosts().into_iter().find(|host| host.id != leader).expect("one of three");
+        isolate(&world, follower.id);
+        follower.crash(&world, 0, DatabaseFate::Kept);
+        follower.start(&world).await;
+        for (node, moves) in [(follower.id, true), (leader, false)] {
+            let raft = world.life_of(node).and_then(|life| life.raft()).expect("it runs");
+            move_to_term(&raft, NEW_TERM).await.expect("it runs");
+            let term = raft.with_raft_state(|state| state.vote_ref().leader_id.term).await.expect("it runs");
+            assert_eq!(term == NEW_TERM, moves, "node {node} is in term {term}");
+        }
+    });
+    assert_eq!(outcome.broken, None);
 }
 
 /// Looks whether a seed has what a story needs: so many voters that keep no entries behind a snapshot.

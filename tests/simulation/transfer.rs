@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::SnapshotResponse;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::raft::types::{Snapshot, Vote};
 
+use crate::runtime::SimRuntime;
 use crate::types::{Raft, Simulated};
 use crate::world::World;
 

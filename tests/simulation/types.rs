@@ -2,11 +2,11 @@
 //! the same types as in `strongroom::raft::types`.
 
 use openraft::impls::leader_id_std;
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
 use strongroom::raft::types::{EncodedCommands, Member, Replies};
 
 use crate::replica::Replica;
+use crate::runtime::SimRuntime;
 
 openraft::declare_raft_types!(
     /// The group as `raft::types::TypeConfig` has it, run by [`SimRuntime`].

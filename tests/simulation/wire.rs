@@ -12,17 +12,17 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use openraft_rt_sim::SimRuntime;
 use strongroom::domain::ids::NodeId;
-use strongroom::raft::disk_loss::terms::for_nobody;
+use strongroom::raft::disk_loss::terms::move_to_term;
 use strongroom::raft::types::{Member, Snapshot, Vote};
 use strongroom::store::snapshot::SnapshotFile;
 
 use crate::host::Life;
+use crate::runtime::SimRuntime;
 use crate::transfer;
 use crate::types::{Raft, Simulated};
 use crate::world::World;
@@ -86,10 +86,7 @@ impl Wire {
         self.life.world.ledger().leads(vote.leader_id.term, vote.leader_id.voted_for);
     }
 
-    async fn stream<'s, S>(
-        &'s self,
-        mut requests: S,
-    ) -> Rpc<BoxStream<'s, Rpc<StreamAppendResult<Simulated>>>>
+    async fn stream<'s, S>(&'s self, mut requests: S) -> Rpc<BoxStream<'s, Rpc<AppendResult<Simulated>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Simulated>> + OptionalSend + Unpin + 'static,
     {
@@ -128,7 +125,7 @@ impl Wire {
                 if let Ok(matched) = &answer {
                     world.acknowledges(from, to, term, *matched);
                 }
-                Ok(answer)
+                Ok(without_hint(answer))
             }
             Some(Err(fatal)) => Err(unreachable(fatal)),
             None => Err(unreachable("the stream is broken")),
@@ -141,12 +138,17 @@ impl Wire {
     }
 }
 
+/// The product's messages carry no hint with a conflict.
+fn without_hint(answer: AppendResult<Simulated>) -> AppendResult<Simulated> {
+    answer.map_err(|error| StreamAppendError::from(error).into())
+}
+
 /// As in `raft::disk_loss::terms`, but with a clock that is scaled to the speed of the simulation.
 async fn take_new_term(life: &Life, raft: &Raft) -> bool {
     let is_due = life.begins_new_term();
     if is_due {
         let term = u64::try_from(World::elapsed().as_millis()).expect("no run takes that long");
-        drop(raft.vote(for_nobody(term)).await);
+        drop(move_to_term(raft, term).await);
     }
     is_due
 }
@@ -164,11 +166,10 @@ impl RaftNetworkV2<Simulated> for Wire {
         &mut self,
         request: AppendEntriesRequest<Simulated>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Simulated>> {
+    ) -> Rpc<AppendResult<Simulated>> {
         self.note_leader(&request.vote);
         let (world, to, from) = (self.life.world.clone(), self.to, self.life.host.id);
         let term = request.vote.leader_id.term;
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let answer = self
             .ask(option.hard_ttl(), "append", move |raft| {
                 let (request, world) = (request.clone(), world.clone());
@@ -181,17 +182,17 @@ impl RaftNetworkV2<Simulated> for Wire {
                 }
             })
             .await?;
-        if matches!(answer, AppendEntriesResponse::Success) {
-            self.life.world.acknowledges(from, to, term, last);
+        if let Ok(matched) = &answer {
+            self.life.world.acknowledges(from, to, term, *matched);
         }
-        Ok(answer)
+        Ok(without_hint(answer))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         requests: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<Simulated>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Simulated>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Simulated>> + OptionalSend + Unpin + 'static,
     {

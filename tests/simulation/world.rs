@@ -7,9 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use openraft_rt_sim::SimInstant;
 use strongroom::domain::ids::NodeId;
 use strongroom::domain::records::LogPosition;
 use strongroom::raft::storage::log_store::log_id;
@@ -22,6 +20,7 @@ use crate::ledger::{Halves, Ledger};
 use crate::links::Links;
 use crate::mutation::Mutation;
 use crate::oracle::Oracle;
+use crate::runtime::SimRuntime;
 use crate::seeded::Seeded;
 use crate::types::Raft;
 
@@ -98,7 +97,7 @@ impl World {
 
     /// Since the run began, by simulated time.
     pub fn elapsed() -> Duration {
-        SimInstant::now().elapsed_since_start()
+        SimRuntime::elapsed()
     }
 
     /// Waits for something of the product that runs on threads, within one step of simulated time.

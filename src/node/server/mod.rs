@@ -442,7 +442,7 @@ impl OpenPorts {
         let clients = || web.iter().chain([&api]);
         let gently = async {
             if !failed {
-                service.node.membership.hand_over().await;
+                service.node.membership.resign().await;
             }
             health.end().await;
             join_all(clients().map(|port| port.finish(drain))).await;

@@ -11,7 +11,6 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::NodeId;
@@ -74,10 +73,10 @@ pub(in crate::raft) fn check(level: FeatureLevel, supported: FeatureLevel) -> Re
 /// Raises the level while this node leads: at once when it becomes the leader, and then whenever
 /// every member supports more.
 pub(in crate::raft) async fn watch(consensus: Consensus) {
-    let mut metrics = consensus.raft().server_metrics();
+    let mut leader = consensus.leader_changes();
     let (mut holders, mut is_reported) = (Vec::new(), false);
     loop {
-        let was_leader = metrics.borrow_and_update().current_leader == Some(consensus.options().id);
+        let was_leader = *leader.borrow_and_update() == Some(consensus.options().id);
         let checked = if was_leader { raise_if_supported(&consensus).await } else { Ok(Vec::new()) };
         match checked {
             Ok(current) if current != holders => {
@@ -92,7 +91,7 @@ pub(in crate::raft) async fn watch(consensus: Consensus) {
         is_reported = is_reported || report_if_left_behind(&consensus);
         let next = Instant::now() + CHECK_EVERY;
         loop {
-            match timeout_at(next, metrics.changed()).await {
+            match timeout_at(next, leader.changed()).await {
                 Err(_) => break,
                 Ok(Err(_)) => return,
                 Ok(Ok(())) if !was_leader && consensus.leads() => break,

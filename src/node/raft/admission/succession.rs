@@ -216,7 +216,7 @@ impl Consensus {
         if known.as_ref() == Some(&successor) {
             return;
         }
-        // No heartbeats and no elections.
+        // No heartbeats.
         self.raft().runtime_config().tick(false);
         if let Err(error) = DataDir::write_file(&self.succession().note, &successor) {
             // After a restart, the node has to meet the successor again.
@@ -224,6 +224,8 @@ impl Consensus {
         }
         self.removal().set(&sentence(successor.cluster));
         *known = Some(successor);
+        drop(known);
+        self.allow_election(|| false);
     }
 
     /// Calls `address`, and meets the node there if it belongs to another cluster.
@@ -310,4 +312,30 @@ async fn look(consensus: &Consensus, called: &mut BTreeMap<String, Instant>) {
     due.retain(|address, pause| called.get(address).is_none_or(|at| at.elapsed() >= *pause));
     called.extend(due.keys().map(|address| (address.clone(), Instant::now())));
     join_all(due.keys().map(|address| consensus.look_at(address))).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::in_process::Fixture;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_of_a_replaced_cluster_never_stands_for_election() {
+        let stands = |node: &Consensus| node.raft().runtime_config().is_elect_enabled();
+        let fixture = Fixture::new(1);
+        fixture.initialize(1).await;
+        let running = fixture.serve(1).await;
+        assert!(stands(&running.node));
+        running
+            .node
+            .yield_to(Successor { cluster: ClusterId(uuid::Uuid::nil()), addresses: BTreeSet::new() });
+        assert!(!stands(&running.node));
+        running.node.allow_election(|| true);
+        assert!(!stands(&running.node));
+        running.stop().await;
+
+        let restarted = fixture.serve(1).await;
+        assert!(!stands(&restarted.node));
+        restarted.stop().await;
+    }
 }

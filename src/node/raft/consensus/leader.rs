@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::apply::too_new;
@@ -214,12 +213,12 @@ impl Consensus {
         F: Future<Output = Result<Attempt<T>, NodeError>>,
     {
         let deadline = Instant::now() + limit;
-        let mut metrics = self.core.raft.server_metrics();
+        let mut known = self.leader_changes();
         let mut may_be_done = false;
         // The refusal of the last attempt, if the leader refused it.
         let mut refusal = None;
         loop {
-            let leader = metrics.borrow_and_update().current_leader;
+            let leader = *known.borrow_and_update();
             if let Some(leader) = leader {
                 let attempt = tokio::select! {
                     attempt = ask(leader) => attempt?,
@@ -241,7 +240,7 @@ impl Consensus {
                 }
             }
             let pause_end = deadline.min(Instant::now() + RETRY_INTERVAL);
-            if let Ok(Err(_)) = timeout_at(pause_end, metrics.changed()).await {
+            if let Ok(Err(_)) = timeout_at(pause_end, known.changed()).await {
                 return Err(NodeError::Fatal("the consensus core has ended".to_owned()));
             }
             let last_retry = if refusal.is_some() { deadline - NO_RETRY_BEFORE_DEADLINE } else { deadline };
@@ -261,9 +260,9 @@ impl Consensus {
     /// Resolves once `leader` is no longer the known leader. Never resolves if `leader` is this
     /// node: its own core always answers.
     async fn leader_replaced(&self, leader: NodeId) {
-        let mut metrics = self.core.raft.server_metrics();
-        while leader == self.options().id || metrics.borrow_and_update().current_leader == Some(leader) {
-            if metrics.changed().await.is_err() {
+        let mut known = self.leader_changes();
+        while leader == self.options().id || *known.borrow_and_update() == Some(leader) {
+            if known.changed().await.is_err() {
                 return;
             }
         }

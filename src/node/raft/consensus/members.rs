@@ -9,14 +9,15 @@ use strongroom_domain::ids::NodeId;
 use strongroom_domain::lookup;
 use strongroom_domain::records::NodeRecord;
 use strongroom_util::task::spawn;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::Consensus;
 use super::forwarding::member_client;
+use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;
 use crate::raft::membership::{BackgroundGuard, failure_tolerance};
 use crate::raft::network::peers::PeerClient;
-use crate::raft::types::Member;
+use crate::raft::types::{Member, Raft};
 
 /// A leader without contact to a quorum for this many maximum election timeouts is no longer reported as the
 /// leader: an election would have found another one by then.
@@ -167,31 +168,40 @@ impl Consensus {
         });
     }
 
-    /// Starts a task that counts and logs changes of the leader.
-    pub(super) fn watch_leader(&self) {
-        let mut metrics = self.core.raft.server_metrics();
-        let changes = self.options().metrics.raft.leader_changes.clone();
-        spawn(async move {
-            let mut last = None;
-            loop {
-                let (leader, term) = {
-                    let metrics = metrics.borrow_and_update();
-                    (metrics.current_leader, metrics.vote.leader_id.term)
-                };
-                match leader {
-                    Some(leader) if last != Some(leader) => {
-                        // Finding the first leader is not a change.
-                        if last.replace(leader).is_some() {
-                            changes.inc();
-                        }
-                        tracing::info!(leader, term, "a leader is known");
-                    }
-                    _ => {}
-                }
-                if metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        });
+    /// The known leader, for tasks that wait for another one. openraft's metrics would wake them at every append.
+    /// The channel closes when openraft has stopped.
+    pub(in crate::raft) fn leader_changes(&self) -> watch::Receiver<Option<NodeId>> {
+        self.core.leader.clone()
     }
+}
+
+/// Starts a task that publishes, counts and logs changes of the leader.
+pub(super) fn watch_leader(raft: &Raft, options: &NodeOptions) -> watch::Receiver<Option<NodeId>> {
+    let mut metrics = raft.server_metrics();
+    let changes = options.metrics.raft.leader_changes.clone();
+    let (publish, published) = watch::channel(None);
+    spawn(async move {
+        let mut last = None;
+        loop {
+            let (leader, term) = {
+                let metrics = metrics.borrow_and_update();
+                (metrics.current_leader, metrics.vote.leader_id.term)
+            };
+            publish.send_if_modified(|known| std::mem::replace(known, leader) != leader);
+            match leader {
+                Some(leader) if last != Some(leader) => {
+                    // Finding the first leader is not a change.
+                    if last.replace(leader).is_some() {
+                        changes.inc();
+                    }
+                    tracing::info!(leader, term, "a leader is known");
+                }
+                _ => {}
+            }
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    published
 }

@@ -8,12 +8,11 @@
 //! | [`leader`] | the write path: commits a command, at this node or through the leader |
 //! | [`forwarding`] | sends commands to the leader, and commits those that other nodes send |
 //! | `group_commit` | batches commands that arrive while others are in flight |
-//! | `read_index`, `following`, `quorum` | quorum reads: confirm that the leader still leads |
+//! | `read_index`, `quorum` | quorum reads: confirm that the leader still leads |
 //! | `replica`, `keyring` | read this replica, and open its keyring |
 //! | `members` | lists the members and the leader, and connects to them |
 //! | `peer_side` | answers the Raft messages of other members |
 
-mod following;
 pub mod forwarding;
 mod group_commit;
 mod keyring;
@@ -33,14 +32,14 @@ use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
 use strongroom_domain::command::{Action, Command};
-use strongroom_domain::ids::{ClusterId, RequestId};
+use strongroom_domain::ids::{ClusterId, NodeId, RequestId};
 use strongroom_domain::lookup;
 use strongroom_domain::records::Source;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
 use strongroom_util::task::spawn;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -95,6 +94,8 @@ struct Core {
     /// The cluster that this node's calls are addressed to. Empty until the node belongs to one.
     cluster: Arc<OnceLock<ClusterId>>,
     keyring: KeyringCache,
+    /// See [`Consensus::leader_changes`].
+    leader: watch::Receiver<Option<NodeId>>,
     quorum: QuorumClock,
     contacts: Contacts,
     /// Free memory for commands in flight, in KiB.
@@ -137,8 +138,10 @@ impl Consensus {
         let succession = Succession::load(&directory)?;
         let config = openraft::Config {
             enable_tick: !succession.has_ended(),
-            // A recovering or quarantined node must not stand for election as soon as it starts.
-            enable_elect: disk_loss.voting_state().votes() && storage.quarantine.current().is_none(),
+            // A recovering, quarantined or replaced node must not stand for election as soon as it starts.
+            enable_elect: disk_loss.voting_state().votes()
+                && storage.quarantine.current().is_none()
+                && !succession.has_ended(),
             // The log is purged in small steps instead: see `maintenance::log_trimming`.
             max_in_snapshot_log_to_keep: u64::MAX,
             ..options.consensus(&tls.identity().cluster)?
@@ -150,12 +153,14 @@ impl Consensus {
         let quorum = QuorumClock::default();
         let cluster = Arc::new(OnceLock::new());
         let peers = Peers::new(tls, cluster.clone());
+        let stop = CancellationToken::new();
         let network = Network::new(
             peers.clone(),
             quorum.clone(),
             storage.quarantine.clone(),
             disk_loss.new_term.clone(),
-        );
+        )
+        .until(stop.clone());
         let (log, state_machine) = (storage.log_store(), storage.state_machine());
         let raft =
             Raft::new(options.id, Arc::new(config), network, log, state_machine).await.map_err(fatal)?;
@@ -175,11 +180,12 @@ impl Consensus {
             core: Arc::new(Core {
                 log_writer: log_writer(raft.clone()),
                 forwarding: Forwarding::new(raft.clone(), peers.clone()),
+                leader: members::watch_leader(&raft, &options),
                 options,
                 raft,
                 storage,
                 directory,
-                stop: CancellationToken::new(),
+                stop,
                 peers,
                 cluster,
                 keyring: KeyringCache::new(key),
@@ -201,7 +207,6 @@ impl Consensus {
         };
         consensus.start_reads();
         consensus.watch_quorum();
-        consensus.watch_leader();
         Ok(consensus)
     }
 
@@ -325,20 +330,16 @@ impl Consensus {
 
     /// Resolves when openraft has stopped, and returns the reason.
     pub(super) async fn ended(&self) -> NodeError {
-        // The full metrics change with every entry and would wake this task each time. openraft closes this
-        // channel after it has published the reason.
-        let mut metrics = self.core.raft.server_metrics();
-        while self.running().is_ok() && metrics.changed().await.is_ok() {}
+        // This channel closes after openraft has published the reason.
+        let mut changes = self.leader_changes();
+        while self.running().is_ok() && changes.changed().await.is_ok() {}
         self.running().err().unwrap_or_else(|| NodeError::Fatal("the consensus core has ended".to_owned()))
     }
 
     /// Stops the consensus core and closes the storage.
     pub async fn stop(&self) {
         self.core.stop.cancel();
-        // In a separate task, because openraft 0.10.0-alpha.37 panics here if its core failed and the first
-        // request to wait for that was cancelled. The node still stops, and reports the failure of the core.
-        let raft = self.core.raft.clone();
-        if let Err(error) = spawn(async move { raft.shutdown().await }).await.flatten() {
+        if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::error!(%error, "stopping the consensus core");
         }
         if let Err(error) = self.core.storage.close().await {

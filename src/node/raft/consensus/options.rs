@@ -42,10 +42,8 @@ impl NodeOptions {
             election_timeout_max: self.election_max_ms,
             // Without pre-vote, a node that returns from a partition would depose a working leader.
             enable_pre_vote: Some(true),
-            // A leader sends entries before they are on its own disk, and followers alone may form the
-            // majority that commits them. After a power loss the leader may therefore lack committed entries.
-            // If it went on leading in its old term, it would write other entries at the same positions, and
-            // nobody could tell the two apart.
+            // Otherwise a leader that restarts stands for election at once: without a pre-vote, and even if it
+            // is recovering or quarantined.
             enable_leader_restore: Some(false),
             max_in_snapshot_log_to_keep: self.keep_entries,
             // Snapshots are triggered by size, not by number of entries: see `maintenance::log_trimming`.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use strongroom_domain::ids::NodeId;
 use strongroom_domain::mutation::Mutation;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
@@ -19,6 +19,7 @@ use strongroom_store::watermark::LogWatermark;
 use super::{Consensus, fatal};
 use crate::raft::admission::succession;
 use crate::raft::error::NodeError;
+use crate::raft::network::wire::{AppendAnswer, Candidacy};
 use crate::raft::network::{PeerError, SnapshotHeader, envelope};
 use crate::raft::storage::state_machine::snapshot_of;
 use crate::raft::types::{TypeConfig, Vote};
@@ -103,7 +104,7 @@ impl Consensus {
             if let (Ok(_), Some(age)) = (&answer, age) {
                 quorum.record(Duration::from_millis(age));
             }
-            Ok(envelope(&answer))
+            Ok(envelope(&AppendAnswer::from(answer)))
         })
     }
 
@@ -113,10 +114,11 @@ impl Consensus {
     /// [`NodeError::Peer`], [`NodeError::Fatal`].
     pub async fn vote(&self, caller: NodeId, request: &[u8]) -> Result<Envelope, NodeError> {
         self.check_votes()?;
-        let request: VoteRequest<TypeConfig> = format::decode(request)?;
+        let request: Candidacy = format::decode(request)?;
         check_sender(caller, &request.vote)?;
         self.core.disk_loss.new_term.take().await;
-        let answer = self.core.raft.vote(request).await.map_err(fatal)?;
+        let own = self.core.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(fatal)?;
+        let answer = self.core.raft.vote(request.into_vote(own)).await.map_err(fatal)?;
         Ok(envelope(&answer))
     }
 
@@ -126,9 +128,9 @@ impl Consensus {
     /// As [`Consensus::vote`].
     pub async fn pre_vote(&self, caller: NodeId, request: &[u8]) -> Result<Envelope, NodeError> {
         self.check_votes()?;
-        let request: VoteRequest<TypeConfig> = format::decode(request)?;
+        let request: Candidacy = format::decode(request)?;
         check_sender(caller, &request.vote)?;
-        let answer = self.core.raft.pre_vote(request).await.map_err(fatal)?;
+        let answer = self.core.raft.pre_vote(request.into_pre_vote()).await.map_err(fatal)?;
         Ok(envelope(&answer))
     }
 

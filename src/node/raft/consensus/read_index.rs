@@ -9,7 +9,6 @@ use std::future::Future;
 use std::sync::Arc;
 
 use openraft::ReadPolicy;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use strongroom_domain::ids::NodeId;
 use strongroom_domain::mutation::Mutation;
@@ -102,20 +101,8 @@ impl Consensus {
     }
 
     async fn confirm_leadership(&self) -> Result<u64, NodeError> {
-        // The term is read first. If this node were replaced and elected again in between, it would be
-        // followed in the new term without knowing what others committed.
-        let term = self.core.raft.server_metrics().borrow_watched().vote.leader_id.term;
-        let index = match self.read_log_index(ReadPolicy::LeaseRead).await {
-            // The lease has expired, but this node may still lead. A round of heartbeats finds out.
-            Err(NodeError::NoQuorum(_)) => self.read_log_index(ReadPolicy::ReadIndex).await?,
-            index => index?,
-        };
-        // openraft's confirmation is not enough: see `following`.
-        if self.is_followed_in(term).await { Ok(index) } else { Err(NodeError::NoQuorum(READ_TIMEOUT)) }
-    }
-
-    async fn read_log_index(&self, policy: ReadPolicy) -> Result<u64, NodeError> {
-        match self.core.raft.get_read_log_id(policy).await {
+        // Not by the lease: a paused clock would extend it, and `disk_loss::terms` overrides it.
+        match self.core.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((read, _)) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 Err(NodeError::NotLeader(to.leader_id))
@@ -182,6 +169,33 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
+    use crate::raft::Node;
+    use crate::server::in_process::{Fixture, until};
+
+    /// Repeats the question, as readers do: on a busy machine a voter may answer too late.
+    async fn wait_until_followed(node: &Node) {
+        let term = node.vitals().term;
+        while node.confirm_leadership().await.is_err() {
+            assert_eq!(node.vitals().term, term, "another leads");
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_replaced_leader_is_no_longer_followed() {
+        let fixture = Fixture::new(3);
+        let [first, second, third] = fixture.three().await;
+        wait_until_followed(&first.node).await;
+        first.node.raft().trigger().transfer_leader(2).await.unwrap();
+        until("the others follow node 2", || {
+            [&second, &third].iter().all(|other| other.node.leader() == Some(2))
+        })
+        .await;
+        assert!(first.node.confirm_leadership().await.is_err());
+        wait_until_followed(&second.node).await;
+        for running in [first, second, third] {
+            running.stop().await;
+        }
+    }
 
     #[tokio::test]
     async fn readers_share_a_confirmation_that_began_after_they_arrived() {

@@ -92,7 +92,7 @@ impl VotingState {
         if shortfall.is_some() && !Mutation::ForgetDoubt.is_active() { Self::None } else { Self::Full }
     }
 
-    /// Whether the node votes, stands for election, and confirms to a leader that it still leads.
+    /// Whether the node votes and stands for election.
     pub fn votes(self) -> bool {
         self == Self::Full
     }
@@ -163,13 +163,14 @@ impl Consensus {
         if is_enough(self.voting_state()) { Ok(()) } else { Err(PeerError::Recovering.into()) }
     }
 
-    /// Sets whether this node stands for election: only if `is_allowed` says so and the node is not
-    /// recovering.
+    /// Sets whether this node stands for election: only if `is_allowed` says so, the node is not
+    /// recovering, and its cluster was not replaced.
     pub(in crate::raft) fn allow_election(&self, is_allowed: impl FnOnce() -> bool) {
-        // Both conditions are read under one lock. So if two calls overlap, the later one decides
+        // All conditions are read under one lock. So if two calls overlap, the later one decides
         // and has read the latest values.
         self.disk_loss().voting_state.send_if_modified(|voting_state| {
-            self.raft().runtime_config().elect(voting_state.votes() && is_allowed());
+            let takes_part = voting_state.votes() && !self.succession().has_ended();
+            self.raft().runtime_config().elect(takes_part && is_allowed());
             false
         });
     }

@@ -6,15 +6,17 @@
 //!
 //! A disk can only be put back while its node is down. So after each start, before its first election, a node
 //! moves to a new term by a vote for nobody. The term is taken from the clock, and so is later than every
-//! term that ever had a leader. If a clock was wrong, the protection is weaker, but nothing breaks. While a
-//! leader is in contact, openraft refuses this vote like any other.
+//! term that ever had a leader. If a clock was wrong, the protection is weaker, but nothing breaks. A node
+//! that hears from a leader first, or leads a quorum itself, stays in its term.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use openraft::RaftTypeConfig;
+use openraft::errors::RaftError;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteRequest;
+use openraft::storage::RaftStateMachine;
 use strongroom_domain::ids::NodeId;
 use strongroom_domain::records::LogPosition;
 
@@ -55,7 +57,7 @@ impl NewTerm {
         let Some(raft) = self.0.raft.get().filter(|_| !self.0.is_done.swap(true, Ordering::Relaxed)) else {
             return false;
         };
-        if let Err(error) = raft.vote(for_nobody(term_of_the_clock())).await {
+        if let Err(error) = move_to_term(raft, term_of_the_clock()).await {
             tracing::debug!(%error, "cannot move to a new term");
         }
         true
@@ -67,6 +69,22 @@ pub fn term_of_the_clock() -> u64 {
     now().0.saturating_sub(TERM_EPOCH_MS) / 1_000
 }
 
+/// Moves a node that has heard from no leader since its start to `term`.
+///
+/// # Errors
+/// openraft has stopped.
+pub async fn move_to_term<C, S>(raft: &openraft::Raft<C, S>, term: u64) -> Result<(), RaftError<C>>
+where
+    C: RaftTypeConfig<NodeId = NodeId, Vote = Vote, LeaderId = LeaderId<u64, NodeId>>,
+    S: RaftStateMachine<C>,
+{
+    // At its start, openraft renews the lease of the leader in the saved vote, and would refuse the new term.
+    // A transfer overrides that lease. No read depends on it.
+    let saved = raft.with_raft_state(|state| *state.vote_ref()).await?;
+    let leadership_transfer_from = (saved.leader_id.voted_for != *raft.node_id()).then_some(saved);
+    raft.vote(VoteRequest { leadership_transfer_from, ..for_nobody(term) }).await.map(drop)
+}
+
 /// A request for a vote that counts for no node. It claims the longest log possible, so that it
 /// is not refused for a short one.
 pub fn for_nobody<C>(term: u64) -> VoteRequest<C>
@@ -74,5 +92,5 @@ where
     C: RaftTypeConfig<Vote = Vote, LeaderId = LeaderId<u64, NodeId>>,
 {
     let longest_log = log_id(LogPosition { term: u64::MAX, index: u64::MAX });
-    VoteRequest { vote: Vote::new(term, NOBODY), last_log_id: Some(longest_log), leadership_transfer: false }
+    VoteRequest::new(Vote::new(term, NOBODY), Some(longest_log))
 }

@@ -24,7 +24,7 @@ impl Membership {
         let config = &metrics.membership_config;
         MemberIds {
             voters: config.voter_ids().collect(),
-            learners: config.membership().learner_ids().collect(),
+            learners: config.membership().non_write_voter_ids().collect(),
             leader: metrics.current_leader,
         }
     }

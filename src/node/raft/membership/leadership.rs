@@ -43,10 +43,16 @@ impl Membership {
     ///
     /// If a successor does not take over within half of the minimum election timeout, for example because it
     /// is stopping too, the next one is tried. From the first attempt on, this node accepts no commands and
-    /// sends no heartbeats. If no successor takes over, the other nodes therefore hold an election, and this
+    /// sends no heartbeats. If no successor takes over, the voters therefore hold an election, and this
     /// function waits for it, at most for the maximum election timeout.
     pub async fn hand_over(&self) {
         self.hand_over_among(false).await;
+    }
+
+    /// As [`Membership::hand_over`], for a node that stops. It must not win the election after a failed attempt.
+    pub(crate) async fn resign(&self) {
+        self.consensus.allow_election(|| false);
+        self.hand_over().await;
     }
 
     /// As [`Membership::hand_over`], but this node goes on leading if no other voter accepts the leadership.

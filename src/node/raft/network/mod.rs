@@ -6,6 +6,7 @@ pub(super) mod contacts;
 mod error;
 pub mod link;
 pub mod peers;
+pub(super) mod wire;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
@@ -29,11 +30,13 @@ use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::snapshot::SnapshotFile;
 use strongroom_store::watermark::LogWatermark;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 pub use self::error::PeerError;
 use self::link::Link;
 use self::peers::{PeerClient, PeerProgress, Peers};
+use self::wire::{AppendAnswer, Candidacy};
 use super::consensus::quorum::QuorumClock;
 use super::disk_loss::terms::NewTerm;
 use super::types::{Member, Snapshot, TypeConfig, Vote};
@@ -73,13 +76,20 @@ pub struct Network {
     quorum: QuorumClock,
     quarantine: QuarantineNote,
     new_term: NewTerm,
+    stop: CancellationToken,
 }
 
 impl Network {
     /// Sends appends with the age of `quorum`, sends no snapshot while in `quarantine`, and requests no
     /// vote before `new_term` is taken.
     pub fn new(peers: Peers, quorum: QuorumClock, quarantine: QuarantineNote, new_term: NewTerm) -> Self {
-        Self { peers, quorum, quarantine, new_term }
+        Self { peers, quorum, quarantine, new_term, stop: CancellationToken::new() }
+    }
+
+    /// Ends all append streams at `stop`. openraft waits for their answers even after its shutdown, and keeps the
+    /// storage open meanwhile.
+    pub(super) fn until(self, stop: CancellationToken) -> Self {
+        Self { stop, ..self }
     }
 }
 
@@ -96,6 +106,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             quorum: self.quorum.clone(),
             quarantine: self.quarantine.clone(),
             new_term: self.new_term.clone(),
+            stop: self.stop.clone(),
         }
     }
 }
@@ -113,6 +124,7 @@ pub struct Peer {
     quorum: QuorumClock,
     quarantine: QuarantineNote,
     new_term: NewTerm,
+    stop: CancellationToken,
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -122,18 +134,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut answers = self.stream_append(stream::iter([request]), option).await?;
-        match answers.next().await {
-            Some(Ok(Ok(matched))) if matched == last => Ok(AppendEntriesResponse::Success),
-            Some(Ok(Ok(matched))) => Ok(AppendEntriesResponse::PartialSuccess(matched)),
-            Some(Ok(refused @ Err(_))) => Ok(refused.into()),
-            Some(Err(error)) => Err(error),
-            None => {
-                Err(NetworkError::from_string("the peer closed the append stream without an answer").into())
-            }
-        }
+        let closed = || NetworkError::from_string("the peer closed the append stream without an answer");
+        answers.next().await.ok_or_else(closed)?
     }
 
     fn stream_append<'s, S>(
@@ -142,10 +146,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -166,18 +167,22 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             Envelope { body: body.into(), quorum_age_ms, acknowledged: initial_watermark.take() }
         };
         Box::pin(async move {
-            // openraft waits after a failure before it produces the first request, not before it calls this
-            // function. Connecting first would retry an unreachable member without any pause.
+            // A stream without requests needs no connection.
             let Some(first) = requests.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };
             let term = first.vote.leader_id.term;
             let frames = stream::iter([first]).chain(merge_commit_updates(requests)).map(frame);
             let link = self.link.clone();
-            let answers = within(STREAM_SETUP_TIMEOUT, &link, self.data.append(frames)).await?.into_inner();
+            let opening = within(STREAM_SETUP_TIMEOUT, &link, self.data.append(frames));
+            let opened = self.stop.run_until_cancelled(opening).await;
+            let answers = opened.ok_or_else(|| Unreachable::from_string("this node is stopping"))??;
+            // Answers have no timeout. The keepalive detects a lost peer, and a busy one would answer a
+            // repeated request no sooner.
+            let answers = answers.into_inner().take_until(self.stop.cancelled());
             let results = answers.map(move |answer| {
                 let answer = answer.map_err(|status| rpc_error(&link, &status));
-                let answer: StreamAppendResult<TypeConfig> = decode(&answer?.body)?;
+                let answer = decode::<AppendAnswer>(&answer?.body)?.into_result();
                 if let Ok(Some(matched)) = &answer {
                     progress.has_acknowledged(LogWatermark { term, index: matched.index });
                 }
@@ -196,7 +201,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let why = "this node stands for election again, in a new term";
             return Err(Unreachable::from_string(why).into());
         }
-        let answer = within(option.hard_ttl(), &self.link, self.control.vote(envelope(&request))).await?;
+        let call = self.control.vote(envelope(&Candidacy::from(request)));
+        let answer = within(option.hard_ttl(), &self.link, call).await?;
         decode(&answer.into_inner().body)
     }
 
@@ -205,7 +211,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = within(option.hard_ttl(), &self.link, self.control.pre_vote(envelope(&request))).await?;
+        let call = self.control.pre_vote(envelope(&Candidacy::from(request)));
+        let answer = within(option.hard_ttl(), &self.link, call).await?;
         decode(&answer.into_inner().body)
     }
 

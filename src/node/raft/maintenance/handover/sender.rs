@@ -226,7 +226,8 @@ impl Consensus {
         let vote = Vote::new_committed(self.metrics().current_term + 1, NO_NODE);
         let (prev_log_id, leader_commit) = (Some(log_id(last)), Some(log_id(last)));
         let commit = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit };
-        self.raft().append_entries(commit).await.map_err(fatal)?;
+        // After a refusal the wait fails, and the caller tries again.
+        drop(self.raft().append_entries(commit).await.map_err(fatal)?);
         self.wait_applied(last.index).await
     }
 }

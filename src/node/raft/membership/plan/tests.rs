@@ -405,3 +405,11 @@ fn a_recovering_voter_does_not_count_for_the_quorum_and_cannot_lead() {
     refused(&four, ResolvedChange::Remove(4), "node 2 does not vote until it has caught up");
     refused(&four, ResolvedChange::Transfer(Some(2)), "node 2");
 }
+
+#[test]
+fn a_quorum_needs_a_majority_of_each_half() {
+    let halves = [BTreeSet::from([1, 2, 3]), BTreeSet::from([3, 4, 5])];
+    assert!(is_quorum(&halves[..1], &BTreeSet::from([1, 2])));
+    assert!(!is_quorum(&halves, &BTreeSet::from([1, 2, 3])));
+    assert!(is_quorum(&halves, &BTreeSet::from([1, 3, 4])));
+}
