@@ -22,6 +22,8 @@ pub struct Device {
     dir: TempDir,
     memory: TempDir,
     pub clock: Shim,
+    /// The program that is installed.
+    pub installed: PathBuf,
 }
 
 impl Device {
@@ -33,7 +35,7 @@ impl Device {
         let clock = Shim::of(&NodePlan { dir: dir.path().to_owned(), ..nodes[0].clone() });
         let (endpoints, keys) =
             (Vec::from_iter(nodes.iter().map(NodePlan::api_address)), memory.path().join("keys"));
-        let device = Self { dir, memory, clock };
+        let device = Self { dir, memory, clock, installed: program_with_faults() };
         let config = format!(
             "endpoints = {endpoints:?}\nprofile = 'profile'\nstate_dir = 'state'\nruntime_dir = {keys:?}\n\
              machine = '{machine}'\nstart_delay_seconds = 0\n{settings}"
@@ -99,7 +101,7 @@ impl Device {
     }
 
     pub fn command(&self, words: &str) -> Command {
-        let mut command = without_settings(program_with_faults());
+        let mut command = without_settings(&self.installed);
         command
             .args(["agent", "--config"])
             .arg(self.path("node.toml"))
