@@ -83,6 +83,14 @@ mod tests {
         assert!(!keeps_its_key(&[["1", "a", "IMAGE"], ["2", "a", "IMAGE"], ["2", "a", "PC-2"]]));
     }
 
+    /// A record that cannot be read would be replaced without a word.
+    #[test]
+    fn the_record_of_0_2_0_is_read() {
+        let record = r#"{"hardware": "1", "installation": "a", "name": "IMAGE"}"#;
+        let origin: Origin = serde_json::from_str(record).unwrap();
+        assert_eq!([origin.hardware, origin.installation, origin.name], ["1", "a", "IMAGE"]);
+    }
+
     #[test]
     fn a_computer_that_is_renamed_and_then_repaired_stays_itself() {
         assert!(keeps_its_key(&[["1", "a", "PC-1"], ["1", "a", "PC-2"], ["2", "a", "pc-2"]]));

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 
+use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::{Cluster, KnownKey};
 use strongroom_agent::{AgentError, AgentErrorKind, KeyStanding};
 use strongroom_client::Deposit;
@@ -21,7 +22,7 @@ pub enum Health {
     Down,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Stored {
     pub id: KeyId,
     pub secret: String,

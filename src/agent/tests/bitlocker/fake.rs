@@ -5,6 +5,7 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
 use strongroom_domain::compliance::words::{TpmState, VolumeKind};
 use strongroom_domain::ids::{KeyId, Timestamp};
@@ -66,15 +67,16 @@ const METHODS: [(&str, &str); 25] = [
     ("UnlockWithNumericalPassword", "NumericalPassword"),
 ];
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Protector {
     pub id: KeyId,
     pub kind: u32,
     pub secret: String,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Disk {
+    #[serde(with = "SavedDrive")]
     pub drive: Drive,
     pub conversion: u32,
     pub method: u32,
@@ -86,6 +88,16 @@ pub struct Disk {
     pub is_thin: bool,
     pub protectors: Vec<Protector>,
     pub auto_unlock: Option<KeyId>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Drive")]
+struct SavedDrive {
+    id: Uuid,
+    letter: Option<String>,
+    kind: VolumeKind,
+    is_virtual: bool,
+    has_other_windows: bool,
 }
 
 /// Called around each call that changes a disk, with the method, the disk before, and afterwards the disk after.

@@ -9,7 +9,7 @@ use super::*;
 const ROTATION: &str = "+NumericalPassword DeleteKeyProtector";
 
 /// Stores the passwords of `disk`, as an import or another computer's agent does.
-fn store(pc: &Pc, disk: &Disk, volume: &str, is_of_another: bool) {
+pub fn store(pc: &Pc, disk: &Disk, volume: &str, is_of_another: bool) {
     pc.cluster.keys.borrow_mut().extend(disk.of(RECOVERY).into_iter().map(
         |Protector { id, secret, .. }| Stored {
             id,

@@ -7,6 +7,7 @@ mod keys;
 mod mishaps;
 mod policy;
 mod questions;
+mod released;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;

@@ -5,9 +5,9 @@ use super::*;
 const USERS_PIN: &str = "135791";
 const USERS_PASSWORD: &str = "Correct horse 1";
 
-type Policy = (&'static str, fn(Pc) -> Pc);
+pub type Policy = (&'static str, fn(Pc) -> Pc);
 
-const POLICIES: [Policy; 7] = [
+pub const POLICIES: [Policy; 7] = [
     ("none", |pc| pc),
     ("escrow only", |pc| {
         pc.windows.set(MBAM_CLIENT, &[("Installed", 1)]);
@@ -34,7 +34,7 @@ const POLICIES: [Policy; 7] = [
     }),
 ];
 
-fn computers() -> [(&'static str, Vec<Disk>); 4] {
+pub fn computers() -> [(&'static str, Vec<Disk>); 4] {
     let new = |letter| Disk::encrypted(letter, &[]).with_clear_key(ENCRYPTING);
     let data = Disk::encrypted('D', &[KEY_FILE, RECOVERY]).unlocked_automatically();
     [
@@ -46,7 +46,7 @@ fn computers() -> [(&'static str, Vec<Disk>); 4] {
 }
 
 /// One round, and its question answered.
-fn work(pc: &Pc) {
+pub fn work(pc: &Pc) {
     let health = pc.cluster.health.get();
     let told = pc.round();
     assert!(health == Health::Up || pc.topic().is_none(), "a question during an outage");
@@ -80,6 +80,11 @@ fn life(
         }
         pc.windows.wait(4);
     }
+    Some(at_rest(&pc, policy))
+}
+
+/// Checks that nothing is left to do. Returns for each disk: is it protected, its protectors, does it unlock by itself.
+pub fn at_rest(pc: &Pc, policy: Policy) -> Vec<(bool, Vec<u32>, bool)> {
     pc.windows.changes.take();
     assert_eq!((pc.round(), pc.topic()), (String::new(), None), "it has not come to rest");
     let disks = pc.windows.disks.borrow();
@@ -97,7 +102,7 @@ fn life(
         kinds.dedup_by(|one, other| (*one, *other) == (RECOVERY, RECOVERY) && disks.len() == 1);
         (disk.is_protected(), kinds, disk.auto_unlock.is_some())
     });
-    Some(ends.collect())
+    ends.collect()
 }
 
 fn at_every_step(mishap: Mishap) {

@@ -1,0 +1,191 @@
+//! The agent continues the state files that a released agent has left, also in the middle of a change.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use strongroom_domain::ids::KeyId;
+
+use super::mishaps::{POLICIES, Policy, at_rest, computers, work};
+use super::*;
+
+const RELEASED: &str = include_str!("../../../../tests/released/0.2.0.windows.jsonl");
+
+/// A computer and its cluster at the moment when the agent is replaced.
+#[derive(Serialize, Deserialize)]
+struct Moment {
+    name: String,
+    policy: String,
+    now: u64,
+    disks: Vec<Disk>,
+    keys: Vec<Stored>,
+    state: Value,
+}
+
+/// How each disk ends, and which of the moment's protectors are left.
+type End = (Vec<(bool, Vec<u32>, bool)>, Vec<KeyId>);
+
+fn released() -> impl Iterator<Item = (Moment, End)> {
+    assert!(!RELEASED.is_empty());
+    RELEASED.lines().map(|line| serde_json::from_str(line).expect("a moment and its end"))
+}
+
+#[test]
+fn every_field_of_a_released_state_is_read() {
+    for (moment, _) in released() {
+        let pc = moment.restore();
+        let state = AgentState::read(pc.setup.agent.settings.state_dir()).expect("it opens");
+        let read = serde_json::to_value(state).expect("JSON");
+        for (path, value) in leaves(&moment.state, "") {
+            assert_eq!(read.pointer(&path), Some(value), "{}: {path}", moment.name);
+        }
+    }
+}
+
+#[test]
+fn a_released_state_is_continued_to_the_same_end() {
+    for (moment, end) in released() {
+        assert_eq!(moment.end(), end);
+    }
+}
+
+/// Writes the file of this version. A moment is kept if one of its volumes is in a new kind of state.
+#[test]
+#[ignore = "run once for a release"]
+fn record_the_states_of_this_release() {
+    let path = format!("../../tests/released/{}.windows.jsonl", env!("CARGO_PKG_VERSION"));
+    let mut file = File::create_new(path).expect("a released file is never made again");
+    let mut kinds = BTreeSet::new();
+    let mut keep = |name: &str, policy: Policy, pc: &Pc| {
+        let Some(moment) = Moment::of(name, policy, pc) else { return };
+        let known = kinds.len();
+        kinds.extend(moment.state["volumes"].as_array().expect("volumes").iter().map(kind_of));
+        if kinds.len() > known {
+            writeln!(file, "{}", serde_json::json!([moment, moment.end()])).expect("written");
+        }
+    };
+    rare_moments(&mut keep);
+    for (name, disks) in computers() {
+        for (policy, mishap) in
+            POLICIES.into_iter().flat_map(|one| [(one, Mishap::Kill), (one, Mishap::Outage)])
+        {
+            for step in 0.. {
+                let mut pc = policy.1(Pc::with(disks.clone()));
+                pc.cluster.mishap.set(Some((mishap, step)));
+                let has_happened = (0..3).any(|round| {
+                    if round == 2 {
+                        pc.cluster.reveal();
+                    }
+                    pc.surviving(work);
+                    keep(&format!("{name}, round {round}, {mishap:?} at step {step}"), policy, &pc);
+                    pc.windows.wait(4);
+                    pc.cluster.mishap.get().is_none()
+                });
+                if !has_happened {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// What only an order, a user or another computer brings about.
+fn rare_moments(keep: &mut impl FnMut(&str, Policy, &Pc)) {
+    let [none, _, tpm, grace, ..] = POLICIES;
+    for (name, order) in [("rotate", Order::Rotate(None)), ("encrypt", Order::Encrypt("D:".to_owned()))] {
+        let pc = Pc::settled(&[TPM, RECOVERY]);
+        pc.windows.disks.borrow_mut().push(Disk::plain('D'));
+        pc.cluster.health.set(Health::Down);
+        pc.ordered(Some(order));
+        keep(&format!("an order to {name} during an outage"), none, &pc);
+    }
+
+    let pc = grace.1(Pc::with(vec![Disk::plain('C')]));
+    pc.round();
+    pc.answer(Topic::Encrypt, None);
+    keep("postponed", grace, &pc);
+
+    let pc = tpm.1(Pc::settled(&[TPM, RECOVERY]));
+    pc.windows.disk('C').has_clear_key = true;
+    pc.windows.is_restart_pending.set(true);
+    for hours in [0, 48] {
+        pc.windows.wait(hours);
+        pc.round();
+        keep("suspended for an update", tpm, &pc);
+    }
+
+    let pc =
+        Pc::with(vec![Disk::encrypted('C', &[TPM, RECOVERY]), Disk::encrypted('E', &[PASSPHRASE, RECOVERY])]);
+    keys::store(&pc, &pc.windows.disk('C'), "C:", true);
+    pc.cluster.keys.borrow_mut()[0].has_package = true;
+    pc.round();
+    pc.windows.disks.borrow_mut().pop();
+    pc.round();
+    keep("cloned, and a drive is unplugged", none, &pc);
+}
+
+impl Moment {
+    fn of(name: &str, policy: Policy, pc: &Pc) -> Option<Self> {
+        Some(Self {
+            name: name.to_owned(),
+            policy: policy.0.to_owned(),
+            now: pc.windows.now.get(),
+            disks: pc.windows.disks.borrow().clone(),
+            keys: pc.cluster.keys.borrow().clone(),
+            state: serde_json::from_slice(&fs::read(state_file(pc)).ok()?).expect("JSON"),
+        })
+    }
+
+    fn policy(&self) -> Policy {
+        POLICIES.into_iter().find(|policy| policy.0 == self.policy).expect("a policy keeps its name")
+    }
+
+    fn restore(&self) -> Pc {
+        let pc = self.policy().1(Pc::with(self.disks.clone()));
+        pc.windows.now.set(self.now);
+        pc.cluster.keys.replace(self.keys.clone());
+        fs::write(state_file(&pc), self.state.to_string()).expect("written");
+        pc
+    }
+
+    fn end(&self) -> End {
+        println!("{}, under {}", self.name, self.policy);
+        let pc = self.restore();
+        for _ in 0..5 {
+            work(&pc);
+            pc.windows.wait(24);
+        }
+        let ids =
+            |disks: &[Disk]| Vec::from_iter(disks.iter().flat_map(|disk| &disk.protectors).map(|own| own.id));
+        let mut left = ids(&self.disks);
+        left.retain(|id| ids(&pc.windows.disks.borrow()).contains(id));
+        (at_rest(&pc, self.policy()), left)
+    }
+}
+
+fn state_file(pc: &Pc) -> PathBuf {
+    pc.setup.agent.settings.state_dir().join("agent-state.json")
+}
+
+/// The fields of a volume that are set, and the steps of its keys.
+fn kind_of(volume: &Value) -> Vec<String> {
+    let set = leaves(volume, "").into_iter().filter(|(_, value)| **value != false);
+    set.map(|(path, value)| if path.ends_with("/step") { value.to_string() } else { path }).collect()
+}
+
+/// Each number, text and flag in `value`, with its JSON pointer.
+fn leaves<'a>(value: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
+    match value {
+        Value::Null => Vec::new(),
+        Value::Array(all) => {
+            all.iter().zip(0..).flat_map(|(one, n)| leaves(one, &format!("{path}/{n}"))).collect()
+        }
+        Value::Object(all) => {
+            all.iter().flat_map(|(name, one)| leaves(one, &format!("{path}/{name}"))).collect()
+        }
+        _ => vec![(path.to_owned(), value)],
+    }
+}
