@@ -5,6 +5,9 @@ usage: check_0_2_0.py STRONGROOM ARCHIVE
 
 The archive has a second cluster, which `setup` made. NAME.node.toml and NAME.agent.toml lie beside NAME.tar.xz. The
 nodes listen on ports 31900 to 31923 on the loopback interface. Ends with 0 if everything is there.
+
+With STRONGROOM_LONG it makes every check. Otherwise it opens every key from the disks, asks the nodes for only some,
+and leaves out the decisions after a restore or a replay, the node that was restored then, and the second cluster.
 """
 
 import contextlib
@@ -94,7 +97,7 @@ def check_changes(released: SecondRelease) -> None:
 
 
 def check_census(released: SecondRelease) -> None:
-    """A node resumes its saved census and counts it again. A plain report uses the result, one with `--at` not."""
+    """A node counts its census again after a start. A plain report uses the result, one with `--at` not."""
     for node, name in ((1, "enterprise"), (2, "enterprise --details"), (3, "findings")):
         report = ("auditor", "report", *name.split())
         kept, wrong = released.ask(*report, nodes=[node])
@@ -170,8 +173,8 @@ def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
 
 
 def keep_to_some_keys(released: SecondRelease) -> None:
-    """Saves time after a restore. `backup verify` opens every key, and the decisions still use all of them."""
-    keys = enumerate(released.keys.items())
+    """Saves time. `keyring open` and `backup verify` open every key, and the decisions still use all of them."""
+    keys = enumerate(released.expected["keys"].items())
     released.keys = {key_id: key for number, (key_id, key) in keys if key["package"] or number % 5 == 0}
 
 
@@ -219,11 +222,14 @@ def check_own_ca(own: Cluster) -> None:
 
 
 def main(program: str, archive: str) -> None:
+    is_long = "STRONGROOM_LONG" in os.environ
     with SecondRelease.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         check_files(released)
         check_settings(released, archive.removesuffix(".tar.xz"))
+        if not is_long:
+            keep_to_some_keys(released)
         with outside.serving(released.folder, released.expected["provider"]) as received:
             if released.check_start():
                 check_census(released)
@@ -234,10 +240,12 @@ def main(program: str, archive: str) -> None:
             keep_to_some_keys(released)
             if released.check_restore(released.path("cluster.backup.gz")):
                 # A restore draws a new data key.
-                check_running(released, changed=["keyring status"])
+                (check_running if is_long else SecondRelease.check_contents)(released, changed=["keyring status"])
     with SecondRelease.unpacked(program, archive, "from the logs") as released:
-        if released.check_replay():
+        if released.check_replay() and is_long:
             check_decisions(released, released.expected)
+    if not is_long:
+        return
     with SecondRelease.unpacked(program, archive, "restored then") as released:
         keep_to_some_keys(released)
         if released.check_restored_node():

@@ -120,29 +120,36 @@ def assert_nowhere(path: str, folder: str) -> None:
         assert path.encode() not in content, f"{file} names {path}"
 
 
-def main(program: str, archive: str) -> None:
+@contextlib.contextmanager
+def archiving(archive: str) -> Iterator[tuple[str, str]]:
+    """Starts the script again on the made-up host. Yields the folder that becomes the archive, and a scratch folder."""
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if missing := [name for name in TOOLS if not shutil.which(name)]:
         sys.exit(f"not on the PATH: {', '.join(missing)}")
     if os.path.exists(archive):
         sys.exit(f"{archive} exists, and the archive of a release is never made again")
-    companions.assert_complete()
     if "ON_MADE_UP_HOST" not in os.environ:
         os.execvp("unshare", [*UNSHARE, "sh", "-ec", MADE_UP_HOST, "sh", sys.executable, "-B", *sys.argv])
     scratch = tempfile.mkdtemp(prefix="release-")
     print(f"working in {scratch}, which stays if a step fails", flush=True)
     folder = os.path.join(scratch, "cluster")
     set_clock(AGE_DAYS)
-    with making(program, folder, scratch) as m:
-        fill(m)
-    with making(program, os.path.join(folder, "own-ca"), scratch) as m:
-        own_ca.fill(m)
+    yield folder, scratch
     assert_nowhere(scratch, folder)
-    companions.write(m.program, archive.removesuffix(".tar.xz"))
     with tarfile.open(archive, "w:xz", preset=9) as packed:
         packed.add(folder, "cluster", filter=owned_by_root)
     shutil.rmtree(scratch)
     print(f"{archive}: {Path(archive).stat().st_size} bytes")
+
+
+def main(program: str, archive: str) -> None:
+    companions.assert_complete()
+    with archiving(archive) as (folder, scratch):
+        with making(program, folder, scratch) as m:
+            fill(m)
+        with making(program, os.path.join(folder, "own-ca"), scratch) as m:
+            own_ca.fill(m)
+    companions.write(m.program, archive.removesuffix(".tar.xz"))
 
 
 if __name__ == "__main__":

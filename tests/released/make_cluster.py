@@ -1,6 +1,7 @@
 """The cluster that `make.py` fills: its certificates, its settings, its clock, and notes of what it must give back."""
 
 import base64
+import calendar
 import json
 import os
 import random
@@ -33,12 +34,17 @@ def tool(*command: str, given: bytes = b"") -> bytes:
     return ended.stdout
 
 
-def set_clock(days_back: int) -> None:
+def set_clock(days_back: float) -> None:
     """Sets the clock of every program that is started from now on."""
     if "FAKETIME" not in os.environ:
         library = tool("faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD").decode().strip()
         os.environ.update(LD_PRELOAD=library, FAKETIME_DONT_FAKE_MONOTONIC="1")
     os.environ["FAKETIME"] = f"-{days_back}d"
+
+
+def set_clock_after(made_at: str, minutes: int) -> None:
+    then = calendar.timegm(time.strptime(made_at, "%Y-%m-%dT%H:%M:%SZ")) + 60 * minutes
+    set_clock((time.time() - then) / 86400)
 
 
 def now() -> float:
@@ -133,7 +139,7 @@ class Making(Cluster):
 
     def save_expected(self) -> None:
         for node in NODES:
-            os.remove(self.path(f"node-{node}", "log"))
+            Path(self.path(f"node-{node}", "log")).unlink(missing_ok=True)
         self.expected.update(made_at=days_ago(0), expiring=self.expiring)
         expected = json.dumps(self.expected, indent=1, ensure_ascii=False)
         Path(self.path("EXPECTED.json")).write_text(expected, encoding="utf-8")

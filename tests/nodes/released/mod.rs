@@ -65,6 +65,16 @@ fn the_data_of_0_2_0_opens_whole() {
     assert_opens_whole("0.2.0.tar.xz", "check_0_2_0.py");
 }
 
+#[test]
+fn the_open_requests_of_0_2_0_and_its_census_hold_on_their_day() {
+    assert_opens_whole("0.2.0.tar.xz", "check_0_2_0_expiring.py");
+}
+
+#[test]
+fn the_extra_data_of_0_2_0_is_continued() {
+    assert_opens_whole("0.2.0.extra.tar.xz", "check_0_2_0_extra.py");
+}
+
 /// Fails, and names them on standard error, if commands or options of `list` are gone.
 fn check_commands(list: &Path) -> Output {
     let mut check = without_settings("python3");
