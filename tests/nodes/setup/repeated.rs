@@ -79,6 +79,19 @@ fn a_revoked_administrator_of_a_single_node_stays_revoked() {
 }
 
 #[test]
+fn a_first_run_that_failed_after_the_login_makes_no_second_administrator() {
+    let mut host = Host::new();
+    let full = fs::File::create("/dev/full").unwrap();
+    assert!(!host.setup().stdout(full).status().unwrap().success());
+    assert!(host.at("node/unfinished.json").exists());
+    host.start();
+    revoke_administrator(&host);
+    fs::remove_dir_all(host.at("node/profile")).unwrap();
+    assert_no_secret(&host);
+    assert!(!host.at("node/profile").exists());
+}
+
+#[test]
 fn a_later_token_has_only_the_rights_of_the_profile() {
     let (host, _) = Host::first();
     done(host.command(&format!("login {} --profile olga", host.invite("access invite olga --role officer"))));

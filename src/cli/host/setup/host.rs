@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | missing | missing | no node; data that is found belongs to somebody else |
 //! | missing | exists | the data is that of the command in the note, which can go on with it |
-//! | exists | exists | the data is complete, and is never made again; `setup` still owes the profile and the token |
+//! | exists | exists | the data is complete, and is never made again; `setup` may still owe the profile and the token |
 //! | exists | missing | the command has finished |
 //!
 //! A run that fails removes what it has made itself, until [`Host::keep`]. The installer's journal does not fit
@@ -64,6 +64,19 @@ pub(super) struct Work {
     /// The address of the API.
     pub(super) address: String,
     pub(super) purpose: Purpose,
+    /// The administrator has a profile. People may have revoked it since, so no later run makes another.
+    #[serde(default)]
+    has_administrator: bool,
+}
+
+impl Work {
+    pub(super) fn new(cluster: ClusterName, address: String, purpose: Purpose) -> Self {
+        Self { cluster, address, purpose, has_administrator: false }
+    }
+
+    pub(super) fn owes_administrator(&self) -> bool {
+        self.purpose != Purpose::Join && !self.has_administrator
+    }
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +165,12 @@ impl Host {
         DataDir::read_file(&self.dir.join(NOTE_FILE)).map_err(|error| Failure::failed(chain(&error)))
     }
 
+    /// Notes that `work` has made its administrator.
+    pub(super) fn note_administrator(&self, work: Work) -> Result<(), Failure> {
+        DataDir::write_file(&self.dir.join(NOTE_FILE), &Work { has_administrator: true, ..work })
+            .map_err(|error| Failure::failed(chain(&error)))
+    }
+
     /// Whether the data directory holds anything.
     pub(super) fn has_data(&self) -> Result<bool, Failure> {
         let path = self.data_dir();
@@ -164,7 +183,7 @@ impl Host {
         let shown = data_dir.display();
         match (self.unfinished()?, self.has_data()?) {
             (Some(begun), true) if work.is_some_and(|work| *work != begun) => {
-                let Work { cluster, address, purpose } = begun;
+                let Work { cluster, address, purpose, .. } = begun;
                 let command = match purpose {
                     Purpose::Create { offline_recipient } => format!("setup for {offline_recipient}"),
                     Purpose::Restore { digest, .. } => format!("restore of the state {digest:.12}"),

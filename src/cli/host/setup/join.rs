@@ -83,7 +83,7 @@ impl JoinCommand {
 
     async fn enrol(&self, token: &Token, host: &mut Host, global: &Global) -> Result<Config, Failure> {
         let (cluster, addresses) = (token.cluster(), self.host.addresses()?);
-        let work = Work { cluster: cluster.clone(), address: addresses.api(), purpose: Purpose::Join };
+        let work = Work::new(cluster.clone(), addresses.api(), Purpose::Join);
         host.begin(&work, !self.host.no_tpm)?;
         let config = host.draft(cluster, UNKNOWN_ID, &addresses)?.config;
         let granted = redeem(token, &credential::request(&config)?, &config, host, global).await?;

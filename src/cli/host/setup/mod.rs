@@ -84,7 +84,7 @@ impl SetupCommand {
         host.draft(cluster, FIRST_NODE, &addresses)?;
         let offline = self.offline.choose(host)?;
         let purpose = Purpose::Create { offline_recipient: offline.recipient.clone() };
-        host.begin(&Work { cluster: cluster.clone(), address: addresses.api(), purpose }, !self.host.no_tpm)?;
+        host.begin(&Work::new(cluster.clone(), addresses.api(), purpose), !self.host.no_tpm)?;
         offline.write(host)?;
         let draft = host.draft(cluster, FIRST_NODE, &addresses)?;
         match server::initialize(&draft.config, offline.recipient).await {

@@ -53,7 +53,7 @@ impl SetupCommand {
             return if is_resumed { Ok(config) } else { Err(is_taken(&config, host)) };
         }
         let (addresses, id) = (self.host.addresses()?, restore::unused_id(&contents)?);
-        let work = Work { cluster: cluster.clone(), address: addresses.api(), purpose };
+        let work = Work::new(cluster.clone(), addresses.api(), purpose);
         host.check_free(Some(&work))?;
         // A restore makes all the data or none, so an interrupted run may have finished it.
         if !holds_data(&host.data_dir()) {

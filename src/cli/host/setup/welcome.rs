@@ -18,7 +18,7 @@ use strongroom_protocol::tls::{Tls, TlsPaths, Token, fingerprint};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::host::{Host, Purpose, conflict};
+use super::host::{Host, Work, conflict};
 use crate::cli::host::node_config::{client_of, local_api};
 use crate::cli::output::{facts, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, profile, system};
@@ -171,15 +171,18 @@ async fn ask(
     }
     // People may have gone on without finishing an interrupted run, so its note alone proves nothing.
     let is_revoked = has_logged_in && person.is_none();
-    let is_unfinished = host.unfinished()?.is_some_and(|work| work.purpose != Purpose::Join);
     let mut invited = None;
-    if is_unfinished && status.nodes.len() == 1 && !is_revoked {
+    if let Some(work) = host.unfinished()?.filter(Work::owes_administrator)
+        && status.nodes.len() == 1
+        && !is_revoked
+    {
         invited = Some(invite_nodes(&node, missing_nodes).await?);
         if origin != Origin::Existing || person.is_none() {
             administrator.log_in(&node, host).await?;
         }
         // Until here nobody had the means to escrow a key.
         host.keep();
+        host.note_administrator(work)?;
         person = Some(administrator.client(config, global).await?.ok_or_else(|| {
             Failure::failed(format!("the node refuses the new profile {}", administrator.profile.display()))
         })?);
