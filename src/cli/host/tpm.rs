@@ -29,6 +29,8 @@ const PCR_7: u64 = 1 << 7;
 /// systemd 252, as in Debian 12, seals without a PCR but cannot open the result. It gets this one instead. Firmware and
 /// programs cannot extend it: it keeps its initial value, unless the host boots by a dynamic launch such as Intel TXT.
 const UNUSED_PCR: u32 = 22;
+/// A TPM can hang, and `install` ignores signals.
+const SEAL_TIMEOUT: &str = "60s";
 
 /// What [`reseal`] has found or done. Scripts rely on the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -126,8 +128,13 @@ fn encrypt(identity: &NodeKey, pcrs: &str) -> io::Result<Vec<u8>> {
     // Even an empty list must be given: systemd before 258 takes PCR 7 by default.
     let arguments =
         ["encrypt", "--with-key=tpm2", &format!("--tpm2-pcrs={pcrs}"), "--name=identity", "-", "-"];
-    tool::run(tool::command("systemd-creds").args(arguments).stdin(Stdio::from(reader)))
-        .map(String::into_bytes)
+    tool::run(
+        tool::command("timeout")
+            .args(["--verbose", SEAL_TIMEOUT, "systemd-creds"])
+            .args(arguments)
+            .stdin(Stdio::from(reader)),
+    )
+    .map(String::into_bytes)
 }
 
 fn open(path: &Path) -> io::Result<NodeKey> {
