@@ -37,6 +37,8 @@ pub struct NewTerm(Arc<NewTermState>);
 struct NewTermState {
     raft: OnceLock<Raft>,
     is_done: AtomicBool,
+    /// Held during the move, so that no other request gets a vote in the old term meanwhile.
+    moving: tokio::sync::Mutex<()>,
 }
 
 impl NewTerm {
@@ -54,12 +56,15 @@ impl NewTerm {
 
     /// Moves to the new term, unless that was done or cancelled. Returns whether it was still to be done.
     pub async fn take(&self) -> bool {
-        let Some(raft) = self.0.raft.get().filter(|_| !self.0.is_done.swap(true, Ordering::Relaxed)) else {
+        let _alone = self.0.moving.lock().await;
+        let Some(raft) = self.0.raft.get().filter(|_| !self.0.is_done.load(Ordering::Relaxed)) else {
             return false;
         };
         if let Err(error) = move_to_term(raft, term_of_the_clock()).await {
             tracing::debug!(%error, "cannot move to a new term");
         }
+        // Only now: the caller may go away before the move.
+        self.0.is_done.store(true, Ordering::Relaxed);
         true
     }
 }
