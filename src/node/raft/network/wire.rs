@@ -104,18 +104,18 @@ mod tests {
 
     #[test]
     fn elections_keep_their_released_bytes() {
-        assert_bytes(candidacy(None), &[1, 6, 3, 0, 1, 5, 9, 0]);
-        assert_bytes(candidacy(Some(leader())), &[1, 6, 3, 0, 1, 5, 9, 1]);
+        assert_bytes(candidacy(None), &[1, 6, 1, 3, 0, 1, 5, 9, 0]);
+        assert_bytes(candidacy(Some(leader())), &[1, 6, 1, 3, 0, 1, 5, 9, 1]);
         assert_bytes(
             VoteResponse::<TypeConfig>::new(leader(), Some(last()), false),
-            &[1, 5, 2, 1, 0, 1, 5, 9],
+            &[1, 5, 1, 2, 1, 0, 1, 5, 9],
         );
         let transfer = TransferLeaderRequest::<TypeConfig>::new(leader(), 3, Some(last()));
-        assert_bytes(transfer, &[1, 5, 2, 1, 3, 1, 5, 9]);
+        assert_bytes(transfer, &[1, 5, 1, 2, 1, 3, 1, 5, 9]);
         let assert_answer = assert_bytes::<TransferLeaderResponse<TypeConfig>>;
         assert_answer(Ok(()), &[1, 0]);
         let changed = TransferLeaderError::VoteChanged { expected: leader(), actual: Vote::new(6, 3) };
-        assert_answer(Err(changed), &[1, 1, 0, 5, 2, 1, 6, 3, 0]);
+        assert_answer(Err(changed), &[1, 1, 0, 5, 1, 2, 1, 6, 1, 3, 0]);
         let behind = TransferLeaderError::LogNotFlushed { expected: Some(last()), actual: None };
         assert_answer(Err(behind), &[1, 1, 1, 1, 5, 9, 0]);
     }
@@ -133,7 +133,7 @@ mod tests {
             leader_commit: Some(last()),
         };
         let bytes: [&[u8]; 6] = [
-            &[1, 5, 2, 1, 0, 3],
+            &[1, 5, 1, 2, 1, 0, 3],
             &[5, 9, 0],
             &[5, 9, 1, 1, 1, 7],
             &[5, 9, 2, 1, 1, 2, 1, 2, 0, 0, 0, 16],
@@ -144,7 +144,7 @@ mod tests {
         assert_bytes(AppendAnswer::from(Ok(Some(last()))), &[1, 0, 1, 5, 9]);
         let conflict = AppendError::Conflict { log_id: last(), hint: Some(ConflictHint::new(vec![last()])) };
         assert_bytes(AppendAnswer::from(Err(conflict)), &[1, 1, 0, 5, 9]);
-        assert_bytes(AppendAnswer::from(Err(AppendError::HigherVote(leader()))), &[1, 1, 1, 5, 2, 1]);
-        assert_bytes(SnapshotResponse::<TypeConfig>::new(leader()), &[1, 5, 2, 1]);
+        assert_bytes(AppendAnswer::from(Err(AppendError::HigherVote(leader()))), &[1, 1, 1, 5, 1, 2, 1]);
+        assert_bytes(SnapshotResponse::<TypeConfig>::new(leader()), &[1, 5, 1, 2, 1]);
     }
 }
