@@ -180,11 +180,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             // Answers have no timeout. The keepalive detects a lost peer, and a busy one would answer a
             // repeated request no sooner.
             let answers = answers.into_inner().take_until(self.stop.cancelled());
+            let new_term = &self.new_term;
             let results = answers.map(move |answer| {
                 let answer = answer.map_err(|status| rpc_error(&link, &status));
                 let answer = decode::<AppendAnswer>(&answer?.body)?.into_result();
                 if let Ok(Some(matched)) = &answer {
                     progress.has_acknowledged(LogWatermark { term, index: matched.index });
+                    // A node that started as the only voter leads without having asked for a vote. If it
+                    // took its new term at a handover, it would depose its successor.
+                    new_term.heard_of_a_leader();
                 }
                 Ok(answer)
             });
