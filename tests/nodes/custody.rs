@@ -8,7 +8,6 @@ use strongroom::domain::command::{Action, Command, Escrow, Reply};
 use strongroom::domain::ids::{KeyId, NodeId, RequestId, Timestamp};
 use strongroom::domain::records::{Fingerprint, Sealed, Source};
 use strongroom::proto::NodeStatus;
-use strongroom::store::format;
 use uuid::Uuid;
 
 use crate::common::peers::{caller_as, propose};

@@ -8,7 +8,6 @@ use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::store::cut_off::{CutOff, FILES_MAX};
 use strongroom::store::directory::DataDir;
-use strongroom::store::format;
 use strongroom::store::remains::Remains;
 
 use super::sample;

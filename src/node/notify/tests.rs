@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
-use strongroom_domain::audit::{AuditEvent, AuditRecord, line};
+use strongroom_domain::audit::{AuditEvent, line};
 use strongroom_domain::command::Action;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{Role, Timestamp};
+use strongroom_domain::latest::{AuditRecord, Event};
 use strongroom_domain::lookup;
 use strongroom_domain::notify::NotifyAction;
 use strongroom_domain::policy::document::Policy;
@@ -21,13 +22,14 @@ const HOSTILE: &str = "<!channel> <at>Ann</at> *now* [click](https://evil.exampl
 
 fn records() -> impl Iterator<Item = AuditRecord> {
     let export = include_str!("../../domain/audit/testdata/export.jsonl");
-    export.lines().filter_map(|text| Some(line::parse(text).ok()?.record))
+    export.lines().filter_map(|text| Some(line::read(text).ok()?.0))
 }
 
 fn hostile() -> Message {
-    let mut record =
-        records().find(|record| matches!(record.event, AuditEvent::ApprovalAsked { .. })).expect("one");
-    if let AuditEvent::ApprovalAsked { reason, .. } = &mut record.event {
+    let mut record = records()
+        .find(|record| matches!(record.event, Event::Released(AuditEvent::ApprovalAsked { .. })))
+        .expect("one");
+    if let Event::Released(AuditEvent::ApprovalAsked { reason, .. }) = &mut record.event {
         HOSTILE.clone_into(reason);
     }
     Message { mailbox: Some("desk@corp.example".to_owned()), ..Message::of(&record) }
