@@ -5,7 +5,6 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::domain::apply::apply;
 use strongroom::domain::ids::{NodeId, Role};
 use strongroom::domain::memory::Memory;
 use strongroom::proto::escrow_service_client::EscrowServiceClient;
@@ -433,7 +432,8 @@ async fn assert_database_is_a_replay(data: &Path) -> u64 {
     for (position, record) in &entries {
         if let Payload::Commands(commands) = Payload::decode(record).expect("decodes") {
             for bytes in commands {
-                apply(&mut replay, *position, &format::decode(bytes).expect("decodes")).expect("in memory");
+                let command = format::decode_command(bytes).expect("decodes");
+                command.apply(&mut replay, *position).expect("in memory");
             }
         }
     }

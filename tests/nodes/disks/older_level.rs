@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 use strongroom::client::{ClientError, Deposit};
 use strongroom::domain::command::{Action, Command, SalvagedKey};
+use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::RequestId;
 use strongroom::domain::records::Source;
 use strongroom::domain::unapplied::Unapplied;
@@ -91,7 +92,7 @@ async fn a_key_that_only_a_log_entry_has_waits_until_the_cluster_can_withhold_it
     let config = test.cluster.layout().node(1).expect("a node").config_path();
     fs::write(&config, fs::read_to_string(&config).expect("read").replace(HOLD, "")).expect("written");
     test.cluster.start(1).await.expect("started");
-    wait_for_level(&test, 12).await;
+    wait_for_level(&test, FeatureLevel::SUPPORTED.0).await;
     let (code, lacking) = salvage(&test, &disk);
     assert_eq!((code, &lacking["outcome"]), (Some(0), &"kept".into()), "{lacking}");
     let shown = test.client("helpdesk", &[1]).recover(key(1), "locked out", later.user.as_ref()).await;
