@@ -231,7 +231,9 @@ impl DatabaseDir {
         if prefix == DAMAGED {
             entries(&self.path, |name| name.starts_with(DAMAGED))?.iter().try_for_each(fs::remove_dir_all)?;
         }
-        fs::rename(&path, self.path.join(format!("{prefix}{number}")))?;
+        // Numbers begin again if `current` is lost, and an earlier database of this number may still wait for salvage.
+        let mut names = (number..=u64::MAX).map(|number| self.path.join(format!("{prefix}{number}")));
+        fs::rename(&path, names.find(|name| !name.exists()).ok_or(io::ErrorKind::AlreadyExists)?)?;
         sync_dir(&self.path)
     }
 
@@ -361,6 +363,16 @@ mod tests {
         let dir = DatabaseDir::open(root.path(), 1024 * 1024).unwrap();
         assert_eq!(dir.number(), number);
         assert!(!dir.is_trusted(&dir.database(number)));
+    }
+
+    #[test]
+    fn two_replaced_databases_of_one_number_are_both_kept() {
+        let root = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            filled(root.path()).give_up().unwrap();
+            fs::remove_file(root.path().join("current")).unwrap();
+        }
+        assert_eq!(entries(root.path(), |name| name.starts_with(REPLACED)).unwrap().len(), 2);
     }
 
     fn filled(path: &Path) -> DatabaseDir {
