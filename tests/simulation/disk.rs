@@ -93,6 +93,8 @@ pub struct Disk {
     synced: u64,
     /// What was durable before the disk lost a part of it.
     promised: Option<LogWatermark>,
+    /// The entries that were durable then. A leader may still count their acknowledgements after this node has restarted.
+    held_before_loss: Vec<LogId>,
 }
 
 impl Disk {
@@ -109,7 +111,7 @@ impl Disk {
     /// Whether it has this very entry, or had it before it lost a part.
     pub fn had(&self, id: LogId) -> bool {
         let promised = self.promised.is_some_and(|promised| promised.index >= id.index);
-        self.durable.holds(id) || promised
+        self.durable.holds(id) || promised || self.held_before_loss.contains(&id)
     }
 
     /// Whether it has all that was acknowledged.
@@ -120,6 +122,7 @@ impl Disk {
     /// Loses a part of what is durable, of a node that is down.
     pub fn lose(&mut self, lose: impl FnOnce(&mut Content)) {
         self.promised = Some(self.left().1);
+        self.held_before_loss.extend(self.durable.entries.values().map(|entry| entry.log_id));
         lose(&mut self.durable);
         self.written = self.durable.clone();
     }
