@@ -1,16 +1,14 @@
-//! The clusters that this one has replaced, and which of two related clusters goes on.
+//! The clusters that this one was restored from, and which of two related clusters serves.
 //!
-//! A restore and `recover-cluster` each begin a new cluster from the state of an old one. The old nodes may come back,
-//! and the same state may be used twice. So nodes and clients compare [`Origin`]s:
+//! A restore begins a new cluster from the state of an old one. It may be real, a drill or a mistake, and the software cannot
+//! know which. So no cluster ends another. A node only pauses, by what it and the other say of themselves ([`Standing`]):
 //!
-//! | the two clusters | which goes on |
+//! | a node of | pauses while |
 //! |---|---|
-//! | one descends from the other | the descendant |
-//! | both descend from a third | the one with several voters; then the one from the newer state; then the earlier one |
-//! | no ancestor in common | both |
+//! | the old cluster | the restored one serves, unless the old one has had a quorum since that was restored or got a node |
+//! | the restored cluster | it is the only voter, and the old one has a quorum |
 //!
-//! Of two descendants, only one with a single voter ends by itself. One with several was built up by an operator, and its
-//! nodes might not agree on how many they are.
+//! In every other case both serve, and a person must stop one of them.
 
 use std::cmp::Reverse;
 
@@ -102,7 +100,7 @@ pub fn may_speak_for_kin<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateE
     Ok(Lineage::read(rows)?.0.iter().any(was_left_behind))
 }
 
-/// What a node says of its cluster, so that others can tell which of two clusters goes on.
+/// The id and the descent of a cluster, as one of its nodes gives them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// The cluster.
@@ -111,7 +109,7 @@ pub struct Origin {
     pub forks: Vec<Fork>,
     /// Whether it has more than one voter.
     pub has_several_voters: bool,
-    /// Whether the node knows that its cluster was replaced.
+    /// Whether the node is paused, because a related cluster serves in its place.
     pub has_ended: bool,
 }
 
@@ -133,7 +131,8 @@ impl Origin {
         direct.map(|fork| fork.index).or_else(shared)
     }
 
-    /// Whether clients must use `other` and not this cluster.
+    /// Whether `other` comes first in an order of related clusters that all clients share: a descendant, then one with
+    /// several voters, then one from a newer state, then an earlier one.
     pub fn ranks_below(&self, other: &Self) -> bool {
         let rank = |origin: &Self| {
             let newest = origin.forks.last().map(|fork| (fork.index, Reverse(fork.at)));
@@ -144,10 +143,48 @@ impl Origin {
         !other.has_ended && (is_ancestor || (is_sibling && rank(self) < rank(other)))
     }
 
-    /// Whether the nodes of this cluster must stop serving for good, and hand over to `other`.
+    /// Whether nodes of release 0.2.0 end for good when they meet `other`. Later releases only pause.
     pub fn yields_to(&self, other: &Self) -> bool {
         let may_end = self.has_ended || !self.has_several_voters || other.fork_from(self.cluster).is_some();
         may_end && self.ranks_below(other)
+    }
+}
+
+/// What a node says of its cluster, so that two related clusters can tell which of them serves.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Standing {
+    /// The cluster.
+    pub origin: Origin,
+    /// Whether the node is in contact with a quorum.
+    pub has_quorum: bool,
+    /// The last time at which it knows of a quorum.
+    pub quorum_at: Timestamp,
+    /// When the cluster was restored, or last got a node. Whoever does that means it to serve.
+    pub changed_at: Timestamp,
+}
+
+impl Standing {
+    /// Whether this node pauses for the cluster of `other`: see the module.
+    pub fn pauses_for(&self, other: &Self) -> bool {
+        let is_old = other.origin.fork_from(self.origin.cluster).is_some();
+        let is_restored = self.origin.fork_from(other.origin.cluster).is_some();
+        !other.origin.has_ended
+            && ((is_old && !self.has_quorum && self.quorum_at <= other.changed_at)
+                || (is_restored && !self.origin.has_several_voters && other.has_quorum))
+    }
+
+    /// Whether a client that reaches both uses `other`, and not this node. The two may be unable to reach each other, so the
+    /// client applies the rule itself. Where both serve, all clients choose the same, and the keys stay together.
+    pub fn is_passed_over_for(&self, other: &Self) -> bool {
+        if self.origin.parted_at(&other.origin).is_none() || other.origin.has_ended {
+            return false;
+        }
+        let ranks_below = match (self.has_quorum, other.has_quorum) {
+            (true, true) => self.origin.ranks_below(&other.origin),
+            (own, other) => other && !own,
+        };
+        self.origin.has_ended || self.pauses_for(other) || (!other.pauses_for(self) && ranks_below)
     }
 }
 
@@ -176,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_yields_to_its_descendants_and_to_no_stranger() {
+    fn in_0_2_0_a_cluster_yields_to_its_descendants_and_to_no_stranger() {
         let old = first(1);
         let new = restored(2, &old, 50, 7);
         let newer = restored(3, &new, 80, 9);
@@ -211,6 +248,57 @@ mod tests {
             if one.cluster != other.cluster && !one.has_several_voters && !other.has_several_voters {
                 assert!(one.yields_to(other) != other.yields_to(one), "{one:?} {other:?}");
             }
+        }
+    }
+
+    /// A cluster that has a quorum now, at the time 100.
+    fn serving(origin: &Origin) -> Standing {
+        let changed_at = origin.forks.last().map_or(Timestamp(0), |fork| fork.at);
+        Standing { origin: origin.clone(), has_quorum: true, quorum_at: Timestamp(100), changed_at }
+    }
+
+    fn without_quorum_since(origin: &Origin, at: u64) -> Standing {
+        Standing { has_quorum: false, quorum_at: Timestamp(at), ..serving(origin) }
+    }
+
+    #[test]
+    fn a_drill_pauses_and_never_stops_a_cluster_that_has_outlived_it() {
+        let (production, drill) = (first(1), restored(2, &first(1), 50, 7));
+        assert!(serving(&drill).pauses_for(&serving(&production)));
+        for rehearsal in [drill.clone(), grown(&drill)] {
+            assert!(!serving(&production).pauses_for(&serving(&rehearsal)));
+            assert!(!without_quorum_since(&production, 8).pauses_for(&serving(&rehearsal)), "a later outage");
+        }
+        assert!(!serving(&drill).pauses_for(&without_quorum_since(&production, 8)));
+        assert!(!serving(&grown(&drill)).pauses_for(&serving(&production)), "two quorums need a person");
+    }
+
+    #[test]
+    fn old_nodes_pause_while_a_later_restore_serves() {
+        let (old, new) = (without_quorum_since(&first(1), 5), restored(2, &first(1), 50, 7));
+        assert!(old.pauses_for(&serving(&new)) && old.pauses_for(&serving(&restored(3, &new, 60, 9))));
+        assert!(old.pauses_for(&without_quorum_since(&grown(&new), 9)), "its survivor has the newer data");
+        assert!(!old.pauses_for(&serving(&Origin { has_ended: true, ..new.clone() })));
+        assert!(!old.pauses_for(&serving(&restored(5, &first(4), 90, 7))), "a stranger");
+        let built_up_later = Standing { changed_at: Timestamp(20), ..serving(&grown(&new)) };
+        assert!(without_quorum_since(&first(1), 10).pauses_for(&built_up_later));
+    }
+
+    #[test]
+    fn no_quorum_of_several_pauses_and_no_two_nodes_wait_for_each_other() {
+        let mut origins = vec![first(1)];
+        for (id, (from, index, at)) in (2..).zip([(0, 50, 7), (0, 50, 7), (0, 40, 9), (1, 70, 20)]) {
+            origins.push(restored(id, &origins[from], index, at));
+        }
+        origins.extend(origins.clone().iter().map(grown));
+        origins.extend(origins.clone().into_iter().map(|origin| Origin { has_ended: true, ..origin }));
+        let states =
+            |origin| [serving(origin), without_quorum_since(origin, 3), without_quorum_since(origin, 50)];
+        let all: Vec<_> = origins.iter().flat_map(states).collect();
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let is_whole = one.has_quorum && one.origin.has_several_voters;
+            assert!(!(one.pauses_for(other) && (is_whole || other.pauses_for(one))), "{one:?} {other:?}");
+            assert!(!(one.is_passed_over_for(other) && other.is_passed_over_for(one)), "{one:?} {other:?}");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The origin of a cluster on the wire.
 
 use strongroom_domain::ids::{ClusterId, Invalid, Timestamp};
-use strongroom_domain::lineage::{Fork, Origin, PREDECESSORS_MAX};
+use strongroom_domain::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
 
-use super::{ClusterFork, ClusterOrigin};
+use super::{ClusterFork, ClusterOrigin, latest};
 
 impl From<Origin> for ClusterOrigin {
     fn from(Origin { cluster, forks, has_several_voters, has_ended }: Origin) -> Self {
@@ -29,5 +29,27 @@ impl TryFrom<ClusterOrigin> for Origin {
         };
         let forks = forks.into_iter().map(fork).collect::<Result<_, Invalid>>()?;
         Ok(Self { cluster: id(&cluster)?, forks, has_several_voters, has_ended })
+    }
+}
+
+impl From<Standing> for latest::ClusterOrigin {
+    fn from(Standing { origin, has_quorum, quorum_at, changed_at }: Standing) -> Self {
+        let ClusterOrigin { cluster, forks, has_several_voters, has_ended } = origin.into();
+        let (quorum_at_ms, changed_at_ms) = (quorum_at.0, changed_at.0);
+        Self { cluster, forks, has_several_voters, has_ended, has_quorum, quorum_at_ms, changed_at_ms }
+    }
+}
+
+impl TryFrom<latest::ClusterOrigin> for Standing {
+    type Error = Invalid;
+
+    fn try_from(said: latest::ClusterOrigin) -> Result<Self, Invalid> {
+        let latest::ClusterOrigin { cluster, forks, has_several_voters, has_ended, .. } = said;
+        Ok(Self {
+            origin: ClusterOrigin { cluster, forks, has_several_voters, has_ended }.try_into()?,
+            has_quorum: said.has_quorum,
+            quorum_at: Timestamp(said.quorum_at_ms),
+            changed_at: Timestamp(said.changed_at_ms),
+        })
     }
 }
