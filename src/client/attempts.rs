@@ -234,11 +234,11 @@ impl Pool {
     ) -> Result<(), AttemptFailure> {
         let waited = budget.time;
         let give_up = Instant::now() + waited;
-        let established = match tokio::time::timeout_at(give_up, self.connection(endpoint)).await {
-            Ok(Ok(established)) => established,
-            Ok(Err(error)) => return Err(AttemptFailure::of_dialling(error)),
-            Err(_) => return Err(AttemptFailure::Silent { waited, reached: false }),
-        };
+        let established = tokio::time::timeout_at(give_up, self.connection(endpoint))
+            .await
+            .map_err(|_| AttemptFailure::Silent { waited, reached: false })
+            .and_then(|dialled| dialled.map_err(AttemptFailure::of_dialling))
+            .inspect_err(|_| self.clusters.forget(endpoint.address()))?;
         let call = async {
             self.clusters.check(endpoint.address(), &established, &budget).await?;
             operation(established.channel.clone(), budget).await
@@ -275,7 +275,7 @@ impl Pool {
         // Boxed: the state of a handshake is large, and every call would have to make room for it.
         let (channel, server) = Box::pin(dial(endpoint.address(), &self.tls)).await?;
         let number = self.connections.fetch_add(1, Ordering::Relaxed);
-        Ok(slot.insert(Established { channel, number, server, allegiance: Default::default() }).clone())
+        Ok(slot.insert(Established { channel, number, server, is_asked: Default::default() }).clone())
     }
 
     /// Ends the connections that a comparison has left at other endpoints than `used`. Otherwise every node would hold
@@ -303,11 +303,15 @@ impl Pool {
         let ask_all = move || async move {
             let budget = &Budget { time, trace: TraceId::draw() };
             let ask = async |endpoint: &Endpoint| {
-                let connection = self.connection(endpoint).await.ok()?;
-                self.clusters.ask(endpoint.address(), &connection, budget).await.ok()
+                let answer = timeout(time, async {
+                    let connection = self.connection(endpoint).await.ok()?;
+                    self.clusters.ask(endpoint.address(), &connection, budget).await.ok()
+                });
+                if !matches!(answer.await, Ok(Some(()))) {
+                    self.clusters.forget(endpoint.address());
+                }
             };
-            let answers = join_all(self.endpoints.iter().map(|endpoint| timeout(time, ask(endpoint)))).await;
-            self.clusters.forget_unless_among(answers.into_iter().flatten().flatten());
+            join_all(self.endpoints.iter().map(ask)).await;
             self.has_spare_connections.store(true, Ordering::Relaxed);
         };
         Box::pin(async move {

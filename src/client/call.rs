@@ -100,7 +100,6 @@ unary! {
     }
     ClusterServiceClient {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse;
-        origin(OriginRequest) -> ClusterOrigin;
         status(StatusRequest) -> StatusResponse;
     }
     ComplianceServiceClient {

@@ -1,19 +1,20 @@
-//! Keeps a client away from the nodes of a cluster that was replaced.
+//! Keeps a client with one of several related clusters.
 //!
-//! Old nodes stop by themselves once they reach their successor. But a client may reach both while they cannot reach each
-//! other. So it asks all its endpoints for their [`Origin`]. If one of them has replaced another cluster, the client asks
-//! on each new connection too, and passes over every node that [ranks below](Origin::ranks_below) it.
+//! Nodes pause by themselves once they reach a cluster that serves in their place. But a client may reach both while they
+//! cannot reach each other. So it asks all its endpoints for their [`Standing`]. If one of them is of a restored cluster, the
+//! client asks on each new connection too, and [passes over](Standing::is_passed_over_for) some nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use strongroom_domain::lineage::Origin;
+use strongroom_domain::lineage::Standing;
+use strongroom_protocol::proto::latest::cluster_service_client::ClusterServiceClient;
 use strongroom_protocol::proto::{OriginRequest, StatusResponse};
 use strongroom_util::mutex::lock;
 use tonic::{Code, Status};
 
+use super::Budget;
 use super::endpoint::Established;
-use super::{Budget, UnaryRequest as _};
 
 /// What a node says of its cluster.
 #[derive(Debug, Clone)]
@@ -22,98 +23,98 @@ pub(super) enum Allegiance {
     None,
     /// Its release does not say. So it is no member of a cluster that knows its predecessors.
     Untold,
-    To(Origin),
+    To(Standing),
 }
 
-/// The clusters behind the endpoints of one client.
+/// The last answer at each endpoint of one client.
 #[derive(Default)]
-pub(super) struct Clusters {
-    /// The highest cluster that has replaced another.
-    successor: Mutex<Option<Origin>>,
-    /// The last answer at each endpoint.
-    answers: Mutex<BTreeMap<String, Allegiance>>,
-}
+pub(super) struct Clusters(Mutex<BTreeMap<String, Allegiance>>);
 
 impl Clusters {
-    /// Asks the node behind a connection, unless it has answered on it before.
+    /// Asks the node behind a connection.
     pub(super) async fn ask(
         &self,
         address: &str,
         connection: &Established,
         budget: &Budget,
-    ) -> Result<Allegiance, Status> {
-        let ask =
-            async || match OriginRequest::send(connection.channel.clone(), budget.bounded(OriginRequest {}))
-                .await
-            {
-                Ok(answer) => Ok(answer.into_inner().try_into().map_or(Allegiance::None, Allegiance::To)),
-                Err(status) if status.code() == Code::Unimplemented => Ok(Allegiance::Untold),
-                Err(status) => Err(status),
-            };
-        let answer = connection.allegiance.get_or_try_init(ask).await?.clone();
-        if let Allegiance::To(origin) = &answer {
-            let mut successor = lock(&self.successor);
-            if !origin.forks.is_empty() && successor.as_ref().is_none_or(|known| known.ranks_below(origin)) {
-                *successor = Some(origin.clone());
-            }
-        }
-        lock(&self.answers).insert(address.to_owned(), answer.clone());
-        Ok(answer)
+    ) -> Result<(), Status> {
+        let mut client = ClusterServiceClient::new(connection.channel.clone());
+        let answer = match client.origin(budget.bounded(OriginRequest {})).await {
+            Ok(answer) => answer.into_inner().try_into().map_or(Allegiance::None, Allegiance::To),
+            Err(status) if status.code() == Code::Unimplemented => Allegiance::Untold,
+            Err(status) => return Err(status),
+        };
+        lock(&self.0).insert(address.to_owned(), answer);
+        // It is set already if this is a later comparison.
+        let _ = connection.is_asked.set(());
+        Ok(())
     }
 
-    /// Forgets the successor unless it is among these answers of all endpoints: an operator may have ended it for good.
-    pub(super) fn forget_unless_among(&self, mut answers: impl Iterator<Item = Allegiance>) {
-        lock(&self.successor).take_if(|successor| {
-            !answers
-                .any(|answer| matches!(answer, Allegiance::To(origin) if origin.cluster == successor.cluster))
-        });
+    /// Forgets the answer of an endpoint that has failed, so that no other is passed over for a node that is gone.
+    pub(super) fn forget(&self, address: &str) {
+        lock(&self.0).remove(address);
     }
 
     /// Checks that the node behind a connection may be used.
     ///
     /// # Errors
-    /// `UNAVAILABLE` if its cluster was replaced; the status of the question if that fails.
+    /// `UNAVAILABLE` if a related cluster serves in its place; the status of the question if that fails.
     pub(super) async fn check(
         &self,
         address: &str,
         connection: &Established,
         budget: &Budget,
     ) -> Result<(), Status> {
-        if lock(&self.successor).is_none() {
+        if !lock(&self.0).values().filter_map(Allegiance::standing).any(|one| !one.origin.forks.is_empty()) {
             return Ok(());
         }
-        let answer = self.ask(address, connection, budget).await?;
-        self.replacement_of(&answer).map_or(Ok(()), |why| Err(Status::unavailable(why)))
+        if connection.is_asked.get().is_none() {
+            self.ask(address, connection, budget).await?;
+        }
+        why_passed_over(&lock(&self.0), address).map_or(Ok(()), |why| Err(Status::unavailable(why)))
     }
 
-    /// Adds a warning to `status` for each endpoint that belongs to another cluster.
+    /// Adds a warning to `status` for each endpoint that serves another cluster. The cluster itself reports paused nodes.
     pub(super) fn warn(&self, status: &mut StatusResponse) {
-        let answers = lock(&self.answers).clone();
-        for (address, answer) in answers.into_iter().filter(|_| !status.cluster.is_empty()) {
-            let warning = match (self.replacement_of(&answer), answer) {
-                (Some(why), _) => {
-                    format!("endpoint {address} is not used: {why}; stop that node, and salvage its disk")
-                }
-                (None, Allegiance::To(other)) if other.cluster.to_string() != status.cluster => {
-                    format!("endpoint {address} belongs to another cluster, {}", other.cluster)
-                }
-                _ => continue,
-            };
-            status.warnings.push(warning);
+        let answers = lock(&self.0).clone();
+        for (address, answer) in answers.iter().filter(|_| !status.cluster.is_empty()) {
+            let other = answer.standing().map(|other| &other.origin);
+            if other.is_some_and(|other| other.has_ended || other.cluster.to_string() == status.cluster) {
+                continue;
+            }
+            status.warnings.push(match (why_passed_over(&answers, address), other) {
+                (Some(why), _) => format!(
+                    "endpoint {address} is not used: {why}; stop the node of the wrong cluster, and run `strongroom salvage` \
+                     on its data directory"
+                ),
+                (None, Some(other)) => format!("endpoint {address} belongs to another cluster, {}", other.cluster),
+                (None, None) => continue,
+            });
             if status.health == "healthy" {
                 "degraded".clone_into(&mut status.health);
             }
         }
     }
+}
 
-    /// Why a node that gave this answer is passed over; `None` if it is not.
-    fn replacement_of(&self, answer: &Allegiance) -> Option<String> {
-        let successor = lock(&self.successor).clone()?;
-        let is_replaced = match answer {
-            Allegiance::None => false,
-            Allegiance::Untold => true,
-            Allegiance::To(origin) => origin.ranks_below(&successor),
-        };
-        is_replaced.then(|| format!("its cluster was replaced by cluster {}", successor.cluster))
+impl Allegiance {
+    fn standing(&self) -> Option<&Standing> {
+        if let Self::To(standing) = self { Some(standing) } else { None }
     }
+}
+
+/// Why the node at `address` is passed over; `None` if it is not.
+fn why_passed_over(answers: &BTreeMap<String, Allegiance>, address: &str) -> Option<String> {
+    let better = |answer: &Allegiance| {
+        let is_better = |other: &&Standing| match answer {
+            Allegiance::None => false,
+            Allegiance::Untold => !other.origin.forks.is_empty() && !other.origin.has_ended,
+            Allegiance::To(own) => own.is_passed_over_for(other),
+        };
+        answers.values().filter_map(Allegiance::standing).find(is_better)
+    };
+    // Three clusters may each give way to another. Then any is better than none.
+    let has_best = answers.values().any(|answer| answer.standing().is_some() && better(answer).is_none());
+    let other = better(answers.get(address)?).filter(|_| has_best)?;
+    Some(format!("the related cluster {} serves in its place", other.origin.cluster))
 }

@@ -12,8 +12,6 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-use super::clusters::Allegiance;
-
 /// How long an endpoint that failed ranks behind the others.
 const REST_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
@@ -67,8 +65,8 @@ pub(super) struct Established {
     pub(super) number: u64,
     /// The certificate of the node.
     pub(super) server: PeerCertificate,
-    /// Its cluster, once it was asked.
-    pub(super) allegiance: Arc<OnceCell<Allegiance>>,
+    /// Set once the node was asked for its cluster.
+    pub(super) is_asked: Arc<OnceCell<()>>,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -152,8 +152,8 @@ impl Client {
         Self { accepts_proofs: true, ..self }
     }
 
-    /// Asks every endpoint which cluster it belongs to, so that later calls pass over the nodes of a cluster that was
-    /// replaced. It takes a second at most. Escrows do this by themselves, and so does every call with
+    /// Asks every endpoint which cluster it belongs to, so that later calls pass over nodes in whose place a related
+    /// cluster serves. It takes a second at most. Escrows do this by themselves, and so does every call with
     /// [`Preference::Nearest`].
     pub async fn compare_clusters(&self) {
         self.pool.compare_clusters().await;

@@ -5,7 +5,7 @@
 //! <data>/owner.json     the node and the cluster that it belongs to
 //! <data>/lock           held by the process that has the directory open
 //! <data>/removed        exists once the node knows that it was removed from its cluster; says so
-//! <data>/successor.json  exists once the node knows that its cluster was replaced; says by which
+//! <data>/quorum.json    when the cluster last had a quorum; written when it meets a cluster that was restored from it
 //! <data>/log/           the Raft log (see `log`)
 //! <data>/base/          the database, which can be rebuilt (see `database`)
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
@@ -238,9 +238,15 @@ impl DataDir {
         self.path.join("quarantine.json")
     }
 
-    /// The note that the node's cluster was replaced.
+    /// The note with which release 0.2.0 has ended the node for good, when it met a restored cluster.
     pub fn successor(&self) -> PathBuf {
         self.path.join("successor.json")
+    }
+
+    /// The note of when the cluster last had a quorum.
+    #[doc(hidden)]
+    pub fn last_quorum(&self) -> PathBuf {
+        self.path.join("quorum.json")
     }
 
     /// The note that the node was removed from its cluster.

@@ -46,15 +46,19 @@ async fn cluster_of(members: &[NodeId], machines: u64) -> TestCluster {
 
 async fn add(test: &mut TestCluster, through: &[NodeId], id: NodeId) {
     let address = test.cluster.layout().node(id).expect("a node").peer_address();
+    add_at(test, through, &address).await;
+}
+
+pub async fn add_at(test: &TestCluster, through: &[NodeId], address: &str) {
     let operator = test.client("operator", through);
     let deadline = Instant::now() + SOON;
     // Again, as the hint says, while it cannot be reached yet.
-    while let Err(error) = add_once(&operator, &address).await {
+    while let Err(error) = add_once(&operator, address).await {
         let may_pass = matches!(
             error,
             ClientError::Conflict(_) | ClientError::Unavailable { .. } | ClientError::Temporary(_)
         );
-        assert!(may_pass && Instant::now() < deadline, "node {id} does not become a voter: {error}");
+        assert!(may_pass && Instant::now() < deadline, "{address} does not become a voter: {error}");
         tokio::time::sleep(POLL).await;
     }
 }
@@ -230,10 +234,10 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
         assert_all_readable(&test, node, &acknowledged).await;
     }
 
-    // The dead come back, one alone and then both, who are a quorum of a cluster that has ended.
+    // The dead come back, one alone and then both, who would be a quorum of the old cluster.
     for node in [2, 3] {
         test.cluster.start(node).await.expect("the process runs");
-        test.logs(node, "this node serves no clients").await;
+        test.logs(node, "this node is paused").await;
         test.cluster.kill(node).await.expect("killed");
     }
     for node in [2, 3] {

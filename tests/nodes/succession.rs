@@ -1,4 +1,4 @@
-//! After a restore, exactly one cluster accepts keys, and it receives the keys of the other clusters.
+//! No cluster ends another. A drill pauses beside the original, and old nodes pause beside a real restore.
 
 use std::fs;
 
@@ -12,8 +12,9 @@ use strongroom::domain::records::{Fingerprint, KeyState, LogPosition, Sealed, So
 use strongroom::domain::secrets::SecretKind;
 use strongroom::domain::unapplied::Unapplied;
 use strongroom::local_cluster::ClusterPlan;
+use strongroom::proto::latest::ClusterOrigin;
 use strongroom::proto::peer::{HandOverRequest, Introduction};
-use strongroom::proto::{ClusterFork, ClusterOrigin, FindRequest, StatusResponse};
+use strongroom::proto::{ClusterFork, FindRequest, StatusResponse};
 use strongroom::seal::{Keyring, NodeKey};
 use strongroom::store::format;
 use uuid::Uuid;
@@ -25,6 +26,8 @@ use crate::common::*;
 use crate::membership::steps::{escrow, make, remove};
 
 pub const HANDED_OVER: &str = "has handed over its keys and reveals";
+const PAUSED: &str = "this node is paused while cluster";
+const ALARM: &str = "only one of the two may run";
 
 fn restore_on(node: NodeId) -> String {
     format!("backup restore saved --config node-{node}/node.toml --identity offline-identity.txt")
@@ -95,7 +98,7 @@ async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
 
     for node in [2, 3] {
         test.cluster.start(node).await.expect("started");
-        test.logs(node, &format!("its cluster was replaced by cluster {new}")).await;
+        test.logs(node, &format!("{PAUSED} {new}")).await;
     }
     let later = escrow(&test, &[2, 3, 1], 100, 12).await;
     assert!(later.iter().all(|(_, receipt)| receipt.cluster == new));
@@ -117,14 +120,14 @@ async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
     let refused = peers::caller_as(&test, 2, 1, false).await.meet(claim).await.expect_err("refused");
     assert!(refused.message().contains("proofs"), "{refused}");
 
-    // For good: also where they are a quorum, and reach nobody else.
+    // The pause is not stored: without the successor, the old nodes are a quorum of their own cluster.
     for node in ALL {
         test.cluster.kill(node).await.expect("killed");
     }
     for node in [2, 3] {
         test.cluster.start(node).await.expect("started");
     }
-    tokio::join!(assert_serves_nobody(&test, 2), assert_serves_nobody(&test, 3));
+    assert_ne!(escrow(&test, &[2, 3], 200, 1).await[0].1.cluster, new);
     for node in [2, 3] {
         test.cluster.kill(node).await.expect("killed");
         fs::remove_dir_all(trail::data(&test, node)).expect("wiped");
@@ -178,67 +181,183 @@ fn unapplied_escrow() -> Unapplied {
     unapplied
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn three_isolated_restores_end_as_one_cluster_with_every_key() {
-    let mut test = three_nodes().await;
-    let mut kept = back_up(&test).await;
-    lose_all(&mut test).await;
-    let mut clusters = Vec::new();
-    for node in [2, 1, 3] {
-        clusters.push(restore(&test, node));
-        test.cluster.start(node).await.expect("started");
-        kept.extend(escrow(&test, &[node], 10 * node, 2).await);
-        test.cluster.kill(node).await.expect("killed");
-    }
-    // Node 3 hands over to node 1, before that meets the first restore.
-    for (node, old) in [(3, 0), (1, 1), (2, 2)] {
-        test.cluster.start(node).await.expect("started");
-        warned(&test, node, HANDED_OVER, old).await;
-    }
-    assert_all_readable(&test, 2, &kept).await;
-    assert_eq!(escrow(&test, &[3, 1, 2], 100, 1).await[0].1.cluster, clusters[0]);
+/// Three members with the backup `saved`, and `spare` hosts whose addresses they do not know.
+async fn production(spare: u64) -> (TestCluster, Network, Vec<Kept>) {
+    let mut test = laid_out(&ClusterPlan { nodes: 3 + spare, members: 3, ..plan("") });
+    let network = Network::between(test.cluster.layout());
+    test.cluster.form().await.expect("formed");
+    let kept = back_up(&test).await;
+    (test, network, kept)
+}
 
-    // A restored cluster ends like any other when its own backup is restored.
-    done(&test, "backup create saved --replace");
-    for node in [1, 2] {
-        test.cluster.kill(node).await.expect("killed");
-    }
-    let newest = restore(&test, 1);
-    for node in [1, 2] {
-        test.cluster.start(node).await.expect("started");
-    }
-    test.logs(2, &format!("its cluster was replaced by cluster {newest}")).await;
-    warned(&test, 1, HANDED_OVER, 2).await;
-    // Node 3 ran all the while, and hands over again.
-    test.logs(3, &format!(r#""successor":"{newest}""#)).await;
+fn peer_address(test: &TestCluster, node: NodeId) -> String {
+    let path = test.cluster.layout().node(node).expect("a node").config_path();
+    strongroom::config::Config::load(&path).expect("its settings").advertise.peer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_reach_both_clusters_write_to_the_successor() {
-    let mut test = laid_out(&plan(""));
-    let network = Network::between(test.cluster.layout());
-    test.cluster.form().await.expect("formed");
-    back_up(&test).await;
+async fn a_drill_that_is_connected_pauses_and_never_stops_the_original() {
+    let (mut test, network, mut kept) = production(1).await;
+    let original = kept[0].1.cluster;
+    network.isolate(4, Cut::Reset);
+    restore(&test, 4);
+    test.cluster.start(4).await.expect("started");
+    assert_all_readable(&test, 4, &kept).await;
+
+    network.heal();
+    let paused = warned(&test, 4, PAUSED, 1).await;
+    assert!(paused.warnings.concat().contains(&peer_address(&test, 1)), "{paused:?}");
+    assert_serves_nobody(&test, 4).await;
+    let at = format!("is paused at {}", peer_address(&test, 4));
+    warned(&test, 1, &at, 1).await;
+    // Nothing is written, so only their notes tell the members after a power cut that they have outlived the drill.
+    for node in ALL {
+        let note = trail::data(&test, node).join("quorum.json");
+        test.cluster.wait_for("its note", SOON, &[node], |_| note.exists()).await.expect("written");
+    }
+    for node in ALL {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    warned(&test, 4, PAUSED, 0).await;
+    test.cluster.start(1).await.expect("started");
+    warned(&test, 1, ALARM, 1).await;
+    test.client("helpdesk-advanced", &[1]).recover(key(1), "alone", None).await.expect("shown");
+
+    test.cluster.start(2).await.expect("started");
+    warned(&test, 4, PAUSED, 1).await;
+    kept.extend(escrow(&test, &[4, 1, 2], 10, 3).await);
+    assert!(kept.iter().all(|(_, receipt)| receipt.cluster == original));
+    assert!(ALL.iter().all(|node| !test.log(*node).contains(PAUSED)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_on_a_node_that_was_only_cut_off_leaves_the_majority_alone() {
+    let (mut test, network, kept) = production(0).await;
+    let original = kept[0].1.cluster;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    network.isolate(3, Cut::Reset);
+    test.cluster.kill(3).await.expect("killed");
+    done(&test, &format!("recover-cluster --config node-3/node.toml --apply --confirm {original}"));
+    test.cluster.start(3).await.expect("started");
+    assert_ne!(escrow(&test, &[3], 10, 1).await[0].1.cluster, original);
+
+    // A client that reaches both applies the rule itself.
+    test.cluster.wait_for("a leader", SOON, &[1, 2], |status| status.leader.is_some()).await.expect("led");
+    assert!(escrow(&test, &[3, 1, 2], 20, 6).await.iter().all(|(_, receipt)| receipt.cluster == original));
+
+    network.heal();
+    warned(&test, 3, PAUSED, 1).await;
+    warned(&test, 1, "strongroom salvage", 1).await;
+    // At its start a node asks the others whether it was removed, and node 3 has recorded that it was.
     test.cluster.kill(1).await.expect("killed");
-    network.isolate(1, Cut::Reset);
+    test.cluster.start(1).await.expect("started");
+    assert_eq!(escrow(&test, &[1], 30, 1).await[0].1.cluster, original);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_missed_the_drill_goes_on_when_it_reaches_the_others() {
+    let (mut test, network, kept) = production(1).await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    test.cluster.kill(3).await.expect("killed");
+    for other in [1, 2] {
+        network.cut(3, other, Cut::Reset);
+        network.cut(4, other, Cut::Reset);
+    }
+    restore(&test, 4);
+    for node in [4, 3] {
+        test.cluster.start(node).await.expect("started");
+    }
+    warned(&test, 3, PAUSED, 1).await;
+    network.heal();
+    assert_eq!(escrow(&test, &[3], 10, 1).await[0].1.cluster, kept[0].1.cluster);
+    warned(&test, 4, PAUSED, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_quorums_both_serve_and_each_names_the_other() {
+    let (mut test, network, kept) = production(2).await;
+    for (spare, member) in [4, 5].into_iter().flat_map(|spare| ALL.map(|member| (spare, member))) {
+        network.cut(spare, member, Cut::Reset);
+    }
+    let rehearsal = restore(&test, 4);
+    for node in [4, 5] {
+        test.cluster.start(node).await.expect("started");
+    }
+    crate::recover_cluster::add_at(&test, &[4], &peer_address(&test, 5)).await;
+    network.heal();
+    for (node, other, cluster) in [(1, 4, kept[0].1.cluster), (4, 1, rehearsal)] {
+        let address = peer_address(&test, other);
+        let status = warned(&test, node, &format!("at {address} serves cluster"), 1).await;
+        let alarm = status.warnings.iter().find(|warning| warning.contains(ALARM)).expect("an alarm");
+        assert!(alarm.contains("systemctl disable --now strongroom") && alarm.contains("strongroom salvage"));
+        assert_eq!(escrow(&test, &[node], 10 * node, 1).await[0].1.cluster, cluster);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_nodes_go_on_by_themselves_when_the_successor_is_gone() {
+    let (mut test, _network, kept) = production(1).await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    for node in ALL {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    restore(&test, 4);
+    for node in [4, 1] {
+        test.cluster.start(node).await.expect("started");
+    }
+    warned(&test, 1, PAUSED, 1).await;
+    // They do not know the successor's address, and learn it from node 1 before they can elect anybody.
+    for node in [2, 3] {
+        test.cluster.start(node).await.expect("started");
+        assert_serves_nobody(&test, node).await;
+    }
+    warned(&test, 4, HANDED_OVER, 3).await;
+
+    test.cluster.kill(4).await.expect("killed");
+    let led = test.cluster.wait_for("a leader", 3 * SOON, &ALL, |status| status.leader.is_some()).await;
+    led.expect("they go on");
+    assert_eq!(escrow(&test, &ALL, 10, 1).await[0].1.cluster, kept[0].1.cluster);
+    test.cluster.wait_settled(&ALL).await.expect("their replicas agree");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_isolated_restores_raise_the_alarm_and_clients_choose_the_same_one() {
+    let mut test = three_nodes().await;
+    back_up(&test).await;
+    lose_all(&mut test).await;
+    let clusters = [2, 1, 3].map(|node| restore(&test, node));
+    for node in ALL {
+        test.cluster.start(node).await.expect("started");
+    }
+    for node in ALL {
+        warned(&test, node, ALARM, 2).await;
+    }
+    for (from, endpoints) in [(10, [3, 1, 2]), (20, [1, 2, 3])] {
+        assert_eq!(escrow(&test, &endpoints, from, 1).await[0].1.cluster, clusters[0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_that_reach_both_clusters_pass_over_an_old_node() {
+    let (mut test, network, _) = production(0).await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     device.agent("run --once --timeout 60", 0);
     let first = device.id("key");
+    let at_old = escrow(&test, &ALL, 10, 1).await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    for node in [1, 3] {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    network.isolate(1, Cut::Reset);
+    test.cluster.wait_for("no leader", SOON, &[2], |status| status.leader.is_none()).await.expect("lost");
 
     let new = restore(&test, 1);
     test.cluster.start(1).await.expect("started");
     warned(&test, 1, "has one voter", 1).await;
-    let at_old = escrow(&test, &[2, 3], 10, 1).await;
-    assert_ne!(at_old[0].1.cluster, new, "the old cluster has a quorum");
-    assert!(escrow(&test, &[2, 3, 1], 20, 12).await.iter().all(|(_, receipt)| receipt.cluster == new));
     let status: serde_json::Value =
-        serde_json::from_slice(&test.strongroom("operator", &[2, 3, 1], &["status"]).stdout).expect("JSON");
+        serde_json::from_slice(&test.strongroom("operator", &[2, 1], &["status"]).stdout).expect("JSON");
     assert_eq!(status["cluster"], new.to_string());
-    assert_eq!(
-        status["warnings"].to_string().matches("is not used: its cluster was replaced").count(),
-        2,
-        "{status}"
-    );
+    assert!(status["warnings"].to_string().contains("is not used: the related cluster"), "{status}");
     device.agent("run --once --timeout 60", 0);
     let second = device.id("key");
     assert_ne!(second, first);
@@ -249,13 +368,13 @@ async fn clients_that_reach_both_clusters_write_to_the_successor() {
         .expect("the successor has it");
 
     network.heal();
-    warned(&test, 1, HANDED_OVER, 2).await;
+    warned(&test, 1, HANDED_OVER, 1).await;
     assert_all_readable(&test, 1, &at_old).await;
     assert_serves_nobody(&test, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_a_removed_node_nor_a_certificate_alone_can_end_a_cluster() {
+async fn neither_a_removed_node_nor_a_certificate_alone_can_pause_a_cluster() {
     let mut test = laid_out(&ClusterPlan { nodes: 5, members: 4, ..plan("") });
     test.cluster.form().await.expect("formed");
     back_up(&test).await;
@@ -273,6 +392,6 @@ async fn neither_a_removed_node_nor_a_certificate_alone_can_end_a_cluster() {
     for node in [4, 1, 2, 3] {
         test.cluster.start(node).await.expect("started");
     }
-    warned(&test, 4, "only one of the two may run", 3).await;
+    warned(&test, 4, ALARM, 3).await;
     assert_eq!(escrow(&test, &ALL, 10, 1).await[0].1.cluster.to_string(), old);
 }

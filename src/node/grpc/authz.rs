@@ -3,12 +3,13 @@
 use std::sync::Once;
 
 use strongroom_domain::ids::NodeId;
+use strongroom_domain::lineage::may_speak_for_kin;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use tonic::Request;
 
 use super::connection;
 use crate::raft::admission::call_back::MemberCall;
-use crate::raft::admission::{removed, succession};
+use crate::raft::admission::removed;
 use crate::raft::network::peers::{CLUSTER_HEADER, PROCESS_HEADER, STORAGE_HEADER};
 use crate::service::authz::check_certificate;
 use crate::service::{Service, ServiceError};
@@ -66,11 +67,9 @@ impl Service {
             ServiceError::failed_precondition(why)
         };
         let storage = header(request, STORAGE_HEADER);
-        if let Err(why) = self.node.check_addressee(None, storage) {
-            self.check_is_not_replaced(header(request, CLUSTER_HEADER))?;
-            return Err(refused(why));
-        }
-        // Before the cluster is checked: a node that a recovery left behind still names the old one. Without
+        self.check_is_for_no_predecessor(id, header(request, CLUSTER_HEADER))?;
+        self.node.check_addressee(None, storage).map_err(refused)?;
+        // Before the cluster is checked: a node that was removed before a restore still names the old one. Without
         // the name of this directory, the caller may be a node of another cluster with the id of one that
         // left this one.
         if storage.is_some() {
@@ -99,11 +98,19 @@ impl Service {
         Err(ServiceError::removed(removed::sentence(id)))
     }
 
-    /// Tells a node that calls for a predecessor of this cluster that it was replaced. This stops released versions too.
-    fn check_is_not_replaced(&self, wanted: Option<&str>) -> Result<(), ServiceError> {
+    /// Refuses a node that calls for the cluster from which this one was restored. It must not hear that it was removed,
+    /// which is final: its cluster may be alive. The two find out which of them serves when they meet.
+    fn check_is_for_no_predecessor(&self, id: NodeId, wanted: Option<&str>) -> Result<(), ServiceError> {
+        if self.node.check_addressee(wanted, None).is_ok() {
+            return Ok(());
+        }
         let Some(own) = self.node.origin()? else { return Ok(()) };
         let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
-        if is_predecessor { Err(ServiceError::removed(succession::sentence(own.cluster))) } else { Ok(()) }
+        if is_predecessor && may_speak_for_kin(&self.node.view()?, id)? {
+            let why = format!("this node belongs to cluster {}, which was restored from yours", own.cluster);
+            return Err(ServiceError::failed_precondition(why));
+        }
+        Ok(())
     }
 
     /// The call of the member `id`, as [`Consensus::call_back`](crate::raft::Consensus::call_back) needs it.
@@ -144,7 +151,7 @@ impl Service {
         if !self.node.is_member(caller.id) {
             tracing::warn!(node = caller.id, "a node that is no member was denied");
             return Err(ServiceError::permission_denied(format!(
-                "node {} is not a member of this cluster: it was removed, or not added yet; a removed node comes back only under a new id and with an empty data directory",
+                "node {} is not a member of this cluster: it was removed, or not added yet; the host of a removed node can join again under a new id",
                 caller.id
             )));
         }

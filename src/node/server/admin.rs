@@ -49,6 +49,7 @@ impl Admin for AdminView {
         if let Some(why) = node.removal().reason() {
             reasons.push(why.to_string());
         }
+        reasons.extend(node.succession().pause().map(|pause| pause.to_string()));
         reasons.extend(node.check_is_original().err().map(|error| error.to_string()));
         match node.cluster() {
             Ok(Some(_)) => {}

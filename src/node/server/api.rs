@@ -46,7 +46,12 @@ const HEALTH_NAMES: [&str; 14] = [
 pub(super) struct Health(HealthReporter);
 
 impl Health {
-    /// Reports that the node is stopping, or was removed.
+    /// Reports that the node serves.
+    pub(super) async fn serving(&self) {
+        self.report(ServingStatus::Serving).await;
+    }
+
+    /// Reports that the node is stopping, was removed or is paused.
     pub(super) async fn not_serving(&self) {
         self.report(ServingStatus::NotServing).await;
     }
@@ -70,7 +75,7 @@ impl Health {
 pub(super) async fn api(service: &Service, in_flight: usize) -> (GrpcServices, Health) {
     let (reporter, health_service) = tonic_health::server::health_reporter();
     let health = Health(reporter);
-    health.report(ServingStatus::Serving).await;
+    health.serving().await;
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)

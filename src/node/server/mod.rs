@@ -46,7 +46,7 @@ use self::port::{ADMIN_CONNECTIONS_MAX, Access, PEER_CONNECTIONS_MAX, Port, Port
 use crate::backup::{BackupError, BackupKeeper};
 use crate::metrics::Metrics;
 use crate::notify::Notifier;
-use crate::raft::admission::{removed, succession};
+use crate::raft::admission::{kin, removed};
 use crate::raft::network::PeerError;
 use crate::raft::storage::StorageOptions;
 use crate::raft::types::Member;
@@ -357,7 +357,7 @@ impl Server {
         let pages = admin_http::admin(AdminView::new(service.clone()));
         let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
-        tokio::join!(removed::ask_whether_removed(&service.node), succession::look_around(&service.node));
+        tokio::join!(removed::ask_whether_removed(&service.node), kin::look_around(&service.node));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
         spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_census()));
         spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
@@ -377,7 +377,7 @@ impl Server {
         let failed = tokio::select! {
             () = stop.gently.cancelled() => None,
             error = service.node.stopped() => Some(error),
-            never = ports.report_removal(&service) => match never {},
+            never = ports.report_serving(&service) => match never {},
         };
         tracing::info!("stopping");
         notify::stopping(drain + STOP_TIMEOUT);
@@ -423,12 +423,27 @@ struct OpenPorts {
 }
 
 impl OpenPorts {
-    /// Reports the node as not serving once it is removed. Until it is stopped, it refuses requests with the
-    /// reason.
-    async fn report_removal(&self, service: &Service) -> Infallible {
-        service.node.removal().noticed().await;
-        self.health.not_serving().await;
-        std::future::pending().await
+    /// Reports the node as not serving while it is paused, and once it is removed. It refuses requests with the reason.
+    async fn report_serving(&self, service: &Service) -> Infallible {
+        let (removal, mut pauses) = (service.node.removal(), service.node.succession().pauses());
+        let mut has_reported = false;
+        loop {
+            let pause = pauses.borrow_and_update().as_ref().map(ToString::to_string);
+            let removed = removal.reason().map(|why| why.to_string());
+            if let Some(why) = removed.as_ref().or(pause.as_ref()) {
+                self.health.not_serving().await;
+                notify::not_serving(why);
+                has_reported = true;
+            } else if has_reported {
+                self.health.serving().await;
+                notify::serving(service.node.options().id);
+            }
+            tokio::select! {
+                () = removal.noticed(), if removed.is_none() => {}
+                // This cannot fail: the sender lives as long as the node.
+                _ = pauses.changed() => {}
+            }
+        }
     }
 
     /// Stops with as little disturbance as possible. First the node refuses new requests, so that clients go

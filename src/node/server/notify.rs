@@ -56,6 +56,11 @@ pub(super) fn serving(node: NodeId) {
     notify(&[NotifyState::Ready, NotifyState::Status(&format!("node {node} serves"))]);
 }
 
+/// Reports why the node serves no clients, for `systemctl status`.
+pub(super) fn not_serving(why: &str) {
+    notify(&[NotifyState::Status(why)]);
+}
+
 /// Reports that the node is stopping, which may take up to `limit`.
 pub(super) fn stopping(limit: Duration) {
     notify(&[

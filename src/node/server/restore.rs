@@ -13,15 +13,13 @@ use strongroom_domain::apply::NODES_MAX;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
 use strongroom_domain::invitations::NodeKeyRecord;
-use strongroom_domain::lineage::{Lineage, Origin};
+use strongroom_domain::lineage::{Lineage, Origin, Standing};
 use strongroom_domain::lookup;
 use strongroom_domain::records::{MachineRecord, NodeRecord};
 use strongroom_domain::state::{Rows as _, StateError};
 use strongroom_protocol::proto::peer::DescribeResponse;
-use strongroom_protocol::tls::{ExpectedPeer, Tls};
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;
-use tokio::net::TcpStream;
 
 use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
@@ -84,7 +82,7 @@ pub async fn plan_with(
         Some(keyring) => credential::of_keyring(config, keyring)?,
         None => load_tls(config)?,
     };
-    let peers = Peers::new(tls.clone(), Arc::default());
+    let peers = Peers::new(tls, Arc::default());
     let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
     let ask = async |member: &NodeRecord| {
         describe(&mut peers.whoever_is_at(&member.peer_address).0, ASK_TIMEOUT).await.ok()
@@ -94,29 +92,17 @@ pub async fn plan_with(
         Origin { cluster: contents.cluster.id, forks, has_several_voters: false, has_ended: false };
     let mut rivals = Vec::new();
     for (member, found) in members.iter().zip(join_all(members.iter().map(ask)).await) {
-        let Some(DescribeResponse { status: Some(status), cluster, leader, origin, .. }) = found else {
-            if config.tls.is_from_cluster() && is_node(&tls, &member.peer_address).await {
-                rivals.push(format!(
-                    "a node of this cluster runs at {}, with a newer CA than the backup's: if it has a quorum or was \
-                     restored, join that one; otherwise stop it, or give --copy for a test",
-                    member.peer_address
-                ));
-            }
-            continue;
-        };
+        let Some(DescribeResponse { status: Some(status), cluster, origin, .. }) = found else { continue };
         let (node, address) = (status.id, &member.peer_address);
-        let origin = origin.and_then(|origin| Origin::try_from(origin).ok());
-        if origin.as_ref().is_some_and(|origin| origin.has_ended) {
-            continue;
-        }
+        let origin =
+            origin.and_then(|origin| Standing::try_from(origin).ok()).map(|standing| standing.origin);
         if cluster == backed_up.cluster.to_string() {
             let entries_ahead = status.committed.saturating_sub(contents.backup.manifest.index);
             plan.survivors.push(OldMember { node, entries_ahead });
-            rivals.extend(leader.map(|_| format!(
-                "the cluster of the backup still has a quorum (node {node} at {address}), and a restore would end it: \
-                 stop its nodes first, or give --copy for a test"
-            )));
-        } else if cluster.parse().is_ok_and(|other| backed_up.fork_from(ClusterId(other)).is_none()) {
+        } else if origin.is_none_or(|origin| !origin.has_ended && !origin.has_several_voters)
+            && cluster.parse().is_ok_and(|other| backed_up.fork_from(ClusterId(other)).is_none())
+        {
+            // Most likely somebody restores on each host in turn. Neither of two restores pauses for the other.
             // Whatever its origin: a restore by a released version has none.
             let how = match config.tls.is_from_cluster() {
                 true => "with `strongroom join`".to_owned(),
@@ -136,7 +122,7 @@ pub async fn plan_with(
 }
 
 /// Restores a backup, whose `keyring` is open and whose [`plan`] has no objections. Returns the id of the new
-/// cluster, which replaces the old one: see [`lineage`](strongroom_domain::lineage).
+/// cluster, which descends from the old one: see [`lineage`](strongroom_domain::lineage).
 ///
 /// # Errors
 /// [`ServerError::Store`], [`ServerError::Backup`] if the disk fails; [`ServerError::Seal`] if the node's identity
@@ -185,13 +171,6 @@ pub fn unused_id(contents: &BackupContents) -> Result<NodeId, ServerError> {
     let invited: Vec<NodeKeyRecord> = contents.rows.rows(&[], None, NODES_MAX).map_err(BackupError::from)?;
     let last = members.iter().map(|node| node.id).chain(invited.iter().map(|node| node.id)).max();
     Ok(last.unwrap_or(0).saturating_add(1))
-}
-
-/// Whether the server at `address` proves to be a node under a CA of `tls`. It may refuse `tls` all the same.
-async fn is_node(tls: &Tls, address: &str) -> bool {
-    let connect =
-        async { tls.connect(TcpStream::connect(address).await.ok()?, ExpectedPeer::AnyNode).await.ok() };
-    matches!(tokio::time::timeout(ASK_TIMEOUT, connect).await, Ok(Some(_)))
 }
 
 /// The plan without the survivors, and the members to ask.

@@ -126,13 +126,26 @@ impl Service {
         caller: &Caller,
         operation: Operation,
     ) -> Result<Option<ServiceError>, ServiceError> {
+        // The status of a paused node says why it is paused.
+        if operation != Operation::Status {
+            self.node.check_is_not_paused()?;
+        }
+        self.authorize_even_if_paused(caller, operation)
+    }
+
+    /// As [`Service::authorize_or_deny`], for what a paused node does too.
+    pub(super) fn authorize_even_if_paused(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+    ) -> Result<Option<ServiceError>, ServiceError> {
         if let Some(certificate) = &caller.certificate {
             self.check_caller_certificate(certificate)?;
         }
         if self.is_draining() {
             return Err(stopping());
         }
-        self.refuse_if_removed()?;
+        self.refuse_if_removed_or_clone()?;
         if !caller.identity.is_plain() {
             // Members of an older release could not decode a command of this caller.
             self.require_level(FeatureLevel::VERSION_0_2)?;
@@ -263,11 +276,16 @@ impl Service {
         Ok(self.node.cluster()?.map(drop).ok_or(NodeError::NoCluster)?)
     }
 
-    /// Refuses requests if this node was removed from the cluster, its cluster was replaced, or it is a clone.
+    /// Refuses requests if this node was removed from the cluster, is a clone, or is paused.
     ///
     /// # Errors
     /// `UNAVAILABLE`, so that the caller tries another node.
     pub(super) fn refuse_if_removed(&self) -> Result<(), ServiceError> {
+        self.refuse_if_removed_or_clone()?;
+        Ok(self.node.check_is_not_paused()?)
+    }
+
+    fn refuse_if_removed_or_clone(&self) -> Result<(), ServiceError> {
         match self.node.removal().reason() {
             Some(why) => Err(NodeError::Excluded(why.to_string()).into()),
             None => Ok(self.node.check_is_original()?),

@@ -7,10 +7,11 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::lineage::Lineage;
 use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::latest::ClusterOrigin;
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
-    ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
-    RotateKeyringResponse, StatusRequest, StatusResponse,
+    MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse,
+    StatusRequest, StatusResponse,
 };
 
 use super::authz::Caller;
@@ -54,7 +55,7 @@ impl Service {
         _request: OriginRequest,
     ) -> Result<ClusterOrigin, ServiceError> {
         self.authorize(caller, Operation::Status)?;
-        Ok(self.node.origin()?.map(Into::into).unwrap_or_default())
+        Ok(self.node.standing()?.map(Into::into).unwrap_or_default())
     }
 
     /// Replaces the data key.
@@ -117,6 +118,7 @@ impl Service {
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
         concerns.extend(self.lone_successor()?);
         concerns.extend(self.receiver_concerns()?);
+        concerns.extend(self.node.succession().pause().map(|pause| Remedy::Paused.of(pause.to_string())));
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {
             let concern = |fault| Remedy::Revocation.of(format!("at node {}, {fault}", node.id));
@@ -217,7 +219,8 @@ impl Service {
             term: vitals.term,
             leader: vitals.leader,
             quorum_age_ms: self.node.freshness().quorum_age.map(wire::millis),
-            origin: self.node.origin()?.map(Into::into),
+            origin: self.node.standing()?.map(Into::into),
+            paused_for: self.node.succession().addresses(),
             process: process().to_owned(),
             membership: self.node.known_membership().map(Into::into),
         })

@@ -108,7 +108,8 @@ fn stray_warnings(status: &StatusResponse) -> impl Iterator<Item = Fault> {
         let remedy = match stray.kind() {
             Kind::HandingOver => Remedy::Wait,
             Kind::Clone => Remedy::StopClone,
-            Kind::Rival | Kind::HandedOver | Kind::KeysLeft | Kind::Unspecified => Remedy::StopOldNode,
+            Kind::HandedOver | Kind::KeysLeft => Remedy::StopOldNode,
+            Kind::Rival | Kind::Unspecified => Remedy::StopOneCluster,
         };
         remedy.of(strays::sentence(stray))
     })

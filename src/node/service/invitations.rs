@@ -116,7 +116,8 @@ impl Service {
         caller: &Caller,
         request: RevokeNodeRequest,
     ) -> Result<RevokeAccessResponse, ServiceError> {
-        self.authorize(caller, Operation::ChangeMembership)?;
+        // A stolen node can pause a lone restored one, by claiming a quorum. This is the way out.
+        self.authorize_even_if_paused(caller, Operation::ChangeMembership)?.map_or(Ok(()), Err)?;
         self.change_access(caller, InvitationAction::RevokeNode { id: request.node }).await?;
         Ok(RevokeAccessResponse {})
     }

@@ -13,7 +13,7 @@ const JOURNAL_MARGIN_BYTES: u64 = 64 * 1024;
 pub(crate) enum CannotReveal {
     #[error("this node is stopping")]
     Stopping,
-    #[error("this node was removed or replaced")]
+    #[error("this node was removed, or is paused")]
     Removed,
     #[error("this node is quarantined")]
     Quarantined,

@@ -6,6 +6,8 @@ use strongroom_protocol::proto::NodeStatus;
 pub use strongroom_protocol::proto::plain_identity;
 use utoipa::ToSchema;
 
+use crate::raft::admission::strays::{SALVAGE, STOP_FOR_GOOD};
+
 /// A warning with its next steps.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Concern {
@@ -42,6 +44,7 @@ pub(super) enum Remedy {
     LeaderLog,
     Log(NodeId),
     NodeKey(NodeId),
+    Paused,
     PlainIdentity,
     Plugin(NodeId),
     Quorum,
@@ -53,12 +56,12 @@ pub(super) enum Remedy {
     Start(NodeId),
     StopClone,
     StopOldNode,
+    StopOneCluster,
     Upgrade,
     Wait,
 }
 
 const LOG: &str = "journalctl -u strongroom -n 200";
-const STOP_FOR_GOOD: &str = "systemctl disable --now strongroom";
 const RESTART: &str = "systemctl restart strongroom";
 
 /// Advice about choices that the operator may accept. Unlike a warning, it does not change the health.
@@ -80,6 +83,7 @@ impl Remedy {
         let stop_at = |node, advice, command| {
             step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
         };
+        let salvage = || step("Then bring back what only the stopped node has", SALVAGE);
         let replace = |node| match uses_cluster_ca {
             true => step(
                 "If that does not help, invite a new host, and run the printed command there",
@@ -123,6 +127,13 @@ impl Remedy {
             Self::NodeKey(node) => {
                 vec![stop_at(node, "put its identity back, and restart it", RESTART), replace(node)]
             }
+            Self::Paused => vec![
+                step(
+                    "If the other cluster is the right one, run this here. Otherwise run it on each host of that cluster",
+                    STOP_FOR_GOOD,
+                ),
+                salvage(),
+            ],
             Self::PlainIdentity => vec![
                 step(
                     "Seal each identity with a TPM or a key service, as docs/identity.md shows. Then delete the file",
@@ -173,12 +184,10 @@ impl Remedy {
             )],
             Self::Start(node) => vec![at(node, "start it", "systemctl start strongroom"), replace(node)],
             Self::StopClone => vec![step("On the clone, and not on the original", STOP_FOR_GOOD)],
-            Self::StopOldNode => vec![
-                step("On the host of the node that is to end", STOP_FOR_GOOD),
-                step(
-                    "Before its disk is wiped",
-                    "strongroom salvage --data /var/lib/strongroom --identity FILE --apply",
-                ),
+            Self::StopOldNode => vec![step("On the host of that node", STOP_FOR_GOOD), salvage()],
+            Self::StopOneCluster => vec![
+                step("Keep the cluster that your devices use. On each host of the other one", STOP_FOR_GOOD),
+                salvage(),
             ],
             Self::Upgrade => vec![step(
                 "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",

@@ -84,7 +84,11 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
 
     refused(&test, RESTORE, 5, "is not empty");
     fs::remove_dir_all(trail::data(&test, 1)).expect("removed");
-    refused(&test, RESTORE, 5, "still has a quorum");
+    assert_eq!(
+        done(&test, &format!("{RESTORE} --plan"))["objections"],
+        serde_json::json!([]),
+        "it would pause"
+    );
     let (sealed, copy) =
         ("backup restore saved --config node-1/node.toml --copy", format!("{RESTORE} --copy"));
     let plan = done(&test, &format!("{sealed} --plan"));

@@ -23,7 +23,6 @@ fn a_bare_host_restores_the_cluster_and_others_join_it() {
     new.refuses(restore(""), 1, "not confirmed");
     new.refuses(restore(&format!("--fingerprint {}", "0".repeat(64))), 1, "signature");
     new.refuses(restore(&format!("{trusted} --cluster other")), 5, "acme");
-    new.refuses(restore(&trusted), 5, "still has a quorum");
     old.kill();
     assert!(is_killed(restore(&trusted), 12), "in the middle of the data");
     let restored = done(restore(&trusted));

@@ -8,7 +8,7 @@
 //! | [`disk_space`] | routine writes are refused before the disks are full |
 //! | [`feature_level`] | a new command is allowed once every member supports it |
 //! | [`removed`] | a node that was removed from the cluster serves nobody |
-//! | [`succession`] | nor does a node whose cluster was replaced |
+//! | [`succession`] | a node pauses while a related cluster, which [`kin`] has found, serves in its place |
 //!
 //! [`strays`] lists the clones and old nodes that were found.
 
@@ -16,6 +16,7 @@ pub mod call_back;
 pub mod clock_skew;
 pub mod disk_space;
 pub mod feature_level;
+pub mod kin;
 pub mod removed;
 pub mod strays;
 pub mod succession;

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use strongroom_domain::ids::NodeId;
 use strongroom_domain::lookup;
 use strongroom_protocol::metadata::REMOVED_KEY;
-use strongroom_store::directory::RemovalMark;
+use strongroom_store::directory::{DataDir, RemovalMark};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::Status;
@@ -32,6 +32,10 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks of whether a quorum is in contact.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
+/// The message of a node that release 0.2.0 has ended for a restored cluster.
+const ENDED: &str = "an earlier release has ended this node for a restored cluster; its disk is whole: bring its keys \
+    back with `strongroom salvage`, or go on from it with `strongroom restore`";
+
 /// Whether this node was removed, and which removed nodes it has told of their own removal.
 pub struct Removal {
     mark: RemovalMark,
@@ -44,8 +48,9 @@ impl Removal {
     ///
     /// # Errors
     /// [`NodeError::Store`] if it cannot be read: it may say that the node was removed.
-    pub(in crate::raft) fn load(mark: RemovalMark) -> Result<Self, NodeError> {
-        let reason = mark.read()?.map(Arc::from);
+    pub(in crate::raft) fn load(directory: &DataDir) -> Result<Self, NodeError> {
+        let mark = directory.removal_mark();
+        let reason = directory.successor().exists().then(|| ENDED.into()).or(mark.read()?.map(Arc::from));
         if let Some(reason) = &reason {
             tracing::error!("this node serves no clients: {reason}");
         }
@@ -95,8 +100,8 @@ impl Removal {
 /// The message to a node that was removed.
 pub fn sentence(node: NodeId) -> String {
     format!(
-        "node {node} was removed from the cluster; it comes back only under a new id and \
-         with an empty data directory"
+        "node {node} was removed from the cluster; keep its disk until `strongroom salvage` has read it; its host can \
+         join again under a new id"
     )
 }
 

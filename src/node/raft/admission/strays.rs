@@ -15,6 +15,11 @@ const REPORTED_FOR: Duration = Duration::from_secs(8);
 /// Most strays at a time. Further ones are not reported.
 const STRAYS_MAX: usize = 32;
 
+/// The command that stops a node under systemd, and keeps it stopped.
+pub const STOP_FOR_GOOD: &str = "systemctl disable --now strongroom";
+/// The command that merges what a stopped node has into the cluster that stays.
+pub const SALVAGE: &str = "strongroom salvage /var/lib/strongroom --identity - --apply";
+
 /// The strays by cluster and node, and when each was last met.
 #[derive(Default)]
 pub struct Strays(Mutex<BTreeMap<(String, NodeId), (Stray, Instant)>>);
@@ -55,14 +60,20 @@ impl Strays {
 /// The warning about a stray.
 pub fn sentence(stray: &Stray) -> String {
     let Stray { node, address, cluster, .. } = stray;
-    let old = format!("node {node} of the replaced cluster {cluster} runs at {address}");
+    let paused = format!("node {node} of the related cluster {cluster} is paused at {address}");
+    let settle = format!("run `{STOP_FOR_GOOD}`, and then `{SALVAGE}`");
     match stray.kind() {
         Kind::Clone => format!("two processes claim node {node}: the one on {address} is a clone; stop it"),
         Kind::Rival | Kind::Unspecified => format!(
-            "node {node} at {address} serves cluster {cluster}, which has the same origin as this one: only one of the two may run"
+            "node {node} at {address} serves cluster {cluster}, which has the same origin as this one: only one of the two may \
+             run; on each host of the one that is to stop, {settle}"
         ),
-        Kind::HandingOver => format!("{old}, and is handing over its keys and reveals: leave it running"),
-        Kind::HandedOver => format!("{old}, and has handed over its keys and reveals: stop it"),
-        Kind::KeysLeft => format!("{old}, and could not hand over everything: keep its disk"),
+        Kind::HandingOver => format!("{paused}, and is handing over its keys and reveals: leave it running"),
+        Kind::HandedOver => {
+            format!("{paused}, and has handed over its keys and reveals: on that host, run `{STOP_FOR_GOOD}`")
+        }
+        Kind::KeysLeft => {
+            format!("{paused}, and may have keys that this cluster lacks: on that host, {settle}")
+        }
     }
 }

@@ -57,9 +57,10 @@ use super::admission::call_back::CallBacks;
 use super::admission::clock_skew::{Clock, Skew};
 use super::admission::disk_space::DiskSpace;
 use super::admission::feature_level;
+use super::admission::kin::Learned;
 use super::admission::removed::Removal;
 use super::admission::strays::Strays;
-use super::admission::succession::{self, Succession};
+use super::admission::succession::Succession;
 use super::disk_loss::DiskLoss;
 use super::error::NodeError;
 use super::membership::MembershipLock;
@@ -108,8 +109,9 @@ struct Core {
     disk_loss: DiskLoss,
     /// Keeps a removed node from serving.
     removal: Removal,
-    /// Keeps a node from serving once its cluster was replaced.
+    /// Keeps a node from serving while a related cluster serves in its place.
     succession: Succession,
+    learned: Learned,
     /// Keeps a clone from serving.
     call_backs: CallBacks,
     strays: Strays,
@@ -134,21 +136,18 @@ impl Consensus {
         key: NodeKey,
     ) -> Result<Self, NodeError> {
         let disk_loss = DiskLoss::at_start(storage.doubt.current());
-        let succession = Succession::load(&directory)?;
+        let succession = Succession::load(&directory);
+        // Release 0.2.0 has applied uncommitted entries when it ended a node, so that node must stay out of Raft.
+        let has_ended = directory.successor().exists();
         let config = openraft::Config {
-            enable_tick: !succession.has_ended(),
-            // A recovering, quarantined or replaced node must not stand for election as soon as it starts.
-            enable_elect: disk_loss.voting_state().votes()
-                && storage.quarantine.current().is_none()
-                && !succession.has_ended(),
+            enable_tick: !has_ended,
+            // A recovering or quarantined node must not stand for election as soon as it starts.
+            enable_elect: disk_loss.voting_state().votes() && storage.quarantine.current().is_none(),
             // The log is purged in small steps instead: see `maintenance::log_trimming`.
             max_in_snapshot_log_to_keep: u64::MAX,
             ..options.consensus(&tls.identity().cluster)?
         };
-        let removal = Removal::load(directory.removal_mark())?;
-        if let Some(successor) = succession.successor() {
-            removal.set(&succession::sentence(successor.cluster));
-        }
+        let removal = Removal::load(&directory)?;
         let quorum = QuorumClock::default();
         let cluster = Arc::new(OnceLock::new());
         let peers = Peers::new(tls, cluster.clone());
@@ -197,6 +196,7 @@ impl Consensus {
                 disk_loss,
                 removal,
                 succession,
+                learned: Learned::default(),
                 call_backs: CallBacks::default(),
                 strays: Strays::default(),
                 clock: Clock::default(),
@@ -256,7 +256,7 @@ impl Consensus {
         &self.core.removal
     }
 
-    /// Whether this node's cluster was replaced.
+    /// Whether this node is paused for a related cluster.
     pub fn succession(&self) -> &Succession {
         &self.core.succession
     }
@@ -264,6 +264,10 @@ impl Consensus {
     /// The clones and old nodes that this node has met.
     pub fn strays(&self) -> &Strays {
         &self.core.strays
+    }
+
+    pub(super) fn learned(&self) -> &Learned {
+        &self.core.learned
     }
 
     pub(super) fn call_backs(&self) -> &CallBacks {

@@ -17,7 +17,6 @@ use strongroom_store::format;
 use strongroom_store::watermark::LogWatermark;
 
 use super::{Consensus, fatal};
-use crate::raft::admission::succession;
 use crate::raft::error::NodeError;
 use crate::raft::network::wire::{AppendAnswer, Candidacy};
 use crate::raft::network::{PeerError, SnapshotHeader, envelope};
@@ -46,14 +45,20 @@ impl Consensus {
         }
     }
 
-    /// Checks that this node still takes part in Raft.
+    /// Checks that this node takes part in Raft.
     ///
     /// # Errors
-    /// [`NodeError::Excluded`] if its cluster was replaced.
+    /// [`NodeError::Excluded`] while it is paused for a restored cluster.
     pub fn check_takes_part(&self) -> Result<(), NodeError> {
-        let successor = self.succession().successor();
-        successor
-            .map_or(Ok(()), |successor| Err(NodeError::Excluded(succession::sentence(successor.cluster))))
+        self.succession().successor().map_or(Ok(()), |_| self.check_is_not_paused())
+    }
+
+    /// Checks that no related cluster serves in the place of this node.
+    ///
+    /// # Errors
+    /// [`NodeError::Excluded`], which names that cluster.
+    pub fn check_is_not_paused(&self) -> Result<(), NodeError> {
+        self.succession().pause().map_or(Ok(()), |pause| Err(NodeError::Excluded(pause.to_string())))
     }
 
     /// Processes a stream of appends from `caller` and answers each, in order.

@@ -164,12 +164,12 @@ impl Consensus {
     }
 
     /// Sets whether this node stands for election: only if `is_allowed` says so, the node is not
-    /// recovering, and its cluster was not replaced.
+    /// recovering, and it is not paused for a restored cluster.
     pub(in crate::raft) fn allow_election(&self, is_allowed: impl FnOnce() -> bool) {
         // All conditions are read under one lock. So if two calls overlap, the later one decides
         // and has read the latest values.
         self.disk_loss().voting_state.send_if_modified(|voting_state| {
-            let takes_part = voting_state.votes() && !self.succession().has_ended();
+            let takes_part = voting_state.votes() && self.succession().successor().is_none();
             self.raft().runtime_config().elect(takes_part && is_allowed());
             false
         });

@@ -46,7 +46,7 @@ use self::fetch_snapshot::SnapshotOffers;
 use self::key_check::KeyCheck;
 use self::reports::Reports;
 use self::reseal::Resealing;
-use super::admission::{call_back, feature_level, removed, succession};
+use super::admission::{call_back, feature_level, kin, removed};
 use super::consensus::Consensus;
 use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
@@ -93,7 +93,7 @@ impl Maintenance {
         consensus.spawn(log_trimming::trim_log(consensus.clone()));
         consensus.spawn(consensus.clone().regain_vote());
         consensus.spawn(removed::watch(consensus.clone()));
-        consensus.spawn(succession::watch(consensus.clone()));
+        consensus.spawn(kin::watch(consensus.clone()));
         consensus.spawn(handover::watch(consensus.clone(), files.journal.clone()));
         consensus.spawn(call_back::watch(consensus.clone(), membership.clone()));
         consensus.spawn(feature_level::watch(consensus.clone()));

@@ -32,7 +32,7 @@ impl Consensus {
     ) -> Result<HandOverResponse, NodeError> {
         let HandOverRequest { sender, keyring, keys, records, entries } = request;
         let (own, other) = self.verify_kin(node, &sender.unwrap_or_default())?;
-        if !other.has_ended || !other.yields_to(&own) {
+        if !other.origin.has_ended || own.origin.fork_from(other.origin.cluster).is_none() {
             return Err(Invalid::new("sender", "a node of a cluster that this one has replaced").into());
         }
         let keys: Vec<SalvagedKey> = decoded("keys", &keys, SALVAGED_PER_ENTRY_MAX)?;

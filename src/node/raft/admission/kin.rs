@@ -1,0 +1,258 @@
+//! Finds the nodes of related clusters.
+//!
+//! A node calls the addresses of its predecessors, and those of members that it does not hear from. If a node of another
+//! cluster answers, the two [meet](Consensus::meet). Each then decides by itself whether to [pause](super::succession), so it
+//! is enough that one of them can call the other.
+//!
+//! A node believes only what it hears first-hand, from a node that has opened the keyring and was not removed. A descendant
+//! must also prove that it has this cluster's state.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use openraft::Instant as _;
+use strongroom_domain::apply::NODE_ADDRESS_MAX_BYTES;
+use strongroom_domain::ids::{ClusterId, Invalid, NodeId};
+use strongroom_domain::lineage::{Lineage, Origin, Standing, may_speak_for_kin};
+use strongroom_domain::tally::DAY_MS;
+use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
+use strongroom_protocol::proto::stray::Kind;
+use strongroom_util::mutex::lock;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
+
+use crate::raft::consensus::Consensus;
+use crate::raft::error::NodeError;
+use crate::raft::network::peers::{PeerClient, describe};
+use crate::raft::now;
+use crate::seal::is_recipient;
+
+/// Longest that one call takes. Four of them may delay the start of a node.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Between two rounds of calls.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Between two calls to a predecessor's address, once the restore is a week old.
+const LOOK_LATER_EVERY: Duration = Duration::from_secs(15);
+const LOOK_LATER_AFTER_MS: u64 = 7 * DAY_MS;
+/// Most addresses that are taken from other nodes.
+const ADDRESSES_MAX: usize = 32;
+/// How long such an address is called after it was last named.
+const ADDRESS_KEPT_FOR: Duration = Duration::from_secs(3_600);
+
+/// The members of related clusters, as other nodes name them, and when. Some may have joined after the backup.
+#[derive(Default)]
+pub(in crate::raft) struct Learned(Mutex<BTreeMap<String, Instant>>);
+
+/// A node of another cluster that has proved its kinship.
+pub(in crate::raft) struct Kin {
+    pub client: PeerClient,
+    pub origin: Origin,
+    /// The public key to seal a keyring to.
+    pub recipient: String,
+}
+
+impl Consensus {
+    /// Answers the introduction of `node`, and pauses if its cluster serves in the place of this one.
+    ///
+    /// # Errors
+    /// As [`Consensus::verify_kin`].
+    pub fn meet(&self, node: NodeId, introduction: Introduction) -> Result<Introduction, NodeError> {
+        self.heed_kin(node, introduction)?;
+        self.introduction()
+    }
+
+    pub(in crate::raft) fn introduction(&self) -> Result<Introduction, NodeError> {
+        let (standing, own) = (self.standing()?.ok_or(NodeError::NoCluster)?, self.options());
+        let others = self.members().into_iter().filter(|(id, _)| *id != own.id);
+        let others = others.map(|(_, (member, _))| member.peer_address);
+        let (keyring, tokens) = (self.keyring()?, Lineage::read(&self.view()?)?.tokens());
+        let prove = |token| keyring.prove_kinship(own.id, standing.origin.cluster, token).to_vec().into();
+        Ok(Introduction {
+            proofs: tokens.into_iter().take(standing.origin.forks.len().max(1)).map(prove).collect(),
+            origin: Some(standing.into()),
+            addresses: [own.member.peer_address.clone()].into_iter().chain(others).collect(),
+            left: self.succession().left(),
+        })
+    }
+
+    /// The standings of this cluster and of that of `node`.
+    ///
+    /// # Errors
+    /// [`NodeError::Invalid`] if the introduction is malformed, is not proved, or is from a removed node or an
+    /// unrelated cluster. Otherwise as [`Consensus::keyring`].
+    pub fn verify_kin(
+        &self,
+        node: NodeId,
+        introduction: &Introduction,
+    ) -> Result<(Standing, Standing), NodeError> {
+        let own = self.standing()?.ok_or(NodeError::NoCluster)?;
+        let other = Standing::try_from(introduction.origin.clone().unwrap_or_default())?;
+        // A node of a predecessor has the keyring too, and must not pass for a descendant.
+        let (place, token) =
+            match other.origin.forks.iter().position(|fork| fork.cluster == own.origin.cluster) {
+                Some(place) => (place, Lineage::read(&self.view()?)?.tokens().pop().flatten()),
+                None => (0, None),
+            };
+        let proof = introduction.proofs.get(place).cloned().unwrap_or_default();
+        let addresses = &introduction.addresses;
+        let (field, expected) = if !(1..=ADDRESSES_MAX).contains(&addresses.len())
+            || !addresses.iter().all(|text| is_address(text))
+        {
+            ("addresses", format!("1 to {ADDRESSES_MAX} addresses"))
+        } else if own.origin.parted_at(&other.origin).is_none() {
+            ("origin", "that of a related cluster".to_owned())
+        } else if !self.keyring()?.verify_kinship(&proof, node, other.origin.cluster, token) {
+            ("proofs", "made with the keyring and the state of this cluster".to_owned())
+        } else if !may_speak_for_kin(&self.view()?, node)? {
+            ("origin", format!("from a node that was not removed; node {node} was"))
+        } else {
+            return Ok((own, other));
+        };
+        Err(Invalid::new(field, expected).into())
+    }
+
+    fn heed_kin(&self, node: NodeId, introduction: Introduction) -> Result<Origin, NodeError> {
+        let (own, other) = self.verify_kin(node, &introduction)?;
+        let Introduction { addresses, left, .. } = introduction;
+        self.heed_standing(&own, &other, &addresses);
+        if self.succession().pause().is_none() {
+            let kind = match left {
+                _ if !other.origin.has_ended && !other.pauses_for(&own) => Kind::Rival,
+                // Only a predecessor hands over.
+                _ if own.origin.fork_from(other.origin.cluster).is_none() => Kind::KeysLeft,
+                None => Kind::HandingOver,
+                Some(0) => Kind::HandedOver,
+                Some(_) => Kind::KeysLeft,
+            };
+            self.strays().met(kind, node, addresses[0].clone(), other.origin.cluster.to_string());
+        }
+        self.learned().add(addresses);
+        Ok(other.origin)
+    }
+
+    /// Calls `address`, and meets the node there if it belongs to another cluster.
+    pub(in crate::raft) async fn look_at(&self, address: &str) -> Option<Kin> {
+        let own = self.origin().ok()??;
+        let (mut client, node) = self.peer_clients().whoever_is_at(address);
+        let described = describe(&mut client, CALL_TIMEOUT).await.ok()?;
+        let (node, cluster) = (node()?, ClusterId(described.cluster.parse().ok()?));
+        if cluster == own.cluster {
+            self.hear_member(node, described);
+            return None;
+        }
+        // No other kind of recipient: sealing to it would run a plugin that the other node has chosen.
+        if !is_recipient(&described.recipient) {
+            return None;
+        }
+        let answer = timeout(CALL_TIMEOUT, client.meet(self.introduction().ok()?)).await.ok()?;
+        match answer {
+            Ok(answer) => {
+                let origin = self.heed_kin(node, answer.into_inner()).ok()?;
+                return Some(Kin { client, origin, recipient: described.recipient });
+            }
+            // It runs an older release, or does not believe this node. Either way it goes on serving.
+            Err(status) if own.fork_from(cluster).is_some() && status.code() != Code::Unavailable => {
+                self.strays().met(Kind::Rival, node, address.to_owned(), described.cluster);
+            }
+            Err(status) => {
+                tracing::debug!(address, %status, "a node of another cluster does not meet this one")
+            }
+        }
+        None
+    }
+
+    /// Learns from another member whether the cluster has had a quorum, and where to look for a successor.
+    fn hear_member(&self, node: NodeId, described: DescribeResponse) {
+        let is_member = self.registered_members().is_ok_and(|all| all.iter().any(|(id, _)| *id == node));
+        if let Some(member) = described.origin.and_then(|origin| origin.try_into().ok()).filter(|_| is_member)
+        {
+            self.succession().hear_member(&member);
+            self.learned().add(described.paused_for.into_iter().filter(|text| is_address(text)));
+        }
+    }
+
+    /// The addresses at which a related cluster may be, each with the shortest time between two calls.
+    fn addresses_to_look_at(&self) -> Result<BTreeMap<String, Duration>, NodeError> {
+        let mut addresses = BTreeMap::new();
+        for predecessor in Lineage::read(&self.view()?)?.0 {
+            let is_recent = now().0.saturating_sub(predecessor.fork.at.0) < LOOK_LATER_AFTER_MS;
+            let interval = if is_recent { Duration::ZERO } else { LOOK_LATER_EVERY };
+            addresses.extend(predecessor.members.into_iter().map(|(_, address)| (address, interval)));
+        }
+        let named = self.learned().current().into_iter().chain(self.succession().addresses());
+        addresses.extend(named.map(|address| (address, Duration::ZERO)));
+        // A follower hears only from its leader, which looks for the others.
+        let is_followed = !self.leads() && self.leader_in_contact().is_some();
+        let is_paused = self.succession().pause().is_some();
+        let heartbeats = self.metrics().heartbeat.unwrap_or_default();
+        for (id, member) in self.registered_members()? {
+            let acknowledged = heartbeats.get(&id).copied().flatten().map(|at| at.elapsed());
+            let is_heard = self.last_contact(id).into_iter().chain(acknowledged).any(|age| age < LOOK_EVERY);
+            if id == self.options().id || (!is_paused && (is_followed || is_heard)) {
+                addresses.remove(&member.peer_address);
+            } else {
+                addresses.insert(member.peer_address, Duration::ZERO);
+            }
+        }
+        Ok(addresses)
+    }
+}
+
+impl Learned {
+    fn add(&self, addresses: impl IntoIterator<Item = String>) {
+        let mut learned = lock(&self.0);
+        for address in addresses {
+            if learned.len() < ADDRESSES_MAX || learned.contains_key(&address) {
+                learned.insert(address, Instant::now());
+            }
+        }
+    }
+
+    fn current(&self) -> Vec<String> {
+        let mut learned = lock(&self.0);
+        learned.retain(|_, at| at.elapsed() < ADDRESS_KEPT_FOR);
+        learned.keys().cloned().collect()
+    }
+}
+
+fn is_address(text: &str) -> bool {
+    text.len() <= NODE_ADDRESS_MAX_BYTES && !text.contains(char::is_control)
+}
+
+/// Looks once for related clusters.
+pub async fn look_around(consensus: &Consensus) {
+    look(consensus, &mut BTreeMap::new()).await;
+}
+
+/// Looks for related clusters as long as this node runs.
+pub(in crate::raft) async fn watch(consensus: Consensus) {
+    let mut called = BTreeMap::new();
+    loop {
+        sleep(LOOK_EVERY).await;
+        look(&consensus, &mut called).await;
+    }
+}
+
+/// Calls the addresses that are due. `called` has the time of the last call to each.
+async fn look(consensus: &Consensus, called: &mut BTreeMap<String, Instant>) {
+    let all = consensus.addresses_to_look_at().unwrap_or_else(|error| {
+        tracing::debug!(%error, "cannot read the addresses of related clusters");
+        BTreeMap::new()
+    });
+    called.retain(|address, _| all.contains_key(address));
+    let is_due = |address: &String| called.get(address).is_none_or(|at| at.elapsed() >= all[address]);
+    let due: Vec<_> = all.keys().filter(|address| is_due(address)).cloned().collect();
+    called.extend(due.iter().map(|address| (address.clone(), Instant::now())));
+    let look_at = async |address: &String| {
+        let known = consensus.learned().current();
+        consensus.look_at(address).await;
+        // At once, and not after the slowest call: a paused member names its successor, and an election may be near.
+        let is_new = |named: &String| !known.contains(named) && !all.contains_key(named);
+        let named: Vec<_> = consensus.learned().current().into_iter().filter(is_new).collect();
+        join_all(named.iter().map(|address| consensus.look_at(address))).await;
+    };
+    join_all(due.iter().map(look_at)).await;
+    consensus.review_pause();
+}
