@@ -125,6 +125,7 @@ impl Command {
         let action = match &self.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                latest::AddedAction::MoveNode(_) => return FeatureLevel::VERSION_0_3,
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,
             },

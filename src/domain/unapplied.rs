@@ -48,6 +48,7 @@ impl Unapplied {
         let action = match &command.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                super::latest::AddedAction::MoveNode(_) => return,
                 #[cfg(test)]
                 super::latest::AddedAction::Example(_) => return,
             },
@@ -82,6 +83,7 @@ impl Unapplied {
         let action = match &command.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                super::latest::AddedAction::MoveNode(_) => return,
                 #[cfg(test)]
                 super::latest::AddedAction::Example(_) => return,
             },

@@ -233,6 +233,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
 
     fn act_added(&mut self, action: &AddedAction) -> Result<Reply, ApplyError> {
         match *action {
+            AddedAction::MoveNode(ref place) => nodes::relocate(self, place),
             #[cfg(test)]
             AddedAction::Example(ref machine) => {
                 if let Some(reply) = requests::answered(self)? {

@@ -9,7 +9,9 @@
 
 use super::{ApplyContext, ApplyError, requests};
 use crate::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
-use crate::ids::{Invalid, NodeId};
+use crate::growth::Grown;
+use crate::ids::{Invalid, NodeId, Role};
+use crate::latest::{AddedEvent, NodePlace};
 use crate::legacy;
 use crate::lineage::{Fork, Lineage};
 use crate::lookup;
@@ -79,6 +81,33 @@ pub(super) fn admit<S: State>(
     context.state.put(keyring);
     context.audit(AuditEvent::NodeAdmitted { node: node.id });
     requests::remember(context, Reply::NodeAdmitted)
+}
+
+/// Records where a member runs now. Its disk and its key stay those that an operator has admitted.
+pub(super) fn relocate<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    place: &NodePlace,
+) -> Result<Reply, ApplyError> {
+    let role = context.by().role;
+    if role != Role::Node {
+        return Err(Refusal::Denied(format!("role {role} does not move nodes")).into());
+    }
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let NodePlace { node, peer_address, api_address, zone } = place.clone();
+    let Some(known) = lookup::node(context.state, node)? else {
+        return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
+    };
+    check_has_not_departed(context, node)?;
+    let moved = NodeRecord { peer_address, api_address, zone, ..known.clone() };
+    check_node(&moved)?;
+    if moved != known {
+        context.state.put(&moved);
+        let NodeRecord { peer_address, api_address, zone, .. } = moved;
+        context.audit(Grown::Added(AddedEvent::NodeMoved { node, peer_address, api_address, zone }));
+    }
+    requests::remember(context, Reply::Noted)
 }
 
 /// Notes that a node left.

@@ -123,6 +123,10 @@ fn digest(command: &Command) -> [u8; 32] {
     let action = match &command.action {
         Grown::Released(action) => action,
         Grown::Added(added) => match *added {
+            crate::latest::AddedAction::MoveNode(ref place) => {
+                let canonical = canonical.number(160).number(place.node).text(&place.peer_address);
+                return canonical.text(&place.api_address).text(&place.zone).sha256();
+            }
             #[cfg(test)]
             crate::latest::AddedAction::Example(ref machine) => {
                 return canonical.number(100).text(machine.as_str()).sha256();

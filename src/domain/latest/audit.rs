@@ -40,6 +40,17 @@ pub type Event = Grown<AuditEvent, AddedEvent>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum AddedEvent {
+    /// A member has new addresses or a new zone.
+    NodeMoved {
+        /// The member.
+        node: crate::ids::NodeId,
+        /// Host and port of its peer service.
+        peer_address: String,
+        /// Host and port of its API.
+        api_address: String,
+        /// Its zone.
+        zone: String,
+    },
     /// Shows that every reader of the trail takes an added event.
     #[cfg(test)]
     ExampleNoted {
@@ -81,6 +92,7 @@ impl Event {
         match self {
             Self::Released(event) => Facts::of(event),
             Self::Added(added) => match *added {
+                AddedEvent::NodeMoved { .. } => Facts::about(None, None, None),
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
             },
@@ -92,6 +104,7 @@ impl Event {
         match self {
             Self::Released(event) => EventKind::of(event),
             Self::Added(added) => match *added {
+                AddedEvent::NodeMoved { .. } => EventKind::Cluster,
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { .. } => EventKind::Machines,
             },

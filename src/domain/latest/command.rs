@@ -9,7 +9,7 @@ use crate::command::{Action, Reply};
 use crate::features::FeatureLevel;
 use crate::filing::SealedCopy;
 use crate::growth::{Grown, WithFields};
-use crate::ids::{Identity, RequestId, Role, Timestamp};
+use crate::ids::{Identity, NodeId, RequestId, Role, Timestamp};
 use crate::{legacy, records};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
@@ -35,9 +35,25 @@ pub type AnyAction = Grown<Action, AddedAction>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum AddedAction {
+    /// Records the addresses and the zone that a member has announced.
+    MoveNode(NodePlace),
     /// Audits an example of an added event.
     #[cfg(test)]
     Example(crate::ids::MachineId),
+}
+
+/// Where a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodePlace {
+    /// The node.
+    pub node: NodeId,
+    /// Host and port of its peer service.
+    pub peer_address: String,
+    /// Host and port of its API.
+    pub api_address: String,
+    /// Its site or availability zone.
+    pub zone: String,
 }
 
 /// The answer of apply to a command. It is the same on every replica.
@@ -96,6 +112,7 @@ impl Command {
         match self.action {
             Grown::Released(action) => Self { action: action.with_sealings(sealings).into(), ..self },
             Grown::Added(ref added) => match *added {
+                AddedAction::MoveNode(_) => self,
                 #[cfg(test)]
                 AddedAction::Example(_) => self,
             },
@@ -137,6 +154,7 @@ impl AnyAction {
         match self {
             Self::Released(action) => action.is_routine(),
             Self::Added(added) => match *added {
+                AddedAction::MoveNode(_) => false,
                 #[cfg(test)]
                 AddedAction::Example(_) => false,
             },
@@ -148,6 +166,7 @@ impl AnyAction {
         match self {
             Self::Released(action) => action.kind(),
             Self::Added(added) => match *added {
+                AddedAction::MoveNode(_) => "move-node",
                 #[cfg(test)]
                 AddedAction::Example(_) => "example",
             },

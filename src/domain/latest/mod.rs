@@ -8,7 +8,7 @@ mod rows;
 mod source;
 
 pub use self::audit::{AddedEvent, AuditRecord, Event};
-pub use self::command::{AddedAction, Answer, AnyAction, Command, StoredCommand};
+pub use self::command::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
 pub use self::policy::{CompliancePolicy, Policy};
 pub use self::rows::{AuditFields, LevelFields, RequestFields};
 pub use self::source::{Credential, Source};

@@ -6,6 +6,7 @@ mod golden;
 mod invitations;
 mod levels;
 mod lineage;
+mod moves;
 mod notify;
 pub mod pinned;
 mod properties;

@@ -85,7 +85,9 @@ pub fn event(event: &Event, is_denied: bool) -> &'static str {
     use AuditEvent::*;
     let event = match event {
         Event::Released(event) => event,
-        Event::Added(added) => match *added {},
+        Event::Added(added) => match *added {
+            strongroom_domain::latest::AddedEvent::NodeMoved { .. } => return "Node moved",
+        },
     };
     match event {
         Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",

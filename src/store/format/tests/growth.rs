@@ -26,6 +26,19 @@ fn credentials_keep_decoding() {
 }
 
 #[test]
+fn a_move_of_a_node_keeps_its_bytes() {
+    use strongroom_domain::growth::Grown;
+
+    let [peer_address, api_address, zone] = ["h:7421", "h:7420", "east"].map(str::to_owned);
+    let place = latest::NodePlace { node: 2, peer_address, api_address, zone };
+    let action: latest::AnyAction = Grown::Added(latest::AddedAction::MoveNode(place.clone()));
+    let latest::NodePlace { node, peer_address, api_address, zone } = place;
+    let event: latest::Event =
+        Grown::Added(latest::AddedEvent::NodeMoved { node, peer_address, api_address, zone });
+    check("node moved", &(action, event));
+}
+
+#[test]
 fn denials_and_added_rows_keep_their_bytes() {
     let denial = Some(Denial::WrongUser(Role::Helpdesk));
     check("reply with denial", &Answer { reply: Reply::Refused(Refusal::Denied("no".to_owned())), denial });
