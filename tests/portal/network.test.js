@@ -43,8 +43,8 @@ async function proxied() {
   return /** @type {import("node:https").RequestOptions} */ ({ socket });
 }
 
-const health = async () => {
-  const { status, text } = await cluster.call(null, "/health");
+const health = async (path = "/health") => {
+  const { status, text } = await cluster.call(null, path);
   return `${status} ${text.trim()}`;
 };
 
@@ -92,7 +92,7 @@ test("the shipped configuration of HAProxy names the client", { skip: !fs.exists
   haproxy.stderr.on("data", (text) => {
     said += text;
   });
-  await eventually(() => assert.equal(said.match(/strongroom-[23] is DOWN/g)?.length, 4, said));
+  await eventually(() => assert.equal(said.match(/strongroom-[23] is DOWN/g)?.length, 8, said));
   assert.equal(await recordedAddress("helpdesk-advanced", { tls: { ...STRANGER, port: ports[0] } }), "127.0.0.7");
   const flags = ["--profile", cluster.profile("auditor"), "--endpoints", `127.0.0.1:${ports[1]}`];
   assert.match((await run(program, ["find", "--machine", key(1).machine, ...flags])).stdout, /PC-0001/);
@@ -101,9 +101,11 @@ test("the shipped configuration of HAProxy names the client", { skip: !fs.exists
 
 test("the last survivor is healthy while it can reveal", async () => {
   assert.equal(await health(), "200 can reveal");
+  await eventually(async () => assert.equal(await health("/health/quorum"), "200 can reveal with a quorum"));
   await cluster.kill(2);
   await cluster.launch([1]);
   await eventually(async () => assert.equal(await health(), "200 can reveal"));
+  assert.equal(await health("/health/quorum"), "503 cannot reveal: this node has no quorum");
 
   await cluster.restart([2]);
   await cluster.setPolicy({ without_quorum: "deny" });

@@ -29,6 +29,8 @@ pub(crate) enum CannotReveal {
     Clock,
     #[error("this node has no quorum, and the policy demands one")]
     NoQuorum,
+    #[error("this node has no quorum")]
+    CutOff,
 }
 
 impl Service {

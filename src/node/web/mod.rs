@@ -150,6 +150,7 @@ pub fn router(service: Service, setup: WebSetup) -> Router {
     routes
         .layer(from_fn_with_state(web.clone(), observe))
         .route("/health", get(health::health))
+        .route("/health/quorum", get(health::with_quorum))
         .with_state(web)
 }
 
