@@ -274,13 +274,21 @@ impl Client {
     /// The cluster as the answering node sees it. A node that belongs to no cluster is used only if no other
     /// one answers.
     pub async fn status(&self) -> Result<proto::StatusResponse, ClientError> {
+        Ok(self.status_with_round_trips().await?.0)
+    }
+
+    /// As [`Client::status`], with the round trips between the nodes.
+    #[doc(hidden)]
+    pub async fn status_with_round_trips(
+        &self,
+    ) -> Result<(proto::StatusResponse, Vec<proto::latest::RoundTrip>), ClientError> {
         let outsider = Mutex::new(None);
         let has_others = self.pool.endpoints() > 1;
         let ask = |channel, budget: Budget| {
             let outsider = &outsider;
             async move {
-                let response =
-                    proto::StatusRequest::send(channel, budget.bounded(proto::StatusRequest {})).await?;
+                let mut node = proto::latest::cluster_service_client::ClusterServiceClient::new(channel);
+                let response = node.status(budget.bounded(proto::StatusRequest {})).await?;
                 if has_others && response.get_ref().cluster.is_empty() {
                     *lock(outsider) = Some(response.into_inner());
                     return Err(Status::unavailable("this node belongs to no cluster yet"));
@@ -291,10 +299,11 @@ impl Client {
         let answer = self.pool.call(TraceId::draw(), ask).await;
         let outsider = lock(&outsider).take();
         match (answer, outsider) {
-            (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider),
-            (Ok(mut status), _) => {
+            (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider.split()),
+            (Ok(status), _) => {
+                let (mut status, round_trips) = status.split();
                 self.pool.clusters.warn(&mut status);
-                Ok(status)
+                Ok((status, round_trips))
             }
             (Err(error), _) => Err(error),
         }

@@ -69,7 +69,7 @@ const FEATURE_LEVELS: RangeInclusive<u64> = 1..=FeatureLevel::SUPPORTED.0 as u64
 /// A follower may miss two heartbeats before it calls an election.
 const HEARTBEATS_PER_ELECTION: u64 = 3;
 /// Length of an election, in heartbeats: the pre-vote, the vote, and the first entry of the new leader. Each
-/// takes a round trip and a sync, which is less than a heartbeat.
+/// takes a round trip and a sync, which within one site is less than a heartbeat.
 const HEARTBEATS_TO_LEAD: u64 = 3;
 
 /// A node's configuration, with relative paths resolved against the file's directory.
@@ -175,14 +175,13 @@ impl NodeLimits {
 /// leader within 1.9.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RaftSettings {
-    /// Interval of the leader's heartbeats, in milliseconds: 10 to 10,000, default 100. It must be well above
-    /// the longest round trip between two nodes: a leader whose answers come late accepts no writes.
+    /// Interval of the leader's heartbeats, in milliseconds: 10 to 10,000, default 100. A late answer counts.
     pub heartbeat_ms: u64,
     /// Shortest wait of a follower between the end of the lease and an election, in milliseconds: at least
     /// three heartbeats, default 400.
     pub election_min_ms: u64,
     /// Longest such wait, and also the leader's lease, in milliseconds: more than `election_min_ms`, at most
-    /// 120,000, default 800.
+    /// 120,000, default 800. It must exceed two round trips between any two nodes, and one heartbeat.
     pub election_max_ms: u64,
     /// Bytes of log after which a new snapshot is made: 1 MiB to 64 GiB, default 64 MiB.
     pub snapshot_log_bytes: u64,

@@ -7,6 +7,7 @@ pub mod json;
 mod notes;
 mod origin;
 mod refusal;
+mod round_trips;
 mod status;
 
 use std::fmt;

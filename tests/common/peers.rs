@@ -7,9 +7,9 @@ use strongroom::config::{Config, TlsFiles};
 use strongroom::domain::ids::{ClusterId, NodeId};
 use strongroom::proto::peer::forwarded_outcome::Outcome;
 use strongroom::proto::peer::{
-    CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest, ForwardedChange,
-    ForwardedCommand, ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest, ReadIndexRequest,
-    RelayRequest,
+    Announcement, CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest,
+    ForwardedChange, ForwardedCommand, ForwardedRefusal, ProposeManyRequest, ProveCustodyRequest,
+    ReadIndexRequest, RelayRequest,
 };
 use strongroom::raft::Committed;
 use strongroom::raft::network::peers::{PeerClient, Peers};
@@ -63,6 +63,7 @@ pub async fn propose(client: &mut PeerClient, body: Vec<u8>) -> Result<Committed
 /// Makes every members-only call of the peer service with a minimal request, and returns the answers.
 pub async fn every_peer_call(client: &mut PeerClient) -> Vec<(&'static str, Result<(), Status>)> {
     vec![
+        ("announce", client.announce(Announcement::default()).await.map(drop)),
         ("append", client.append(stream::pending()).await.map(drop)),
         ("call_back", client.call_back(CallBackRequest {}).await.map(drop)),
         ("vote", client.vote(Envelope::default()).await.map(drop)),

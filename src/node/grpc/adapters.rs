@@ -115,9 +115,14 @@ adapter! {
 
 adapter! {
     ClusterService {
-        status(StatusRequest) -> StatusResponse, Status;
+        locate_member(LocateMemberRequest) -> LocateMemberResponse, ChangeMembership;
         origin(OriginRequest) -> ClusterOrigin, Status;
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse, RotateKeyring;
+    }
+
+    async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<proto::StatusResponse> {
+        let (caller, _) = split(self, request, &[Status])?;
+        Ok(Response::new(self.status_with_round_trips(&caller).await?))
     }
 
     type ChangeMembershipStream = StatusStream<proto::MemberProgress>;

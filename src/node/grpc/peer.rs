@@ -10,12 +10,12 @@ use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;
 use strongroom_protocol::proto::peer::peer_service_server::PeerService;
 use strongroom_protocol::proto::peer::{
-    AuditCheckpointRequest, AuditCheckpointResponse, CallBackRequest, CallBackResponse, DescribeRequest,
-    DescribeResponse, DigestsRequest, DigestsResponse, Envelope, FetchSnapshotRequest, ForwardedChange,
-    ForwardedCommand, HandOverRequest, HandOverResponse, Introduction, KeepJournalRequest,
-    KeepJournalResponse, ProposeManyRequest, ProposeManyResponse, ProveCustodyRequest, ProveCustodyResponse,
-    ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest, RelayResponse,
-    SnapshotChunk,
+    AnnounceResponse, Announcement, AuditCheckpointRequest, AuditCheckpointResponse, CallBackRequest,
+    CallBackResponse, DescribeRequest, DescribeResponse, DigestsRequest, DigestsResponse, Envelope,
+    FetchSnapshotRequest, ForwardedChange, ForwardedCommand, HandOverRequest, HandOverResponse, Introduction,
+    KeepJournalRequest, KeepJournalResponse, ProposeManyRequest, ProposeManyResponse, ProveCustodyRequest,
+    ProveCustodyResponse, ReadIndexRequest, ReadIndexResponse, ReadmitRequest, ReadmitResponse, RelayRequest,
+    RelayResponse, SnapshotChunk,
 };
 use strongroom_store::format;
 use tonic::{Request, Response, Status, Streaming};
@@ -38,6 +38,11 @@ impl PeerService for Service {
     ) -> Result<Response<DescribeResponse>, Status> {
         self.authorize_stranger(&request)?;
         Ok(Response::new(self.describe_self()?))
+    }
+
+    async fn announce(&self, request: Request<Announcement>) -> Result<Response<AnnounceResponse>, Status> {
+        let call = Self::member_call(&request, self.authorize_peer(&request)?.id)?;
+        Ok(Response::new(self.node.membership.hear(&call, request.get_ref().clone()).await?))
     }
 
     async fn call_back(

@@ -367,6 +367,12 @@ impl Server {
         let api = Port::serve(api, Access::Clients(tls.clone()), clients.clone(), metrics, services);
         let web = web.map(|(listener, setup)| serve_web(listener, setup, &service, clients));
         let ports = OpenPorts { api, peer, admin, web, health };
+        spawn(
+            service
+                .draining
+                .clone()
+                .run_until_cancelled_owned(Box::pin(service.node.membership.clone().announce())),
+        );
         let watching = CancellationToken::new();
         let _ends_with_this = watching.clone().drop_guard();
         spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Role};
-use strongroom_domain::lineage::Lineage;
 use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::latest::{self, LocateMemberRequest, LocateMemberResponse, RoundTrip};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
     ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
@@ -14,13 +14,13 @@ use strongroom_protocol::proto::{
 };
 
 use super::authz::Caller;
-use super::remedy::{Concern, Fault, Remedy};
+use super::remedy::{Concern, Remedy};
 use super::serving::ResponseStream;
-use super::{Service, ServiceError, health, now, wire};
+use super::{Service, ServiceError, health, now, places, wire};
+use crate::raft::RotationOrder;
 use crate::raft::admission::feature_level::{held_back, supported_by};
 use crate::raft::network::peers::{describe, process};
 use crate::raft::types::Member;
-use crate::raft::{NodeError, RotationOrder};
 
 /// Longest a member may take to answer before it is listed as unreachable.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,9 +33,17 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<StatusResponse, ServiceError> {
-        let (status, _) = self.whole_status(caller).await?;
+        Ok(self.status_with_round_trips(caller).await?.split().0)
+    }
+
+    /// As [`Service::status`], with the round trips between the nodes.
+    pub(crate) async fn status_with_round_trips(
+        &self,
+        caller: &Caller,
+    ) -> Result<latest::StatusResponse, ServiceError> {
+        let (status, _, round_trips) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
-            return Ok(status);
+            return Ok(latest::StatusResponse::joined(&status, round_trips));
         }
         let endpoint = |node: &NodeStatus| NodeStatus {
             id: node.id,
@@ -44,7 +52,26 @@ impl Service {
             ..NodeStatus::default()
         };
         let (leader, nodes) = (status.leader, status.nodes.iter().map(endpoint).collect());
-        Ok(StatusResponse { leader, nodes, ..without_nodes(status) })
+        Ok(latest::StatusResponse::joined(
+            &StatusResponse { leader, nodes, ..without_nodes(status) },
+            Vec::new(),
+        ))
+    }
+
+    /// Tells this node where another member runs now. Root on its host may do that too: the address is only a hint,
+    /// and every endpoint of the operator's profile may be gone.
+    pub(crate) async fn locate_member(
+        &self,
+        caller: &Caller,
+        request: LocateMemberRequest,
+    ) -> Result<LocateMemberResponse, ServiceError> {
+        if caller.identity.role == Role::Node {
+            self.authorize_self(caller)?;
+        } else {
+            self.authorize(caller, Operation::ChangeMembership)?;
+        }
+        wire::check_address(&request.peer_address)?;
+        Ok(LocateMemberResponse { node: self.node.membership.locate(&request.peer_address).await? })
     }
 
     /// Returns the id of the cluster and its predecessors.
@@ -92,12 +119,15 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
-        let (status, concerns) = self.whole_status(caller).await?;
+        let (status, concerns, _) = self.whole_status(caller).await?;
         let is_end_user = caller.identity.role == Role::SelfService;
         Ok(if is_end_user { (without_nodes(status), Vec::new()) } else { (status, concerns) })
     }
 
-    async fn whole_status(&self, caller: &Caller) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
+    async fn whole_status(
+        &self,
+        caller: &Caller,
+    ) -> Result<(StatusResponse, Vec<Concern>, Vec<RoundTrip>), ServiceError> {
         self.authorize(caller, Operation::Status)?;
         let cluster = self.node.cluster()?;
         let vitals = self.node.vitals();
@@ -107,15 +137,20 @@ impl Service {
             let options = self.node.options();
             members.insert(options.id, (options.member.clone(), false));
         }
-        let nodes =
-            join_all(members.iter().map(|(id, (member, voter))| self.node_status(*id, member, *voter))).await;
+        let answers = join_all(members.keys().map(|id| self.ask_to_describe(*id))).await;
+        let listed = members.iter().zip(&answers);
+        let nodes: Vec<_> = listed
+            .map(|((id, (member, voter)), answer)| self.node_status(*id, member, *voter, answer.as_ref()))
+            .collect();
+        let round_trips = places::round_trips(&nodes, &answers);
         let feature_level = self.node.feature_level()?;
         let (backup, failed_drills) = self.backup_status()?;
         let held =
             feature_level_warnings(feature_level, &nodes).into_iter().map(|held| Remedy::Upgrade.of(held));
         let mut concerns: Vec<_> =
             held.chain(failed_drills.into_iter().map(|failed| Remedy::Drill.of(failed))).collect();
-        concerns.extend(self.lone_successor()?);
+        concerns.extend(places::address_faults(&nodes, &answers, vitals.leader.is_some()));
+        concerns.extend(places::distance_fault(&round_trips, self.node.options()));
         concerns.extend(self.receiver_concerns()?);
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {
@@ -140,15 +175,7 @@ impl Service {
         };
         concerns.extend(health::judge(&mut status, now().0 / 1_000));
         let uses_cluster_ca = self.own.file.is_some();
-        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect()))
-    }
-
-    /// The warning that a restore or a recovery has left one voter in the place of several.
-    fn lone_successor(&self) -> Result<Option<Fault>, NodeError> {
-        let had_several = Lineage::read(&self.node.view()?)?.0.iter().any(|old| old.members.len() > 1);
-        let warning =
-            "the cluster was restored or recovered and has one voter: every new key is on one disk only";
-        Ok((had_several && self.node.voters().len() == 1).then(|| Remedy::AddVoter.of(warning.to_owned())))
+        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), round_trips))
     }
 
     /// This node's own status.
@@ -220,18 +247,27 @@ impl Service {
             origin: self.node.origin()?.map(Into::into),
             process: process().to_owned(),
             membership: self.node.known_membership().map(Into::into),
+            round_trips_ms: self
+                .node
+                .round_trips()
+                .shortest()
+                .into_iter()
+                .map(|(id, time)| (id, wire::millis(time)))
+                .collect(),
+            objections: self.node.membership.objections().collect(),
         })
     }
 
-    async fn node_status(&self, id: NodeId, member: &Member, voter: bool) -> NodeStatus {
-        let described = if id == self.node.options().id {
-            self.describe_self().ok()
-        } else {
-            self.ask_to_describe(id).await
-        };
+    fn node_status(
+        &self,
+        id: NodeId,
+        member: &Member,
+        voter: bool,
+        described: Option<&DescribeResponse>,
+    ) -> NodeStatus {
         let unreachable = NodeStatus { role: "unreachable".to_owned(), ..NodeStatus::default() };
         let reachable = described.is_some();
-        let about = described.and_then(|described| described.status).unwrap_or(unreachable);
+        let about = described.and_then(|described| described.status.clone()).unwrap_or(unreachable);
         NodeStatus {
             id,
             zone: member.zone.clone(),
@@ -255,6 +291,9 @@ impl Service {
     }
 
     async fn ask_to_describe(&self, id: NodeId) -> Option<DescribeResponse> {
+        if id == self.node.options().id {
+            return self.describe_self().ok();
+        }
         let mut client = self.node.member_client(id)?;
         let described = describe(&mut client, DESCRIBE_TIMEOUT).await.ok()?;
         self.node.heard_from(id);

@@ -67,6 +67,11 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<Fault> {
         warnings.push(Remedy::Quorum.of("no leader is in contact: nothing can be written".to_owned()));
     }
     let voters = voters(status).count();
+    if voters == 1 {
+        let warning =
+            "the cluster has one voter, and tolerates no failure: a new key is safe on one disk only";
+        warnings.push(Remedy::AddVoter.of(warning.to_owned()));
+    }
     if voters > 0 && voters.is_multiple_of(2) {
         let instead = voters - 1;
         let tolerated = status.failure_tolerance;
@@ -420,6 +425,19 @@ mod tests {
     fn an_even_number_of_voters_causes_a_warning() {
         let status = judged(vec![node(1), node(2), node(3), node(4)]);
         assert_eq!(status.warnings, ["4 voters, an even number: they tolerate 1 failures, as 3 would"]);
+    }
+
+    #[test]
+    fn one_voter_is_never_healthy() {
+        for nodes in [vec![node(1)], vec![node(1), NodeStatus { voter: false, ..node(2) }]] {
+            let status = judged(nodes);
+            assert_eq!(status.health, "degraded");
+            assert!(
+                status.warnings[0].contains("one voter, and tolerates no failure"),
+                "{:?}",
+                status.warnings
+            );
+        }
     }
 
     #[test]

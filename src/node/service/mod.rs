@@ -31,6 +31,7 @@ mod labels;
 mod machines;
 mod membership;
 mod names;
+mod places;
 pub mod policy;
 pub(crate) mod readiness;
 mod receivers;

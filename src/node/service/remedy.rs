@@ -34,12 +34,14 @@ pub(super) struct Fault {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Remedy {
     AddVoter,
+    Address(NodeId),
     Backup(NodeId),
     Clock(NodeId),
     Custody,
     Drill,
     Journal(NodeId),
     LeaderLog,
+    Locate,
     Log(NodeId),
     NodeKey(NodeId),
     PlainIdentity,
@@ -53,6 +55,7 @@ pub(super) enum Remedy {
     Start(NodeId),
     StopClone,
     StopOldNode,
+    Timing,
     Upgrade,
     Wait,
 }
@@ -98,6 +101,9 @@ impl Remedy {
                 )]
             }
             Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
+            Self::Address(node) => {
+                vec![at(node, "correct [advertise] in its node.toml, and restart it", RESTART)]
+            }
             Self::Backup(node) => {
                 vec![at(node, "see to room and rights; it tries again by itself", "df -h BACKUP_FOLDER")]
             }
@@ -119,6 +125,10 @@ impl Remedy {
                 ),
             ],
             Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
+            Self::Locate => vec![step(
+                "As root on one host, name the new peer addresses of the others",
+                "strongroom member locate HOST:PORT HOST:PORT",
+            )],
             Self::Log(node) => vec![at(node, "read why", LOG)],
             Self::NodeKey(node) => {
                 vec![stop_at(node, "put its identity back, and restart it", RESTART), replace(node)]
@@ -180,6 +190,10 @@ impl Remedy {
                     "strongroom salvage --data /var/lib/strongroom --identity FILE --apply",
                 ),
             ],
+            Self::Timing => vec![step(
+                "Only while all nodes run: give one after the other the [raft] timing that docs/settings.md has for this distance",
+                RESTART,
+            )],
             Self::Upgrade => vec![step(
                 "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",
                 RESTART,

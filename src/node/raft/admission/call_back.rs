@@ -72,9 +72,7 @@ impl Consensus {
         // The candidate waits for the vote no longer than the shortest election.
         let answer =
             self.call_back_within(call, Duration::from_millis(self.options().election_min_ms / 4)).await;
-        let was_another =
-            lock(&self.call_backs().suspects).get(&call.id).is_some_and(|suspect| suspect == candidate);
-        if is_another(&answer, candidate) || (was_another && !answer.is_reached) {
+        if is_another(&answer, candidate) || (self.is_suspect(call.id, candidate) && !answer.is_reached) {
             Err(clone_error(call.id))
         } else {
             Ok(())
@@ -95,13 +93,27 @@ impl Consensus {
         let Ok(described) = describe(&mut client, limit).await else { return CallBackResponse::default() };
         let answer = CallBackResponse { process: described.process, is_reached: true };
         if let Some(caller) = call.process.filter(|caller| is_another(&answer, caller)) {
-            // Only at its second call: the first may be the last one of a node that has restarted since.
-            if lock(&self.call_backs().suspects).insert(call.id, caller.to_owned()).as_deref() == Some(caller)
-            {
-                self.strays().met(Kind::Clone, call.id, call.host.to_string(), described.cluster);
-            }
+            self.suspect(call.id, caller, call.host.to_string(), described.cluster);
         }
         answer
+    }
+
+    /// Notes that `process` on `host` claims to be node `id` of `cluster`, while another one answers at its address.
+    pub(in crate::raft) fn suspect(&self, id: NodeId, process: &str, host: String, cluster: String) {
+        // Only at its second call: the first may be the last one of a node that has restarted since.
+        if lock(&self.call_backs().suspects).insert(id, process.to_owned()).as_deref() == Some(process) {
+            self.strays().met(Kind::Clone, id, host, cluster);
+        }
+    }
+
+    /// Whether `process` is the last one that was found to run beside node `id`.
+    pub(in crate::raft) fn is_suspect(&self, id: NodeId, process: &str) -> bool {
+        lock(&self.call_backs().suspects).get(&id).is_some_and(|suspect| suspect == process)
+    }
+
+    /// Whether this process has ever heard that another one answers at its address.
+    pub(in crate::raft) fn was_clone(&self) -> bool {
+        lock(&self.call_backs().found_clone).is_some()
     }
 
     /// Asks the other voters to call this node back. Returns those that answer and cannot reach it.

@@ -43,7 +43,8 @@ pub const READ_TIMEOUT: Duration = Duration::from_millis(2_500);
 pub const COMMAND_MAX_BYTES: usize = 2 * 1024 * 1024;
 /// Memory for commands in flight at one node, in KiB. Beyond it, callers are told to try again.
 pub const PROPOSALS_MAX_KIB: usize = 64 * 1024;
-/// A leader appends nothing if its last contact with a quorum is older than this many heartbeats.
+/// A leader appends nothing if its last contact with a quorum is older than this many heartbeats, beyond what the
+/// distance explains.
 const QUORUM_FRESH_HEARTBEATS: u64 = 3;
 /// Pause between two attempts. News of another leader ends it early.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -204,7 +205,8 @@ impl Consensus {
         // A leader cut off from the majority would append entries that may never be committed, and callers
         // would be left with an unknown outcome. Refusing early stores nothing. openraft also refuses, but
         // only when its lease has expired.
-        let fresh = Duration::from_millis(QUORUM_FRESH_HEARTBEATS * self.options().heartbeat_ms);
+        let fresh = Duration::from_millis(QUORUM_FRESH_HEARTBEATS * self.options().heartbeat_ms)
+            + self.heartbeat_delay();
         if self.core.quorum.age().is_none_or(|age| age > fresh) {
             return Err(NodeError::NoQuorum(fresh));
         }

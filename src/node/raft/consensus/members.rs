@@ -17,6 +17,7 @@ use super::{Consensus, NodeOptions};
 use crate::raft::error::NodeError;
 use crate::raft::membership::{BackgroundGuard, failure_tolerance};
 use crate::raft::network::peers::PeerClient;
+use crate::raft::network::round_trips::RoundTrips;
 use crate::raft::types::{Member, Raft};
 
 /// A leader without contact to a quorum for this many maximum election timeouts is no longer reported as the
@@ -117,12 +118,15 @@ impl Consensus {
         Ok(others.map(|(id, member)| (id, self.core.peers.control(id, &member))).collect())
     }
 
-    /// The registered nodes that were not removed.
+    /// The registered nodes that were not removed. Below feature level 13, only the configuration follows a move.
     pub(in crate::raft) fn registered_members(&self) -> Result<Vec<(NodeId, Member)>, NodeError> {
         let view = self.view()?;
         let departed: BTreeSet<NodeId> = lookup::departed(&view)?.iter().map(|node| node.id).collect();
+        let mut configured = self.members();
         let member = |NodeRecord { id, peer_address, api_address, zone, storage, .. }| {
-            (id, Member { peer_address, api_address, zone, storage })
+            let current =
+                configured.remove(&id).map(|(member, _)| member).filter(|member| member.storage == storage);
+            (id, current.unwrap_or(Member { peer_address, api_address, zone, storage }))
         };
         Ok(lookup::nodes(&view)?
             .into_iter()
@@ -141,6 +145,17 @@ impl Consensus {
     /// Time since node `id` was last heard from; `None` if never since this node started.
     pub(in crate::raft) fn last_contact(&self, id: NodeId) -> Option<Duration> {
         self.core.contacts.age(id)
+    }
+
+    /// The round trips from this node to the voters.
+    pub(crate) fn round_trips(&self) -> &RoundTrips {
+        &self.core.round_trips
+    }
+
+    /// Longest that a leader with a quorum hears nothing from it because of the distance. A heartbeat counts from its
+    /// start, and the next one starts only after its answer.
+    pub(in crate::raft) fn heartbeat_delay(&self) -> Duration {
+        2 * self.round_trips().longest()
     }
 
     /// Starts a task that copies the leader's acknowledgements by a quorum to the quorum clock.

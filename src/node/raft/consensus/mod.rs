@@ -66,6 +66,7 @@ use super::membership::MembershipLock;
 use super::network::Network;
 use super::network::contacts::Contacts;
 use super::network::peers::Peers;
+use super::network::round_trips::RoundTrips;
 use super::now;
 use super::stop_reason::StopReason;
 use super::storage::{HeldLog, Storage};
@@ -97,6 +98,7 @@ struct Core {
     leader: watch::Receiver<Option<NodeId>>,
     quorum: QuorumClock,
     contacts: Contacts,
+    round_trips: RoundTrips,
     /// Free memory for commands in flight, in KiB.
     proposals: Arc<Semaphore>,
     log_writer: LogWriter,
@@ -190,6 +192,7 @@ impl Consensus {
                 keyring: KeyringCache::new(key),
                 quorum,
                 contacts: Contacts::default(),
+                round_trips: RoundTrips::default(),
                 proposals: Arc::new(Semaphore::new(PROPOSALS_MAX_KIB)),
                 reads: OnceLock::new(),
                 leader_reads: OnceLock::new(),

@@ -70,6 +70,8 @@ use crate::raft::{StopReason, every};
 
 /// Between two comparisons. Each costs a short request to every voter.
 pub const COMPARE_EVERY: Duration = Duration::from_secs(2);
+/// Between two attempts until the first result, so that `status` has one for a node that has just joined.
+const FIRST_COMPARISON_EVERY: Duration = Duration::from_millis(200);
 /// Longest wait for the answer of a voter.
 const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most indices in one request for digests.
@@ -167,6 +169,7 @@ impl Divergence {
         let mut voters = self.consensus.voters();
         voters.sort_unstable();
         voters.dedup();
+        self.consensus.round_trips().keep(&voters);
         let requests =
             voters.iter().filter(|voter| **voter != id).map(|voter| self.ask_voter(*voter, &own, began));
         let votes = voters.contains(&id);
@@ -191,12 +194,13 @@ impl Divergence {
     ) -> Option<(NodeId, VoterAnswer)> {
         let about = own.iter().rev().take(ABOUT_MAX).map(|digest| digest.index).collect();
         let mut peer = self.consensus.member_client(id)?;
-        let asked = self.consensus.clock().reading();
+        let (asked, sent) = (self.consensus.clock().reading(), Instant::now());
         let answer = timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about })).await.ok()?;
         let answer = answer
             .inspect_err(|status| tracing::debug!(node = id, %status, "a voter does not send its digests"))
             .ok()?;
         let (answer, heard) = (answer.into_inner(), self.consensus.clock().reading());
+        self.consensus.round_trips().note(id, sent.elapsed());
         let clock_offset = answer.now_ms.map(|shown| began.offset_from(Timestamp(shown), asked, heard));
         let is_full = answer.disk_full.unwrap_or(false);
         let digests = answer.digests.into_iter().take(DIGESTS_MAX).filter_map(|digest| {
@@ -294,6 +298,11 @@ impl DivergenceMonitor {
             match repaired {
                 None => self.compare().await,
                 Some(repaired) => self.finish_repair(repaired),
+            }
+            let consensus = &self.divergence.consensus;
+            let may_learn = consensus.leader_in_contact().is_some() || consensus.voters().is_empty();
+            if self.last_verdict.is_none() && may_learn {
+                ticks.reset_after(FIRST_COMPARISON_EVERY);
             }
         }
     }

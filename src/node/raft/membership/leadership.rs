@@ -41,9 +41,9 @@ impl Membership {
 
     /// Hands over the leadership if this node has it, so that the other nodes need no election when it stops.
     ///
-    /// If a successor does not take over within half of the minimum election timeout, for example because it
-    /// is stopping too, the next one is tried. From the first attempt on, this node accepts no commands and
-    /// sends no heartbeats. If no successor takes over, the voters therefore hold an election, and this
+    /// If a successor does not take over within half of the minimum election timeout and two round trips, for example
+    /// because it is stopping too, the next one is tried. From the first attempt on, this node accepts no commands
+    /// and sends no heartbeats. If no successor takes over, the voters therefore hold an election, and this
     /// function waits for it, at most for the maximum election timeout.
     pub async fn hand_over(&self) {
         self.hand_over_among(false).await;
@@ -62,7 +62,9 @@ impl Membership {
 
     async fn hand_over_among(&self, must_accept: bool) {
         let options = self.consensus.options();
-        let limit = Duration::from_millis(options.election_min_ms / 2);
+        // The request, the vote and the first heartbeat take two round trips.
+        let distance = self.consensus.round_trips().shortest().into_values().max().unwrap_or_default();
+        let limit = Duration::from_millis(options.election_min_ms / 2) + 2 * distance;
         let successors = self.successors(limit, must_accept).await;
         for successor in &successors {
             tracing::info!(successor, "handing the leadership over");
@@ -114,7 +116,8 @@ impl Membership {
         let (Some(matched), Some(heard)) = (metrics.replication, metrics.heartbeat) else {
             return Vec::new();
         };
-        let recent = Duration::from_millis(self.consensus.options().election_min_ms);
+        let recent = Duration::from_millis(self.consensus.options().election_min_ms)
+            + self.consensus.heartbeat_delay();
         let in_contact =
             |id: &NodeId| heard.get(id).copied().flatten().is_some_and(|heard| heard.elapsed() <= recent);
         let others =

@@ -17,14 +17,18 @@
 //!   voters, otherwise it continues to the new ones.
 //! - *Demote*, *promote*: one entry. A leader of 0.2.0 makes a joint change, which the next leader completes.
 //!
+//! A member that has moved needs no operator: it announces its addresses (`announce`), and the others follow (`moves`).
+//!
 //! If a change takes the leader's vote, the leader first hands over, and the new leader makes the change.
 
+mod announce;
 mod candidate;
 mod catch_up;
 mod cluster_state;
 mod keys;
 mod leadership;
 mod lock;
+mod moves;
 pub mod plan;
 mod refused;
 mod settle;
@@ -131,6 +135,7 @@ pub struct ChangeContext {
 #[derive(Clone)]
 pub struct Membership {
     consensus: Consensus,
+    objections: moves::Objections,
 }
 
 /// A change that was planned and can be made.
@@ -148,7 +153,7 @@ struct PreparedChange {
 impl Membership {
     /// Starts a task that settles changes whose leader died.
     pub(super) fn start(consensus: &Consensus) -> Self {
-        let membership = Self { consensus: consensus.clone() };
+        let membership = Self { consensus: consensus.clone(), objections: moves::Objections::default() };
         consensus.spawn(membership.clone().run_settling());
         membership
     }

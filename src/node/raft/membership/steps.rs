@@ -110,7 +110,7 @@ impl Membership {
 
     /// Sets the address of a member. The caller must have checked the identity and the data directory of the
     /// node at that address. Otherwise two nodes could vote under one id.
-    async fn set_address(&self, node: NodeId, member: Member) -> Result<(), NodeError> {
+    pub(super) async fn set_address(&self, node: NodeId, member: Member) -> Result<(), NodeError> {
         let moved = ChangeMembers::SetNodes(BTreeMap::from([(node, member)]));
         self.reconfigure(|raft| async move { raft.change_membership(moved, true).await }).await
     }

@@ -4,7 +4,7 @@
 //! It is therefore replaced as soon as this node's own TLS files change (a new certificate, other CAs
 //! or revocations) or the peer's certificate expires. Requests in progress finish on the old
 //! connection. Without this, a node with a renewed certificate would be refused on its old connections
-//! once its first certificate expires.
+//! once its first certificate expires. A connection to a member is also replaced when that member has moved.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -26,6 +26,8 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
+
+use super::routes::Routes;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A peer that does not answer a ping within this time is disconnected. This detects a stopped process or a
@@ -49,6 +51,8 @@ pub struct Link {
 struct LinkState {
     tls: Tls,
     address: String,
+    /// They may name another address for the expected node.
+    routes: Routes,
     expected: ExpectedPeer,
     failures: FailureLog,
     current: Mutex<VerifiedChannel>,
@@ -58,6 +62,7 @@ struct LinkState {
 #[derive(Clone)]
 struct VerifiedChannel {
     channel: Channel,
+    address: String,
     /// The peer's certificate, once it is connected.
     server: Arc<Mutex<Option<PeerCertificate>>>,
 }
@@ -70,8 +75,19 @@ impl Link {
         expected: ExpectedPeer,
         failures: FailureLog,
     ) -> Self {
+        Self::routed(tls, address, Routes::default(), expected, failures)
+    }
+
+    /// As [`Link::new`], but the link follows the node wherever `routes` say that it has moved.
+    pub(super) fn routed(
+        tls: Tls,
+        address: &str,
+        routes: Routes,
+        expected: ExpectedPeer,
+        failures: FailureLog,
+    ) -> Self {
         let current = Mutex::new(VerifiedChannel::new(&tls, address, expected));
-        let shared = LinkState { tls, address: address.to_owned(), expected, failures, current };
+        let shared = LinkState { tls, address: address.to_owned(), routes, expected, failures, current };
         Self { shared: Arc::new(shared), ready: None }
     }
 
@@ -80,7 +96,7 @@ impl Link {
     pub(in crate::raft) fn refused(&self, answer: &tonic::Status) {
         if answer.source().is_none() {
             self.shared.failures.log(
-                &self.shared.address,
+                &self.shared.address(),
                 "a node refuses requests",
                 answer.message().to_owned(),
             );
@@ -96,7 +112,7 @@ impl Link {
     pub(in crate::raft) fn outdated(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let (shared, connection) = (self.shared.clone(), self.shared.current());
         async move {
-            while !connection.is_outdated(&shared.tls) {
+            while !shared.is_outdated(&connection) {
                 tokio::time::sleep(OUTDATED_POLL).await;
             }
         }
@@ -127,7 +143,7 @@ impl Service<http::Request<Body>> for Link {
             if let Err(error) = &answer {
                 // If a certificate was refused, the log says by whom and why.
                 let why = TlsError::refusal(error).unwrap_or_else(|| root(error).to_string());
-                shared.failures.log(&shared.address, "cannot connect to a node", why);
+                shared.failures.log(&shared.address(), "cannot connect to a node", why);
             }
             answer
         })
@@ -138,19 +154,31 @@ impl LinkState {
     /// The current connection. Opens a new one if it is outdated.
     fn current(&self) -> VerifiedChannel {
         let mut current = lock(&self.current);
-        if current.is_outdated(&self.tls) {
-            *current = VerifiedChannel::new(&self.tls, &self.address, self.expected);
+        if self.is_outdated(&current) {
+            *current = VerifiedChannel::new(&self.tls, &self.address(), self.expected);
         }
         current.clone()
+    }
+
+    fn address(&self) -> String {
+        match self.expected {
+            ExpectedPeer::Node(id) => self.routes.address(id, &self.address),
+            _ => self.address.clone(),
+        }
+    }
+
+    fn is_outdated(&self, connection: &VerifiedChannel) -> bool {
+        connection.address != self.address()
+            || lock(&connection.server).as_ref().is_some_and(|server| !self.tls.is_current(server))
     }
 }
 
 impl VerifiedChannel {
     fn new(tls: &Tls, address: &str, expected: ExpectedPeer) -> Self {
         let server: Arc<Mutex<Option<PeerCertificate>>> = Arc::default();
-        let (tls, address, answered) = (tls.clone(), address.to_owned(), server.clone());
+        let (tls, dialed, answered) = (tls.clone(), address.to_owned(), server.clone());
         let connector = tower::service_fn(move |_: Uri| {
-            let (tls, address, answered) = (tls.clone(), address.clone(), answered.clone());
+            let (tls, address, answered) = (tls.clone(), dialed.clone(), answered.clone());
             async move {
                 let tcp = TcpStream::connect(&address).await?;
                 tcp.set_nodelay(true)?;
@@ -166,11 +194,7 @@ impl VerifiedChannel {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
             .connect_with_connector_lazy(connector);
-        Self { channel, server }
-    }
-
-    fn is_outdated(&self, tls: &Tls) -> bool {
-        lock(&self.server).as_ref().is_some_and(|server| !tls.is_current(server))
+        Self { channel, address: address.to_owned(), server }
     }
 }
 

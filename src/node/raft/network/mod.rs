@@ -6,6 +6,8 @@ pub(super) mod contacts;
 mod error;
 pub mod link;
 pub mod peers;
+pub(super) mod round_trips;
+mod routes;
 pub(super) mod wire;
 
 use std::future::Future;
@@ -45,6 +47,9 @@ use super::types::{Member, Snapshot, TypeConfig, Vote};
 const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 /// Longest a peer may take to accept an append stream. The stream then lives as long as the leadership.
 const STREAM_SETUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for a vote or a handover after openraft's own limit, which is the shortest election timeout. openraft
+/// counts a late vote while its election runs, and a distant voter needs a round trip, a call back and a sync.
+const LATE_ANSWER_GRACE: Duration = Duration::from_secs(1);
 
 /// Longest a follower waits to learn that entries are committed. If further entries follow within this time,
 /// they carry the news, which saves a message and its answer.
@@ -109,16 +114,21 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             stop: self.stop.clone(),
         }
     }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> Peer {
+        let peer = self.new_client(target, node).await;
+        Peer { data: peer.control.clone(), ..peer }
+    }
 }
 
 /// Sends Raft messages to one member. openraft creates separate instances for replication, heartbeats and
-/// snapshots. Each has its own connection for data, so a snapshot or a large append never delays a heartbeat.
-/// Votes use a shared connection that stays open: openraft creates a new instance for each vote, and a TLS
-/// handshake would take a large part of the election timeout.
+/// snapshots. Replication and snapshots each have their own connection, so they never delay a heartbeat. Votes and
+/// heartbeats use a shared connection that stays open. Between distant sites a TLS handshake takes longer than the
+/// election timeout, so the voters would depose a new leader before they heard from it.
 pub struct Peer {
     control: PeerClient,
     data: PeerClient,
-    /// The connection behind `data`.
+    /// The connection for replication or snapshots.
     link: Link,
     progress: Arc<PeerProgress>,
     quorum: QuorumClock,
@@ -206,7 +216,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return Err(Unreachable::from_string(why).into());
         }
         let call = self.control.vote(envelope(&Candidacy::from(request)));
-        let answer = within(option.hard_ttl(), &self.link, call).await?;
+        let answer = within(option.hard_ttl() + LATE_ANSWER_GRACE, &self.link, call).await?;
         decode(&answer.into_inner().body)
     }
 
@@ -216,7 +226,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let call = self.control.pre_vote(envelope(&Candidacy::from(request)));
-        let answer = within(option.hard_ttl(), &self.link, call).await?;
+        let answer = within(option.hard_ttl() + LATE_ANSWER_GRACE, &self.link, call).await?;
         decode(&answer.into_inner().body)
     }
 
@@ -250,7 +260,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let call = self.control.transfer_leader(envelope(&request));
-        let answer = within(option.hard_ttl(), &self.link, call).await?;
+        let answer = within(option.hard_ttl() + LATE_ANSWER_GRACE, &self.link, call).await?;
         decode(&answer.into_inner().body)
     }
 }

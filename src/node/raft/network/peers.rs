@@ -25,6 +25,7 @@ use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use super::link::{FailureLog, Link};
+use super::routes::Routes;
 use crate::raft::types::Member;
 
 /// Header with the cluster that a call is meant for. Nodes of other clusters refuse it.
@@ -54,6 +55,7 @@ pub struct Peers {
     cluster: Arc<OnceLock<ClusterId>>,
     shared_clients: Arc<Mutex<BTreeMap<NodeId, (Member, PeerClient)>>>,
     progress: Arc<Mutex<BTreeMap<NodeId, Arc<PeerProgress>>>>,
+    routes: Routes,
     failures: FailureLog,
 }
 
@@ -98,6 +100,7 @@ impl Peers {
             cluster,
             shared_clients: Arc::default(),
             progress: Arc::default(),
+            routes: Routes::default(),
             failures: FailureLog::default(),
         }
     }
@@ -133,8 +136,26 @@ impl Peers {
     /// As [`Peers::member`], but also returns the connection.
     pub(in crate::raft) fn member_link(&self, id: NodeId, member: &Member) -> (Link, PeerClient) {
         let addressee = Addressee { cluster: self.cluster.clone(), storage: Some(member.storage) };
-        let link = self.link(&member.peer_address, ExpectedPeer::Node(id));
+        let (tls, routes, failures) = (self.tls.clone(), self.routes.clone(), self.failures.clone());
+        let link = Link::routed(tls, &member.peer_address, routes, ExpectedPeer::Node(id), failures);
         (link.clone(), client(link, addressee))
+    }
+
+    /// The address at which this node calls member `id`.
+    pub(in crate::raft) fn address(&self, id: NodeId, member: &Member) -> String {
+        self.routes.address(id, &member.peer_address)
+    }
+
+    /// Has every client of member `id` call `address`. The caller must have checked that the member runs there and
+    /// nowhere else. Otherwise two processes could vote under one id.
+    pub(in crate::raft) fn reroute(&self, id: NodeId, member: &Member, address: &str) {
+        self.routes.set(id, &member.peer_address, address);
+    }
+
+    /// A client that looks for member `id` at `address`. Failures are not logged.
+    pub(in crate::raft) fn member_at(&self, id: NodeId, member: &Member, address: &str) -> PeerClient {
+        let link = Link::new(self.tls.clone(), address, ExpectedPeer::Node(id), FailureLog::silent());
+        client(link, Addressee { cluster: self.cluster.clone(), storage: Some(member.storage) })
     }
 
     /// A client of the node at `address`, which need not be a member. The node only describes

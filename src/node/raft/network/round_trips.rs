@@ -1,0 +1,60 @@
+//! The round trips from this node to the voters. They are taken from the regular comparison of digests.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use strongroom_domain::ids::NodeId;
+use strongroom_util::mutex::lock;
+
+/// Measurements that are kept for each voter: those of the last six seconds.
+const SAMPLES_MAX: usize = 3;
+
+/// The last measurements for each voter.
+#[derive(Default)]
+pub(crate) struct RoundTrips(Mutex<BTreeMap<NodeId, VecDeque<Duration>>>);
+
+impl RoundTrips {
+    /// Notes that a call to voter `id` took `time`.
+    pub(in crate::raft) fn note(&self, id: NodeId, time: Duration) {
+        let mut voters = lock(&self.0);
+        let samples = voters.entry(id).or_default();
+        samples.truncate(SAMPLES_MAX - 1);
+        samples.push_front(time);
+    }
+
+    /// Forgets all nodes but `voters`.
+    pub(in crate::raft) fn keep(&self, voters: &[NodeId]) {
+        lock(&self.0).retain(|id, _| voters.contains(id));
+    }
+
+    /// The shortest recent round trip to each voter. One measurement is not enough: the first includes a handshake.
+    pub(crate) fn shortest(&self) -> BTreeMap<NodeId, Duration> {
+        let voters = lock(&self.0);
+        let measured = voters.iter().filter(|(_, samples)| samples.len() > 1);
+        measured.filter_map(|(id, samples)| Some((*id, *samples.iter().min()?))).collect()
+    }
+
+    /// The longest recent round trip to any voter, to be added to timeouts. It follows a slower route at once.
+    pub(in crate::raft) fn longest(&self) -> Duration {
+        lock(&self.0).values().flatten().max().copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_call_lengthens_the_timeouts_for_a_while_and_is_not_shown() {
+        let (trips, ms) = (RoundTrips::default(), Duration::from_millis);
+        trips.note(2, ms(900));
+        assert_eq!((trips.shortest(), trips.longest()), (BTreeMap::new(), ms(900)));
+        trips.note(2, ms(300));
+        assert_eq!((trips.shortest(), trips.longest()), ([(2, ms(300))].into(), ms(900)));
+        (0..2).for_each(|_| trips.note(2, ms(310)));
+        assert_eq!(trips.longest(), ms(310));
+        trips.keep(&[3]);
+        assert_eq!(trips.longest(), Duration::ZERO);
+    }
+}
