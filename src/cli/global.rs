@@ -7,13 +7,13 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use strongroom_client::{Client, ClientOptions, EndpointAddress, Preference};
+use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
 use strongroom_domain::ids::{Invalid, Role};
 use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FORMER_CA_FILE};
 use strongroom_protocol::tls::{Tls, TlsPaths, TrustAnchors};
 use strongroom_util::error::chain;
 
-use super::{Exit, Failure, OutputFormat, Printer, expiry, profile, system};
+use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system};
 
 /// The heading of these flags in the help.
 pub(super) const HEADING: &str = "Connection and output";
@@ -72,6 +72,41 @@ impl fmt::Debug for IssuedClient {
     }
 }
 
+/// The flag of the commands that root on a node can run without a profile.
+#[derive(Debug, Args)]
+pub(super) struct AsNode {
+    /// Ask as root on a node. That is the default for root on an installed node, if there is no profile.
+    #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = host::INSTALLED_CONFIG, hide = cfg!(windows))]
+    as_node: Option<PathBuf>,
+}
+
+impl AsNode {
+    /// Runs `request` with the profile or as the node. If root's default profile fails, the node is asked too: the profile
+    /// may be revoked, or know only addresses that are gone.
+    pub(super) async fn ask<T>(
+        &self,
+        global: &Global,
+        request: impl AsyncFn(Client) -> Result<T, ClientError>,
+    ) -> Result<T, Failure> {
+        let config = match (&self.as_node, global.fallback_node()) {
+            (Some(config), _) => config.clone(),
+            (None, Some(config)) if global.profile().is_ok() => {
+                match async { Ok::<_, Failure>(request(global.client()?).await?) }.await {
+                    Err(failure) => {
+                        let note =
+                            format!("warning: the profile has failed, so this node is asked: {failure}");
+                        Printer::new(global.output).note(&note);
+                        config
+                    }
+                    answer => return answer,
+                }
+            }
+            (None, _) => return Ok(request(global.client_or_node()?).await?),
+        };
+        Ok(request(host::node_client(config, global)?).await?)
+    }
+}
+
 /// Addresses separated by commas. Spaces around them and a comma at the end are accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Endpoints(pub(super) Vec<EndpointAddress>);
@@ -89,6 +124,20 @@ impl Global {
     /// A client of the cluster with the credentials of the profile.
     pub(super) fn client(&self) -> Result<Client, Failure> {
         self.client_preferring(Preference::Nearest, self.endpoints())
+    }
+
+    /// As [`Global::client`], but root on a node that has no profile asks that node, with the node's own credentials.
+    /// These may ask for the status and salvage keys.
+    pub(super) fn client_or_node(&self) -> Result<Client, Failure> {
+        match self.fallback_node().filter(|_| self.profile().is_err()) {
+            Some(config) => host::node_client(config, self),
+            None => self.client(),
+        }
+    }
+
+    /// The configuration of the node on this host, for root, unless the command names a profile or endpoints.
+    pub(super) fn fallback_node(&self) -> Option<PathBuf> {
+        host::installed_node().filter(|_| self.profile.is_none() && self.given_endpoints().is_empty())
     }
 
     /// The endpoints in the order given, or else the members that the profile knows.

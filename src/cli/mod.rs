@@ -161,7 +161,7 @@ enum RootCommand {
     #[command(subcommand)]
     Rotation(rotation::RotationCommand),
     /// Show the state of the cluster, and how many nodes may fail.
-    Status,
+    Status(global::AsNode),
     #[command(flatten)]
     Host(host::HostCommand),
 }
@@ -235,7 +235,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Report(report) => wait(Box::pin(report.run(&global, printer))),
         RootCommand::Reveal(reveal) => wait(Box::pin(reveal.run(&global, printer))),
         RootCommand::Rotation(rotation) => wait(Box::pin(rotation.run(&global, printer))),
-        RootCommand::Status => wait(Box::pin(status::run(&global, printer))),
+        RootCommand::Status(how) => wait(Box::pin(status::run(&how, &global, printer))),
     }
 }
 
@@ -277,7 +277,9 @@ fn offline(command: clap::Command) -> clap::Command {
     let prints_text_only = matches!(command.get_name(), "completions" | "dev" | "man" | "schema");
     command
         .mut_args(|argument| match argument.get_id().as_str() {
-            "endpoints" | "zone" => argument.hide(true),
+            "endpoints" => argument.hide(true),
+            // A command that makes a node has a flag of its own with that name.
+            "zone" if argument.is_global_set() => argument.hide(true),
             "timeout" if !waits => argument.hide(true),
             "profile" if !has_profile => argument.hide(true),
             "output" if prints_text_only => argument.hide(true),

@@ -1,10 +1,14 @@
 //! `strongroom status`: nodes, roles, lag, digests and the failure tolerance.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use strongroom_domain::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
+use strongroom_protocol::proto::latest::RoundTrip;
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
+use super::global::AsNode;
 use super::output::{age, cell, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
 
@@ -13,9 +17,10 @@ const DIGEST_SHOWN: usize = 12;
 /// Length of the date in an RFC 3339 time.
 const DATE_LENGTH: usize = 10;
 
-pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure> {
-    let status = global.client()?.status().await?;
-    let report = StatusReport::of(&status);
+pub(super) async fn run(how: &AsNode, global: &Global, printer: Printer) -> Result<(), Failure> {
+    let (status, round_trips) =
+        how.ask(global, async |client| client.status_with_round_trips().await).await?;
+    let report = StatusReport::of(&status).with(&round_trips);
     printer.result(&report, || report.text())
 }
 
@@ -84,6 +89,8 @@ struct NodeReport<'a> {
     clock_fault: Option<&'a str>,
     frozen: Option<bool>,
     backup_fault: Option<&'a str>,
+    /// From this node to each voter that answers, by id.
+    round_trips_ms: BTreeMap<u64, u64>,
 }
 
 /// The progress of a node that does not catch up, or that returns keys which the cluster lost.
@@ -118,6 +125,14 @@ impl<'a> StatusReport<'a> {
         }
     }
 
+    fn with(mut self, round_trips: &[RoundTrip]) -> Self {
+        for node in &mut self.nodes {
+            let own = round_trips.iter().filter(|trip| trip.from == node.id);
+            node.round_trips_ms = own.map(|trip| (trip.to, trip.ms)).collect();
+        }
+        self
+    }
+
     fn text(&self) -> String {
         let Some(cluster) = self.cluster else {
             return format!(
@@ -144,13 +159,14 @@ impl<'a> StatusReport<'a> {
         let advice = self.advice.iter().map(|advice| wrapped("advice: ", advice));
         let warnings: String = warnings.chain(advice).map(|text| format!("\n{text}")).collect();
         format!(
-            "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}\n{backup}{keyring}{warnings}\n\n{}\n\n{}",
+            "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}\n{backup}{keyring}{warnings}\n\n{}\n\n{}{}",
             self.cluster_name.unwrap_or_default(),
             self.term,
             self.answered_by,
             self.tolerance(),
             nodes_text(&self.nodes),
             maintenance_text(&self.nodes),
+            round_trips_text(&self.nodes).map(|text| format!("\n\n{text}")).unwrap_or_default(),
         )
     }
 
@@ -161,6 +177,7 @@ impl<'a> StatusReport<'a> {
         match (self.failure_tolerance, away) {
             // The text before this one says that there is no quorum.
             (None, _) => format!("{away} of {all} voters away"),
+            (Some(0), 0) => "tolerates no failure".to_owned(),
             (Some(1), 0) => "tolerates 1 failure".to_owned(),
             (Some(left), 0) => format!("tolerates {left} failures"),
             (Some(0), _) => format!("{away} of {all} voters away, tolerates no more"),
@@ -224,6 +241,7 @@ impl<'a> NodeReport<'a> {
             clock_fault: known(&node.clock_fault),
             frozen: is_up.then_some(node.frozen),
             backup_fault: known(&node.backup_fault),
+            round_trips_ms: BTreeMap::new(),
         }
     }
 
@@ -234,6 +252,7 @@ impl<'a> NodeReport<'a> {
             _ if self.doubt.is_some() => Some("in doubt"),
             _ if self.draining == Some(true) => Some("stopping"),
             _ if self.frozen == Some(true) => Some("frozen"),
+            _ if self.agreement == Some("unknown") => Some("unchecked"),
             _ => self.agreement,
         }
     }
@@ -279,6 +298,21 @@ fn maintenance_text(nodes: &[NodeReport<'_>]) -> String {
         ]
     });
     table(&header, &[0, 3, 4, 5, 6], rows.collect())
+}
+
+/// The round trips from each node to the voters, as a table; `None` if none is measured.
+fn round_trips_text(nodes: &[NodeReport<'_>]) -> Option<String> {
+    nodes.iter().find(|node| !node.round_trips_ms.is_empty())?;
+    let voters = || nodes.iter().filter(|node| node.voter).map(|node| node.id);
+    let header: Vec<_> =
+        ["ROUND TRIP".to_owned()].into_iter().chain(voters().map(|id| format!("TO {id}"))).collect();
+    let time = |ms: &u64| if *ms == 0 { "<1 ms".to_owned() } else { format!("{ms} ms") };
+    let rows = nodes.iter().map(|node| {
+        let times = voters().map(|id| cell(node.round_trips_ms.get(&id).map(time)));
+        [format!("from {}", node.id)].into_iter().chain(times).collect()
+    });
+    let numbers: Vec<_> = (1..header.len()).collect();
+    Some(table(&header.iter().map(String::as_str).collect::<Vec<_>>(), &numbers, rows.collect()))
 }
 
 /// The time since the last contact.
@@ -403,7 +437,8 @@ mod tests {
     fn the_status_is_printed_as_ever() {
         let alone = StatusResponse { answered_by: 2, ..StatusResponse::default() };
         let printed = [status(), alone].map(|status| {
-            let report = StatusReport::of(&status);
+            let trips = [RoundTrip { from: 1, to: 2, ms: 0 }, RoundTrip { from: 2, to: 1, ms: 300 }];
+            let report = StatusReport::of(&status).with(&trips);
             format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
         });
         assert_eq!(printed.concat(), include_str!("status.txt"));
@@ -429,6 +464,8 @@ mod tests {
         let (up, away) = (|id| node(id, "follower", 7), |id| node(id, "unreachable", 0));
         let told = |nodes| StatusReport::of(&StatusResponse { nodes, ..status() }).tolerance();
         assert_eq!(told(vec![up(1), up(2), up(3)]), "tolerates 1 failure");
+        let alone = StatusResponse { nodes: vec![up(1)], failure_tolerance: 0, ..status() };
+        assert_eq!(StatusReport::of(&alone).tolerance(), "tolerates no failure");
         assert_eq!(told(vec![up(1), up(2), away(3)]), "1 of 3 voters away, tolerates no more");
         assert_eq!(told(vec![up(1), away(2), away(3)]), "2 of 3 voters away");
         for health in ["no-quorum", ""] {

@@ -6,6 +6,7 @@ use strongroom_domain::policy::Operation::*;
 use super::Needs::{self, Other, RoleFor, RoleWithNote};
 
 const AS_NODE: &str = "With --as-node, it needs root on a node instead.";
+const ROOT_ON_A_NODE: &str = "Root on a node needs no profile.";
 const FILE_ONLY: &str = "--dry-run needs no role.";
 
 pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
@@ -163,7 +164,9 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (RoleFor(ListImports), &["import list"]),
     (RoleFor(UndoImport), &["import undo IMPORT_ID --dry-run"]),
     // Operators.
-    (RoleFor(Status), &["status", "member list", "keyring status"]),
+    (RoleWithNote(Status, ROOT_ON_A_NODE), &["status", "member list"]),
+    (RoleFor(Status), &["keyring status"]),
+    (RoleWithNote(ChangeMembership, ROOT_ON_A_NODE), &["member locate host-2:7421 host-3:7421"]),
     (Other("no role, only access to the node's admin port"), &["health --wait 60"]),
     (RoleWithNote(ChangeMembership, AS_NODE), &["member invite --nodes 2", "member invite --replace 3"]),
     (

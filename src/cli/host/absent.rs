@@ -22,6 +22,10 @@ impl HostCommand {
     }
 }
 
+pub(super) fn installed_node() -> Option<PathBuf> {
+    None
+}
+
 /// Refuses `--as-node` and `cert adopt`.
 pub(super) fn node_client(_config: PathBuf, _global: &Global) -> Result<Client, Failure> {
     Err(Failure::new(Exit::Invalid, "no node runs on Windows")

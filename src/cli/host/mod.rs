@@ -28,7 +28,7 @@ use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
 pub(super) use self::keyring::HostKeyringCommand;
-pub(super) use self::node_config::{INSTALLED_CONFIG, node_client};
+pub(super) use self::node_config::{INSTALLED_CONFIG, installed_node, node_client};
 use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]

@@ -21,6 +21,11 @@ use crate::cli::{Exit, Failure, Global, Printer};
 /// The configuration file of the installed service.
 pub(in crate::cli) const INSTALLED_CONFIG: &str = "/etc/strongroom/node.toml";
 
+/// The configuration of the installed node, if there is one and this process may act as that node.
+pub(in crate::cli) fn installed_node() -> Option<PathBuf> {
+    Some(PathBuf::from(INSTALLED_CONFIG)).filter(|path| rustix::process::geteuid().is_root() && path.exists())
+}
+
 /// A client of the node on this host, with the node's own credentials.
 pub(in crate::cli) fn node_client(config: PathBuf, global: &Global) -> Result<Client, Failure> {
     client_of(&NodeConfig { config, set: Vec::new() }.load_unchecked()?, global)

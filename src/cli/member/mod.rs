@@ -6,6 +6,7 @@ mod progress;
 mod result;
 
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, EndpointAddress};
 use strongroom_domain::ids::NodeId;
@@ -18,6 +19,7 @@ use strongroom_protocol::proto::{
 
 use self::result::ChangeResult;
 use super::access::InviteArgs;
+use super::global::AsNode;
 use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -52,7 +54,17 @@ pub(super) enum MemberCommand {
         how: InviteArgs,
     },
     /// Show the members.
-    List,
+    List(AsNode),
+    /// Tell a node where the other members are, after all hosts have moved at once.
+    ///
+    /// It needs no quorum. As long as one member has its old address, the nodes find each other without it.
+    Locate {
+        /// Host and port of the peer service of each other member.
+        #[arg(value_name = "PEER_ADDRESS", value_parser = peer_address, required = true)]
+        peer_addresses: Vec<String>,
+        #[command(flatten)]
+        how: AsNode,
+    },
     /// Make a learner a voter, once it has caught up.
     Promote(NodeArgs),
     /// Remove a member for good, and rotate the data key.
@@ -134,6 +146,12 @@ impl MemberCommand {
             let request = InviteRequest { nodes, learner, replaces: replace, ..InviteRequest::default() };
             return how.invite(request, global, printer).await;
         }
+        if let Self::List(how) = self {
+            return list::print(&how.ask(global, async |client| client.status().await).await?, printer);
+        }
+        if let Self::Locate { peer_addresses, how } = self {
+            return locate(&peer_addresses, &how, global, printer).await;
+        }
         let client = global.client()?;
         if let Self::Revoke { node } = self {
             client.revoke_node(node).await?;
@@ -141,16 +159,14 @@ impl MemberCommand {
                 format!("the key of node {node} is revoked, and so are the profiles that it has invited")
             });
         }
-        match self.change() {
-            None => list::print(&client.status().await?, printer),
-            Some((name, change)) => make(name, &change, &client, printer).await,
-        }
+        let (name, change) = self.change().expect("the other commands have returned");
+        make(name, &change, &client, printer).await
     }
 
     /// The name and the request of a change; `None` for other commands.
     fn change(self) -> Option<(&'static str, MembershipChange)> {
         let (name, change, how) = match self {
-            Self::Invite { .. } | Self::List | Self::Revoke { .. } => return None,
+            Self::Invite { .. } | Self::List(_) | Self::Locate { .. } | Self::Revoke { .. } => return None,
             Self::Add { peer_address, learner, how } => {
                 ("add", Change::Add(AddMember { peer_address, learner }), how)
             }
@@ -167,6 +183,26 @@ impl MemberCommand {
         let ChangeArgs { dry_run, any_voter_count } = how;
         Some((name, MembershipChange { change: Some(change), dry_run, any_voter_count }))
     }
+}
+
+/// Names all addresses to the node, also those after one that fails: a dead host must not keep the others apart.
+async fn locate(
+    addresses: &[String],
+    how: &AsNode,
+    global: &Global,
+    printer: Printer,
+) -> Result<(), Failure> {
+    let ask = async |client: Client| {
+        // If the node itself cannot be asked, that is said once.
+        client.status().await?;
+        Ok(join_all(addresses.iter().map(|address| client.locate_member(address))).await)
+    };
+    let nodes = how.ask(global, ask).await?.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let found = || nodes.iter().zip(addresses);
+    let members: Vec<_> = found().map(|(node, address)| json!({ "id": node, "peer": address })).collect();
+    printer.result(&json!({ "members": members }), || {
+        found().map(|(node, address)| format!("node {node} is at {address}")).collect::<Vec<_>>().join("\n")
+    })
 }
 
 /// Makes a change, shows its progress, and prints the result.

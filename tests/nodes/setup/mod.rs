@@ -4,6 +4,7 @@
 mod authority;
 mod host;
 mod interrupted;
+mod moves;
 mod people;
 mod repeated;
 mod restore;

@@ -246,10 +246,7 @@ impl Host {
         let (data_dir, backups) =
             if self.is_service { (systemd::DATA_DIR, systemd::BACKUPS) } else { ("data", "backups") };
         let identity = if self.is_sealed() { systemd::IDENTITY_SECTION } else { "" };
-        // Containers set it in the environment. The cluster records it once, when the node becomes a member.
-        let zone = std::env::var("STRONGROOM_NODE__ZONE")
-            .map(|zone| format!("zone = {zone:?}\n"))
-            .unwrap_or_default();
+        let zone = at.zone.as_ref().map(|zone| format!("zone = {zone:?}\n")).unwrap_or_default();
         let text = format!(
             "# docs/settings.md has every setting.\n\
              cluster = \"{cluster}\"\nnode_id = {id}\n{zone}data_dir = \"{data_dir}\"\n\n{}\n\

@@ -28,6 +28,9 @@ const UNKNOWN_ID: NodeId = 1;
 /// Longest that failed requests to be added are repeated. The service goes on asking afterwards.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(60);
 const ADMISSION_POLL: Duration = Duration::from_secs(1);
+/// Longest wait for the first comparison of a new member's state.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
+const COMPARISON_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct JoinCommand {
@@ -73,6 +76,7 @@ impl JoinCommand {
                 .with_hint("`strongroom member invite` makes one"));
             }
         };
+        self.host.note_other_zone(&config, printer);
         let mut status = None;
         if host.is_service {
             host.start_service()?;
@@ -187,7 +191,7 @@ async fn wait_until_member(config: &Config, global: &Global) -> Result<StatusRes
     loop {
         tokio::time::sleep(ADMISSION_POLL).await;
         let failure = match members.join().await {
-            Ok(()) => return Ok(members.status().await?),
+            Ok(()) => return compared_status(&members, config.node_id).await,
             Err(error @ ClientError::Denied(_)) => return Err(error.into()),
             Err(error) => Failure::from(error),
         };
@@ -200,6 +204,20 @@ async fn wait_until_member(config: &Config, global: &Global) -> Result<StatusRes
             );
             return Err(Failure::new(Exit::Unavailable, message).with_hint(hint));
         }
+    }
+}
+
+/// The status, once `node` has compared its state with those of the others. An operator looks at `status` next.
+async fn compared_status(members: &Client, node: NodeId) -> Result<StatusResponse, Failure> {
+    let deadline = Instant::now() + COMPARISON_TIMEOUT;
+    loop {
+        let status = members.status().await?;
+        if Instant::now() >= deadline
+            || !status.nodes.iter().any(|own| own.id == node && own.agreement == "unknown")
+        {
+            return Ok(status);
+        }
+        tokio::time::sleep(COMPARISON_POLL).await;
     }
 }
 

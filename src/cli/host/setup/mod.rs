@@ -3,6 +3,7 @@
 //! Both can be killed at any point and repeated: `host` has the states. `settings` finds the addresses, and
 //! `systemd` knows the service. `setup` makes the data here or in `restore`, and ends with `welcome`.
 
+mod callers;
 mod host;
 mod join;
 mod offline;
@@ -37,6 +38,9 @@ pub(in crate::cli) struct SetupCommand {
     /// The name of the administrator. By default the user behind sudo, or else admin.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
+    /// Create the cluster even if the nodes of another one still call this host as their member.
+    #[arg(long)]
+    ignore_callers: bool,
     #[command(flatten)]
     offline: OfflineFlags,
     #[command(flatten)]
@@ -82,6 +86,9 @@ impl SetupCommand {
         // Before a person copies an identity that would then be useless.
         host.check_free(None)?;
         host.draft(cluster, FIRST_NODE, &addresses)?;
+        if !self.ignore_callers && !host.has_data()? {
+            callers::check_none(addresses.peer_socket()).await?;
+        }
         let offline = self.offline.choose(host)?;
         let purpose = Purpose::Create { offline_recipient: offline.recipient.clone() };
         host.begin(&Work::new(cluster.clone(), addresses.api(), purpose), !self.host.no_tpm)?;
@@ -105,6 +112,7 @@ impl SetupCommand {
             return Err(is_taken(&config, host));
         }
         self.host.check_same(&config, &host.how_to_clear())?;
+        self.host.note_other_zone(&config, printer);
         if self.offline.is_given() {
             printer.note("note: the cluster exists, and keeps the offline identity that it has");
         }

@@ -7,7 +7,7 @@ use clap::Args;
 use strongroom_config::{API_PORT, Config, WEB_PORT};
 
 use super::host::conflict;
-use crate::cli::{Exit, Failure};
+use crate::cli::{Exit, Failure, Printer};
 use crate::install::tool;
 
 /// Longest host name, in bytes (RFC 1035).
@@ -28,6 +28,9 @@ pub(super) struct HostFlags {
     /// 7443.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_532))]
     base_port: Option<u16>,
+    /// The site or availability zone of this host. Clients prefer the nodes of their own.
+    #[arg(long, value_name = "ZONE")]
+    zone: Option<String>,
     /// Keep the node's identity in a plain file, even if the host has a TPM.
     #[arg(long)]
     pub(super) no_tpm: bool,
@@ -41,6 +44,7 @@ pub(super) struct Addresses {
     listen: IpAddr,
     api: u16,
     web: u16,
+    pub(super) zone: Option<String>,
 }
 
 impl HostFlags {
@@ -60,7 +64,9 @@ impl HostFlags {
             )
             .with_hint("add the name to the DNS, or give an IP address"));
         }
-        let addresses = Addresses::new(host, &resolved, self.base_port);
+        // Containers set it in the environment.
+        let zone = self.zone.clone().or_else(|| std::env::var("STRONGROOM_NODE__ZONE").ok());
+        let addresses = Addresses { zone, ..Addresses::new(host, &resolved, self.base_port) };
         addresses.check_free()?;
         Ok(addresses)
     }
@@ -74,10 +80,19 @@ impl HostFlags {
         {
             return Err(conflict(format!("the node on this host has the address {api}"))
                 .with_hint(format!(
-                    "leave out --address and --base-port; move a member with `member invite --replace`; to begin again, {how_to_clear}"
+                    "leave out --address and --base-port; to move the node, change [advertise] in its node.toml and restart it; to begin again, {how_to_clear}"
                 )));
         }
         Ok(())
+    }
+
+    /// Says so if the node that exists is in another zone. That is no failure: older releases have ignored the flag.
+    pub(super) fn note_other_zone(&self, config: &Config, printer: Printer) {
+        if let Some(zone) = self.zone.as_ref().filter(|zone| **zone != config.zone) {
+            printer.note(&format!(
+                "warning: the node exists, and keeps its zone; put zone = {zone:?} at the top of its node.toml, and restart it"
+            ));
+        }
     }
 }
 
@@ -91,7 +106,7 @@ impl Addresses {
             _ => Ipv4Addr::UNSPECIFIED.into(),
         };
         let web = base_port.map_or(WEB_PORT, |base| base + 3);
-        Self { host, listen, api: base_port.unwrap_or(API_PORT), web }
+        Self { host, listen, api: base_port.unwrap_or(API_PORT), web, zone: None }
     }
 
     /// The address of the API, as others use it.
@@ -114,6 +129,11 @@ impl Addresses {
             self.host,
             peer.port()
         )
+    }
+
+    /// Where the peer port listens.
+    pub(super) fn peer_socket(&self) -> SocketAddr {
+        self.sockets()[1]
     }
 
     /// Where the API, peer, admin and web ports listen.
