@@ -36,12 +36,14 @@ pub(super) struct Fault {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Remedy {
     AddVoter,
+    Address(NodeId),
     Backup(NodeId),
     Clock(NodeId),
     Custody,
     Drill,
     Journal(NodeId),
     LeaderLog,
+    Locate,
     Log(NodeId),
     NodeKey(NodeId),
     Paused,
@@ -57,6 +59,7 @@ pub(super) enum Remedy {
     StopClone,
     StopOldNode,
     StopOneCluster,
+    Timing,
     Upgrade,
     Wait,
 }
@@ -102,6 +105,9 @@ impl Remedy {
                 )]
             }
             Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
+            Self::Address(node) => {
+                vec![at(node, "correct [advertise] in its node.toml, and restart it", RESTART)]
+            }
             Self::Backup(node) => {
                 vec![at(node, "see to room and rights; it tries again by itself", "df -h BACKUP_FOLDER")]
             }
@@ -123,6 +129,10 @@ impl Remedy {
                 ),
             ],
             Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
+            Self::Locate => vec![step(
+                "As root on one host, name the new peer addresses of the others",
+                "strongroom member locate HOST:PORT HOST:PORT",
+            )],
             Self::Log(node) => vec![at(node, "read why", LOG)],
             Self::NodeKey(node) => {
                 vec![stop_at(node, "put its identity back, and restart it", RESTART), replace(node)]
@@ -189,6 +199,10 @@ impl Remedy {
                 step("Keep the cluster that your devices use. On each host of the other one", STOP_FOR_GOOD),
                 salvage(),
             ],
+            Self::Timing => vec![step(
+                "Only while all nodes run: give one after the other the [raft] timing that docs/settings.md has for this distance",
+                RESTART,
+            )],
             Self::Upgrade => vec![step(
                 "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",
                 RESTART,
