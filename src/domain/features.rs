@@ -125,6 +125,9 @@ impl Command {
         let action = match &self.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                latest::AddedAction::HandedOverKeys(_) | latest::AddedAction::SalvageChanges { .. } => {
+                    return FeatureLevel::VERSION_0_3;
+                }
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,
             },

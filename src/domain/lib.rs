@@ -36,6 +36,7 @@
 //! | [`filing`] | the commands that import, correct and erase |
 //! | [`sources`] | the imports that named a key, and the keys that share a secret |
 //! | [`unapplied`] | keys in log entries that were cut off, and how they are judged |
+//! | `salvage` | the changes that come back from a lost history, beside its keys |
 //! | [`inventory`] | what imports say about machines |
 //! | [`compliance`] | reports of devices about their volumes, and how they compare with the policy |
 //! | [`reports`] | reports for people: machine by machine, and about the audit trail |
@@ -92,6 +93,8 @@ pub mod reports;
 pub mod revocation;
 pub mod rotation;
 pub mod rows;
+#[doc(hidden)]
+pub mod salvage;
 pub mod scope;
 pub mod search;
 pub mod secret;

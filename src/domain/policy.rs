@@ -126,7 +126,7 @@ named!(Operation:
 );
 
 /// Whether `role` may ask for `operation`. Nodes have a port of their own. Of the client operations, a node may ask only for
-/// the status, which it shows when it has joined.
+/// the status, which it shows when it has joined, and for a salvage.
 pub fn allows(role: Role, operation: Operation) -> bool {
     use Operation::*;
     match role {

@@ -13,7 +13,7 @@ use super::apply::{missing, package_bytes};
 use super::command::{Action, Escrow, SalvagedKey};
 use super::filing::Filing;
 use super::growth::Grown;
-use super::latest::Command;
+use super::latest::{AddedAction, Command};
 use super::lookup;
 use super::names::speaks_for;
 use super::policy::{Operation, allows};
@@ -48,6 +48,8 @@ impl Unapplied {
         let action = match &command.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                AddedAction::HandedOverKeys(ref keys) => return self.collect_salvaged(keys),
+                AddedAction::SalvageChanges { .. } => return,
                 #[cfg(test)]
                 super::latest::AddedAction::Example(_) => return,
             },
@@ -69,11 +71,13 @@ impl Unapplied {
             Action::Filing(Filing::ImportKeys(keys), _) => {
                 self.keys.extend(keys.iter().map(|(key, _)| imported(&key.escrow)));
             }
-            Action::Salvage(keys) => self
-                .keys
-                .extend(keys.iter().map(|found| UnappliedKey { key: found.key.clone(), is_salvaged: true })),
+            Action::Salvage(keys) => self.collect_salvaged(keys),
             _ => {}
         }
+    }
+
+    fn collect_salvaged(&mut self, keys: &[SalvagedKey]) {
+        self.keys.extend(keys.iter().map(|found| UnappliedKey { key: found.key.clone(), is_salvaged: true }));
     }
 
     /// Adds the keyring of a command, if it has one.
@@ -82,6 +86,7 @@ impl Unapplied {
         let action = match &command.action {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => return,
                 #[cfg(test)]
                 super::latest::AddedAction::Example(_) => return,
             },

@@ -19,6 +19,7 @@ use strongroom::domain::recipients::OfflineRecipients;
 use strongroom::domain::records::*;
 use strongroom::domain::revocation::{ListPart, ListRecord};
 use strongroom::domain::rows::*;
+use strongroom::domain::salvage;
 use strongroom::domain::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
 use strongroom::domain::state::{Row, Rows};
 
@@ -74,6 +75,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         )*};
     }
     compare_added!(latest::AuditFields, latest::LevelFields, latest::RequestFields);
+    compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding);
     // Its table also has the added rows.
     let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());
     if has != should {

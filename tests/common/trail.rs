@@ -65,21 +65,31 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     records
 }
 
-/// What the audit trail of a running node goes on with after `head`; its chain holds.
+/// What the audit trail of a running node goes on with after `head`; its chain holds. Events of releases after 0.2.0
+/// count for the chain, and are not returned.
 pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let request = ReadAuditRequest { after: head.sequence, ..ReadAuditRequest::default() };
     let mut trail = test.client("auditor", &[node]).read_audit(&request).await.expect("a local read");
-    let mut records = Vec::new();
+    let (mut records, mut followed, mut head) = (Vec::new(), 0, head);
     while let Some(page) = trail.next().await.expect("it goes on") {
         for read in page.records {
             let _judging = Judging;
-            let stated = line::parse(&read.line).expect("a record");
+            let Ok(stated) = line::parse(&read.line) else {
+                let (added, hash) = line::read(&read.line).expect("a record");
+                let before = audit::follow(&records[followed..], head).expect("the chain is whole");
+                assert_eq!(
+                    (added.sequence, added.previous, added.hash()),
+                    (before.sequence + 1, before.hash, hash)
+                );
+                (followed, head) = (records.len(), added.head());
+                continue;
+            };
             assert!(stated.genuine, "record {} at node {node}", read.seq);
             records.push(stated.record);
         }
     }
     let _judging = Judging;
-    let reached = audit::follow(&records, head).expect("the chain is whole");
+    let reached = audit::follow(&records[followed..], head).expect("the chain is whole");
     assert_eq!(reached.sequence, trail.begin().head, "node {node} gives all it has");
     records
 }

@@ -137,7 +137,7 @@ impl Assignment {
     }
 
     /// When an officer ended it.
-    pub(super) fn ended_by_officer(&self) -> Option<Timestamp> {
+    pub(crate) fn ended_by_officer(&self) -> Option<Timestamp> {
         self.end
             .filter(|(_, cause)| matches!(cause, EndCause::Removed | EndCause::Released))
             .map(|(at, _)| at)
@@ -149,7 +149,7 @@ impl Assignment {
     }
 
     /// Whether it keeps `source` from naming its user again. After a removal, another kind of source is news.
-    fn holds_off(&self, source: &AssignedBy) -> bool {
+    pub(crate) fn holds_off(&self, source: &AssignedBy) -> bool {
         let is_against_all = matches!(self.source, AssignedBy::Officer(_))
             || matches!(self.end, Some((_, EndCause::Released)));
         self.is_held_off() && (is_against_all || self.source.is_import() == source.is_import())

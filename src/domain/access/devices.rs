@@ -354,14 +354,19 @@ fn earlier_keys<R: Rows>(
     if identity.role == Role::Importer {
         own().for_each(|key| remember(&mut proved, key.id));
     } else if let Some(enrolled) = enrolled.filter(|_| own().next().is_some()) {
-        let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
-        let since = LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since);
+        let (level, since): (FeatureLevelRecord, _) = (rows.required(ONLY_ROW)?, proofs_since(rows)?);
         let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
         let earlier =
             own().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
         earlier.for_each(|key| remember(&mut proved, key.id));
     }
     Ok(proved)
+}
+
+/// Since when the cluster records which device has sent a key, if it does.
+pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+    let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
+    Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))
 }
 
 pub(super) fn remember(keys: &mut Vec<KeyId>, key: KeyId) {

@@ -86,7 +86,7 @@ fn create_key<S: State>(
     Ok(())
 }
 
-fn revoke_key<S: State>(
+pub(super) fn revoke_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: EnrolmentKeyId,
     with_devices: bool,

@@ -139,24 +139,7 @@ pub(super) fn forget<S: State>(
 ) -> Result<Reply, ApplyError> {
     let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?;
     let names: Vec<UserName> = names.iter().cloned().collect();
-    let mut changed = 0;
-    for id in machines {
-        let Some(machine) = lookup::machine(context.state, id)? else { continue };
-        let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let mut is_named = edit.access.mentions(&names);
-        edit.access.forget(&names);
-        let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
-        if let Some(mut record) =
-            record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))
-        {
-            record.report.users.retain(|user| !names.contains(user));
-            context.state.put(&record);
-            machine::ask_for_whole_report(context, id)?;
-            is_named = true;
-        }
-        edit.finish(context)?;
-        changed += u64::from(is_named);
-    }
+    let changed = forget_on(context, &names, machines)?;
     let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
     if changed > 0 || person.is_some() {
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
@@ -169,4 +152,31 @@ pub(super) fn forget<S: State>(
     super::invitations::end_self_service(context, &names)?;
     person.map(|person| people::delete(context, person)).transpose()?;
     Ok(Reply::Corrected)
+}
+
+/// Removes `names` from `machines`, and returns how many of those had one.
+pub(super) fn forget_on<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    names: &[UserName],
+    machines: &[MachineId],
+) -> Result<u64, StateError> {
+    let mut changed = 0;
+    for id in machines {
+        let Some(machine) = lookup::machine(context.state, id)? else { continue };
+        let mut edit = AccessEdit::without_caller(context, &machine)?;
+        let mut is_named = edit.access.mentions(names);
+        edit.access.forget(names);
+        let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
+        if let Some(mut record) =
+            record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))
+        {
+            record.report.users.retain(|user| !names.contains(user));
+            context.state.put(&record);
+            machine::ask_for_whole_report(context, id)?;
+            is_named = true;
+        }
+        edit.finish(context)?;
+        changed += u64::from(is_named);
+    }
+    Ok(changed)
 }

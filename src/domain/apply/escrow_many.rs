@@ -116,9 +116,10 @@ fn apply_one<S: State>(
         sealings: context.sealings,
         import: context.import,
         batch: std::mem::take(&mut context.batch),
+        decided: std::mem::take(&mut context.decided),
     };
     let reply = escrow::apply(&mut single, offer).or_else(ApplyError::into_reply)?;
-    (context.heads, context.batch) = (single.heads, single.batch);
+    (context.heads, context.batch, context.decided) = (single.heads, single.batch, single.decided);
     Ok(match reply {
         Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
         Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },

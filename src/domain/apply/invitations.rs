@@ -168,7 +168,7 @@ fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result
 }
 
 /// Returns whether anything has changed.
-fn withdraw<S: State>(
+pub(super) fn withdraw<S: State>(
     context: &mut ApplyContext<'_, S>,
     invitation: InvitationRecord,
 ) -> Result<bool, ApplyError> {
@@ -286,19 +286,21 @@ fn seat_node<S: State>(
 
 fn revoke_person<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
     context.check_role(Operation::ManageAccess, "does not revoke access")?;
-    // A leaver may have kept the tokens that they made or approved.
-    let is_theirs = |by: &Identity| by.role != Role::Node && is_meant(&by.name, name);
-    let has_token = |own: &InvitationRecord| {
-        own.invitee.is_person(name)
-            || is_theirs(&own.created_by)
-            || own.approved_by.as_ref().is_some_and(is_theirs)
-    };
+    let has_token = |own: &InvitationRecord| is_token_of(own, name);
     if end_access(context, &name.to_lowercase(), &|profile| is_meant(&profile.name, name), &has_token)? {
         return Ok(());
     }
     let why =
         "nobody of that name was invited; revoke a certificate of another CA with `strongroom cert revoke`";
     Err(Refusal::NotFound(why.to_owned()).into())
+}
+
+/// Whether `name` may have the token of `invitation`. A leaver may have kept those that they made or approved.
+pub(super) fn is_token_of(invitation: &InvitationRecord, name: &str) -> bool {
+    let is_theirs = |by: &Identity| by.role != Role::Node && is_meant(&by.name, name);
+    invitation.invitee.is_person(name)
+        || is_theirs(&invitation.created_by)
+        || invitation.approved_by.as_ref().is_some_and(is_theirs)
 }
 
 /// Ends the self-service access under `names`, which another person may get next. Returns whether they ever had any.
@@ -317,7 +319,7 @@ pub(super) fn end_self_service<S: State>(
 }
 
 /// Ends some profiles and invitations, on record as those of `name`. Returns whether there were any, also ended ones.
-fn end_access<S: State>(
+pub(super) fn end_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &str,
     is_ended: &dyn Fn(&ProfileRecord) -> bool,

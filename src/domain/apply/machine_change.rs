@@ -105,7 +105,7 @@ fn remove_user<S: State>(
     Ok(())
 }
 
-fn settle<S: State>(
+pub(super) fn settle<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     id: DeviceId,

@@ -106,6 +106,7 @@ impl Command {
         let state = &mut Cascading(state);
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
             let outcome = context.act(cluster.as_ref());
+            salvage::note_decisions(&mut context)?;
             context.end();
             outcome
         });
@@ -131,6 +132,7 @@ struct ApplyContext<'a, S> {
     /// The import that the command is part of, or undoes.
     import: Option<RequestId>,
     batch: batch::BatchNotes,
+    decided: salvage::Decided,
 }
 
 impl<'a, S: State> ApplyContext<'a, S> {
@@ -165,8 +167,9 @@ impl<'a, S: State> ApplyContext<'a, S> {
         let at = command.at.max(heads.last_stamp);
         let heads_before = heads.clone();
         let batch = batch::BatchNotes::default();
+        let (sealings, import, decided) = (&[], None, salvage::Decided::default());
         Ok((
-            Self { state, command, position, at, heads, heads_before, sealings: &[], import: None, batch },
+            Self { state, command, position, at, heads, heads_before, sealings, import, batch, decided },
             cluster,
         ))
     }
@@ -233,6 +236,10 @@ impl<'a, S: State> ApplyContext<'a, S> {
 
     fn act_added(&mut self, action: &AddedAction) -> Result<Reply, ApplyError> {
         match *action {
+            AddedAction::HandedOverKeys(ref keys) => salvage::apply_handed_over(self, keys),
+            AddedAction::SalvageChanges { ref changes, is_handed_over } => {
+                salvage::changes::apply(self, changes, is_handed_over)
+            }
             #[cfg(test)]
             AddedAction::Example(ref machine) => {
                 if let Some(reply) = requests::answered(self)? {
@@ -284,6 +291,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
             event: event.into(),
         };
         self.state.put_new(&record);
+        self.decided.note(&record);
         self.heads.audit = record.head();
         record.sequence
     }

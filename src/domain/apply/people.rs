@@ -81,10 +81,7 @@ pub(super) fn release<S: State>(
         return Ok(reply);
     }
     let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
-    let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
-    // The name that the holder goes on signing in with.
-    let staying = person.iter().flat_map(|person| &person.names).rfind(is_in_use).map(|own| own.name.clone());
-    let staying = staying.filter(|staying| staying != name);
+    let staying = staying_name(person.as_ref(), name);
     let forms = domains.names_of(name);
     let all = UserNames::of(context.state, &domains, name)?;
     let names: Vec<UserName> =
@@ -108,21 +105,35 @@ pub(super) fn release<S: State>(
             );
         }
         None => {}
-        Some(mut person) => {
-            if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
-                end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
-            }
-            person.names.retain(|own| !names.contains(&own.name));
-            person.binding = person.binding.zip(staying).map(|(mut binding, staying)| {
-                if names.contains(&binding.name) {
-                    binding.name = staying;
-                }
-                binding
-            });
-            save(context, &person)?;
-        }
+        Some(person) => take_names(context, person, &names, staying)?,
     }
     requests::remember(context, Reply::AccessChanged)
+}
+
+/// The name that the holder of `name` goes on signing in with, if that is another one.
+pub(super) fn staying_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
+    let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
+    person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|staying| staying != name)
+}
+
+/// Takes `names` from `person`, whose account goes on under `staying`, or is no longer bound.
+pub(super) fn take_names<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut person: Person,
+    names: &[UserName],
+    staying: Option<UserName>,
+) -> Result<(), StateError> {
+    if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
+        end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
+    }
+    person.names.retain(|own| !names.contains(&own.name));
+    person.binding = person.binding.zip(staying).map(|(mut binding, staying)| {
+        if names.contains(&binding.name) {
+            binding.name = staying;
+        }
+        binding
+    });
+    save(context, &person)
 }
 
 /// Ends assignments under `names`, and returns on how many machines. `is_leaver` says that the person keeps no name.

@@ -8,7 +8,8 @@
 
 use super::{ApplyContext, ApplyError, check_count, nodes, requests};
 use crate::command::{Refusal, Reply};
-use crate::ids::Invalid;
+use crate::ids::{Invalid, Role};
+use crate::legacy;
 use crate::lookup;
 use crate::policy::Operation;
 use crate::recipients::{
@@ -23,7 +24,11 @@ pub(super) fn apply<S: State>(
     change: &RecipientChange,
     keyring: Option<&KeyringRecord>,
 ) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+    // A node repeats a removal that the cluster has lost.
+    let is_salvaged = context.by().role == Role::Node && matches!(change, RecipientChange::Remove(_));
+    if !is_salvaged || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+    }
     keyring.map(nodes::check_keyring).transpose()?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);

@@ -49,6 +49,15 @@ fn put_on_record<S: State>(
     is_own: bool,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reconcile, "does not reconcile journals")?;
+    record_once(context, entry, is_own)
+}
+
+/// As [`put_on_record`], for a caller whose role is checked.
+pub(super) fn record_once<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+    is_own: bool,
+) -> Result<Reply, ApplyError> {
     check(entry, &context.by().cluster)?;
     if let Some(known) = lookup::reconciled(context.state, entry)? {
         return Ok(Reply::Reconciled { audit_sequence: known.audit_sequence });

@@ -123,6 +123,11 @@ fn digest(command: &Command) -> [u8; 32] {
     let action = match &command.action {
         Grown::Released(action) => action,
         Grown::Added(added) => match *added {
+            // Not remembered: what has come back is recognised.
+            crate::latest::AddedAction::HandedOverKeys(_)
+            | crate::latest::AddedAction::SalvageChanges { .. } => {
+                return canonical.number(25).sha256();
+            }
             #[cfg(test)]
             crate::latest::AddedAction::Example(ref machine) => {
                 return canonical.number(100).text(machine.as_str()).sha256();

@@ -10,6 +10,13 @@
 //! A key comes back with its original time and log position. So its receipts stay valid, and a key that the
 //! device confirmed since still counts as newer. Each leaves an audit record. Stored keys are skipped, so
 //! several nodes may offer the same ones, and repeat it.
+//!
+//! `changes` applies [everything else](crate::salvage) that comes back.
+
+pub(super) mod changes;
+mod devices;
+mod machines;
+mod people;
 
 use super::access::AccessEdit;
 use super::{ApplyContext, ApplyError, capacity, check_count, copies, escrow, machine, rotation};
@@ -17,7 +24,9 @@ use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
 use crate::digest::Canonical;
+use crate::growth::{AddedRow as _, Grown};
 use crate::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use crate::latest::{AddedAction, AuditRecord};
 use crate::legacy;
 use crate::lookup;
 use crate::names::domain_by;
@@ -27,6 +36,7 @@ use crate::records::{
     MachineRecord, USERS_PER_MACHINE_MAX,
 };
 use crate::rows::{MachineKey, ONLY_ROW};
+use crate::salvage::{Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
 use crate::sources::SecretRecord;
 use crate::state::{Rows, State, StateError};
 
@@ -158,6 +168,54 @@ pub(super) fn apply<S: State>(
         );
     }
     Ok(Reply::Salvaged(outcomes))
+}
+
+/// As [`apply`], unless the keys are beyond the quota of old nodes.
+pub(super) fn apply_handed_over<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[SalvagedKey],
+) -> Result<Reply, ApplyError> {
+    let size = |key: &KeyRecord| 1 + escrow::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
+    let cost = Cost::Records(keys.iter().map(|salvaged| size(&salvaged.key)).sum());
+    let Some(quota) = HandedOver::current(context.state)?.with(cost) else {
+        return Ok(Reply::Salvaged(vec![SalvageOutcome::Refused(changes::beyond_quota()); keys.len()]));
+    };
+    let (records, reply) = (context.heads.audit.sequence, apply(context, keys)?);
+    if context.heads.audit.sequence > records {
+        quota.put(context.state, ONLY_ROW);
+    }
+    Ok(reply)
+}
+
+/// What the audit records of a command mean for a later salvage.
+#[derive(Default)]
+pub(super) struct Decided {
+    /// The row keys of their subjects.
+    subjects: Vec<[u8; 32]>,
+    has_ending: bool,
+}
+
+impl Decided {
+    pub fn note(&mut self, record: &AuditRecord) {
+        self.subjects
+            .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
+        self.has_ending |= is_ending(&record.event);
+    }
+}
+
+/// Stores what the command has decided. A change that comes back is no new decision, so it overrules no other.
+pub(super) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let Decided { subjects, has_ending } = std::mem::take(&mut context.decided);
+    if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        return Ok(());
+    }
+    if !matches!(context.command.action, Grown::Added(AddedAction::SalvageChanges { .. })) {
+        subjects.iter().for_each(|subject| Decision { at: context.at }.put(context.state, subject));
+    }
+    if has_ending {
+        LastEnding { index: context.position.index }.put(context.state, ONLY_ROW);
+    }
+    Ok(())
 }
 
 fn keep<S: State>(

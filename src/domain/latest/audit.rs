@@ -40,6 +40,21 @@ pub type Event = Grown<AuditEvent, AddedEvent>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum AddedEvent {
+    /// A change that the cluster had lost has come back. The records of its effects are just before this one.
+    ChangeSalvaged {
+        /// Its kind, such as `access-revoked`.
+        kind: String,
+        /// Whom or what it is about.
+        about: String,
+        /// Its machine, if it has one.
+        machine: Option<crate::ids::MachineId>,
+        /// When it was first made, as its source says.
+        made_at: Timestamp,
+        /// Who made it, as its source says.
+        made_by: Option<Identity>,
+        /// What a person must still do.
+        to_do: Option<String>,
+    },
     /// Shows that every reader of the trail takes an added event.
     #[cfg(test)]
     ExampleNoted {
@@ -81,6 +96,7 @@ impl Event {
         match self {
             Self::Released(event) => Facts::of(event),
             Self::Added(added) => match *added {
+                AddedEvent::ChangeSalvaged { ref machine, .. } => Facts::about(machine.as_ref(), None, None),
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
             },
@@ -92,6 +108,7 @@ impl Event {
         match self {
             Self::Released(event) => EventKind::of(event),
             Self::Added(added) => match *added {
+                AddedEvent::ChangeSalvaged { .. } => EventKind::Access,
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { .. } => EventKind::Machines,
             },

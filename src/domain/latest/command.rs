@@ -5,11 +5,12 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::{Credential, Denial, Source};
-use crate::command::{Action, Reply};
+use crate::command::{Action, Reply, SalvagedKey};
 use crate::features::FeatureLevel;
 use crate::filing::SealedCopy;
 use crate::growth::{Grown, WithFields};
 use crate::ids::{Identity, RequestId, Role, Timestamp};
+use crate::salvage::LostChange;
 use crate::{legacy, records};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
@@ -35,6 +36,15 @@ pub type AnyAction = Grown<Action, AddedAction>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum AddedAction {
+    /// As [`Action::Salvage`], within the quota of old nodes.
+    HandedOverKeys(Vec<SalvagedKey>),
+    /// Repeat changes that the cluster has lost. At most [`CHANGES_PER_ENTRY_MAX`](crate::salvage::CHANGES_PER_ENTRY_MAX).
+    SalvageChanges {
+        /// The changes, the oldest first.
+        changes: Vec<LostChange>,
+        /// Whether they count against the quota of old nodes.
+        is_handed_over: bool,
+    },
     /// Audits an example of an added event.
     #[cfg(test)]
     Example(crate::ids::MachineId),
@@ -96,6 +106,7 @@ impl Command {
         match self.action {
             Grown::Released(action) => Self { action: action.with_sealings(sealings).into(), ..self },
             Grown::Added(ref added) => match *added {
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => self,
                 #[cfg(test)]
                 AddedAction::Example(_) => self,
             },
@@ -137,6 +148,7 @@ impl AnyAction {
         match self {
             Self::Released(action) => action.is_routine(),
             Self::Added(added) => match *added {
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => false,
                 #[cfg(test)]
                 AddedAction::Example(_) => false,
             },
@@ -148,6 +160,8 @@ impl AnyAction {
         match self {
             Self::Released(action) => action.kind(),
             Self::Added(added) => match *added {
+                AddedAction::HandedOverKeys(_) => "handed-over-keys",
+                AddedAction::SalvageChanges { .. } => "salvage-changes",
                 #[cfg(test)]
                 AddedAction::Example(_) => "example",
             },

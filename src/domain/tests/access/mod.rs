@@ -6,6 +6,7 @@ mod computers;
 mod corrections;
 mod credentials;
 mod devices;
+mod lost_changes;
 mod names;
 mod oracle;
 mod people;

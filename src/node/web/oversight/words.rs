@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::compliance::{DeviceError, ExemptionRuling, Reason, ReasonKind};
 use strongroom_domain::ids::Identity;
-use strongroom_domain::latest::Event;
+use strongroom_domain::latest::{AddedEvent, Event};
 use strongroom_domain::records::KeyState;
 
 /// By section, name and language.
@@ -85,7 +85,9 @@ pub fn event(event: &Event, is_denied: bool) -> &'static str {
     use AuditEvent::*;
     let event = match event {
         Event::Released(event) => event,
-        Event::Added(added) => match *added {},
+        Event::Added(added) => match *added {
+            AddedEvent::ChangeSalvaged { .. } => return "Lost change brought back",
+        },
     };
     match event {
         Reveal { .. } | RevealReconciled { .. } if is_denied => "Key requested",

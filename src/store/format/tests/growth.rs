@@ -1,9 +1,10 @@
 //! Golden vectors of what level 13 stores beside released values.
 
 use strongroom_domain::credential::Subject;
-use strongroom_domain::growth::AddedRow as _;
+use strongroom_domain::growth::{AddedRow as _, Grown};
 use strongroom_domain::ids::{DeviceId, Role};
 use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
+use strongroom_domain::salvage::{Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange};
 use strongroom_domain::scope::Scope;
 use strongroom_domain::state::{self, State, StateError};
 
@@ -34,6 +35,19 @@ fn denials_and_added_rows_keep_their_bytes() {
     RequestFields { denial }.put(&mut written, &[2]);
     LevelFields { proofs_since: Timestamp(3) }.put(&mut written, &[]);
     check("added rows", &written.0);
+}
+
+#[test]
+fn lost_changes_keep_their_bytes() {
+    let change = Change::MachinePurged { machine: machine() };
+    let changes = vec![LostChange { origin: None, at: Timestamp(3), by: None, change }];
+    let action: latest::AnyAction =
+        Grown::Added(latest::AddedAction::SalvageChanges { changes, is_handed_over: true });
+    let mut written = Written(Vec::new());
+    Decision { at: Timestamp(3) }.put(&mut written, &[1]);
+    HandedOver { cluster: ClusterId(Uuid::from_u128(7)), used: HANDED_OVER_MAX }.put(&mut written, &[]);
+    LastEnding { index: 4 }.put(&mut written, &[]);
+    check("lost changes", &(action, written.0));
 }
 
 /// The table, key and value of each row that was put.

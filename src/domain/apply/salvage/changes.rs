@@ -1,0 +1,212 @@
+//! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
+
+use super::{devices, machines, people};
+use crate::apply::{ApplyContext, ApplyError, approval, check_count, reconcile};
+use crate::command::{Refusal, Reply, SalvageOutcome};
+use crate::growth::{AddedRow as _, Grown};
+use crate::ids::{Invalid, is_plain};
+use crate::latest::AddedEvent;
+use crate::lookup;
+use crate::policy::Operation;
+use crate::recipients::OfflineRecipients;
+use crate::revocation::ListRecord;
+use crate::rows::ONLY_ROW;
+use crate::salvage::{
+    CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HandedOver, LostChange, Subject, policy_digest,
+};
+use crate::sources::ImportLog;
+use crate::state::{Rows, State, StateError};
+
+/// Answers [`SalvageOutcome::Differs`] for a change that a person must still repeat.
+pub(in crate::apply) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    changes: &[LostChange],
+    is_handed_over: bool,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Salvage, "may not bring back lost changes")?;
+    check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
+    let mut outcomes = Vec::with_capacity(changes.len());
+    for lost in changes {
+        let outcome = take(context, lost, is_handed_over);
+        outcomes.push(outcome.or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?);
+    }
+    Ok(Reply::Salvaged(outcomes))
+}
+
+pub(super) fn beyond_quota() -> Refusal {
+    Refusal::Denied("an old node may not hand this over: stop it, and run `strongroom salvage`".to_owned())
+}
+
+fn take<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    lost: &LostChange,
+    is_handed_over: bool,
+) -> Result<SalvageOutcome, ApplyError> {
+    let change = &lost.change;
+    if is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
+        return Ok(SalvageOutcome::KnownBefore);
+    }
+    if lost.to_bytes().len() > CHANGE_MAX_BYTES || !is_plain(&change.to_string()) {
+        return Err(
+            Invalid::new("change", format!("at most {CHANGE_MAX_BYTES} bytes, with plain names")).into()
+        );
+    }
+    if is_handed_over && matches!(change, Change::RecipientRemoved { .. }) && is_open(context, lost)? {
+        // A stolen node must not decide which identities open the backups.
+        return Err(beyond_quota().into());
+    }
+    if Subject::Change(lost).decided_at(context.state)?.is_some() {
+        return Ok(if is_open(context, lost)? {
+            SalvageOutcome::Differs
+        } else {
+            SalvageOutcome::KnownBefore
+        });
+    }
+    let quota = match is_handed_over {
+        true => {
+            Some(HandedOver::current(context.state)?.with(cost(context, change)?).ok_or_else(beyond_quota)?)
+        }
+        false => None,
+    };
+    let records = context.heads.audit.sequence;
+    let has_changed = repeat(context, lost)? || context.heads.audit.sequence > records;
+    let is_open = is_open(context, lost)?;
+    if !has_changed && !is_open {
+        return Ok(SalvageOutcome::KnownBefore);
+    }
+    quota.into_iter().for_each(|quota| quota.put(context.state, ONLY_ROW));
+    // The record of a reveal says all this, and its journal entry is remembered.
+    if !matches!(change, Change::Reveal(_)) {
+        Subject::Change(lost).decide(context.state, context.at);
+        context.audit(Grown::Added(AddedEvent::ChangeSalvaged {
+            kind: change.kind().to_owned(),
+            about: change.to_string(),
+            machine: change.machine().cloned(),
+            made_at: lost.at.min(context.at),
+            made_by: lost.by.clone(),
+            to_do: is_open.then(|| change.advice()),
+        }));
+    }
+    Ok(if is_open { SalvageOutcome::Differs } else { SalvageOutcome::Kept })
+}
+
+/// Whether the change is part of the cluster's own history. Where its records have expired, hashes cannot be compared, and
+/// the time decides. Otherwise an old disk would bring erased records back.
+fn is_in_trail<R: Rows>(rows: &R, lost: &LostChange) -> Result<bool, StateError> {
+    let (Some(origin), expiry) = (lost.origin, lookup::audit_expiry(rows)?) else { return Ok(false) };
+    let has_expired = origin.sequence <= expiry.last.sequence && lost.at <= expiry.last_at;
+    Ok(has_expired || lookup::audit_head_at(rows, origin.sequence)? == Some(origin))
+}
+
+/// Whether the cluster has decided about the same thing since. Other rights say themselves when they began.
+fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
+    let known = lost.change.machine().map(|name| machines::known(context, name)).transpose()?.flatten();
+    let id = known.as_ref().map(|machine| &machine.id).or(lost.change.machine());
+    let subjects = match (&lost.change, id) {
+        (Change::Device { device, .. }, _) if !device.is_revoked => vec![Subject::Enrolment(&device.machine)],
+        (Change::DeviceRejected { device, .. }, _) => vec![Subject::Device(*device)],
+        (Change::KeyWithdrawn { key_id, .. } | Change::KeyMoved { key_id, .. }, _) => {
+            vec![Subject::Key(*key_id)]
+        }
+        (Change::MachineLost { .. }, Some(id)) => vec![Subject::Loss(id)],
+        (Change::MachineRetired { .. } | Change::MachinePurged { .. }, Some(id)) => {
+            vec![Subject::Retirement(id)]
+        }
+        (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
+            vec![
+                Subject::Assignment(id, &assignment.user),
+                Subject::Users(id),
+                Subject::Person(&assignment.user),
+            ]
+        }
+        (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
+        _ => Vec::new(),
+    };
+    for subject in subjects {
+        if subject.decided_at(context.state)? > Some(lost.at) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost, ApplyError> {
+    Ok(match change {
+        Change::Reveal(_) => Cost::Records(1),
+        Change::Device { device, .. } => devices::cost_of_device(context, device)?,
+        Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
+        Change::PersonRevoked { .. } | Change::NodeRevoked { .. } => Cost::Person,
+        Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::Person,
+        Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
+        Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
+        _ => Cost::Endings(1),
+    })
+}
+
+/// Does as much of the change as is safe. Returns whether that has changed anything that leaves no audit record of its own.
+fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, ApplyError> {
+    let at = lost.at.min(context.at);
+    match &lost.change {
+        Change::Reveal(entry) => drop(reconcile::record_once(context, entry, false)?),
+        Change::ApprovalUsed { approval: id } => {
+            let Some(open) = lookup::approval(context.state, *id)? else { return Ok(false) };
+            approval::use_up(context, &open);
+            return Ok(true);
+        }
+        Change::RotationDue { keys, .. } => return Ok(machines::disclose(context, keys, at)?),
+        Change::Device { device, key } => devices::enrol(context, device, key.as_deref(), at)?,
+        Change::DeviceRevoked { machine } => devices::revoke(context, machine, at)?,
+        Change::DeviceRejected { machine, device } => devices::reject(context, machine, *device)?,
+        Change::EnrolmentKeyRevoked { id, with_devices } => devices::revoke_key(context, *id, *with_devices)?,
+        Change::PersonRevoked { name, spared } => people::revoke(context, name, spared, at)?,
+        Change::ProfileReplaced(new) => return Ok(people::reduce(context, new)?),
+        Change::InvitationWithdrawn { id } => people::withdraw(context, *id)?,
+        Change::NodeRevoked { id } => people::revoke_node(context, *id, at)?,
+        Change::AssignmentEnded { machine, assignment } => {
+            return Ok(machines::end_assignment(context, machine, assignment)?);
+        }
+        Change::PersonReleased { name, names } => people::release(context, name, names, at)?,
+        Change::PersonForgotten { name } => people::forget(context, name, at)?,
+        Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
+        Change::MachineRetired { machine, cause, reason } => {
+            machines::retire(context, machine, *cause, reason, at)?
+        }
+        Change::MachinePurged { machine } => machines::retire_purged(context, machine, at)?,
+        Change::KeyWithdrawn { key_id, fingerprint, reason } => {
+            machines::withdraw_key(context, *key_id, *fingerprint, reason)?;
+        }
+        Change::KeyMoved { key_id, from, .. } => machines::withhold(context, *key_id, from)?,
+        Change::NodeRemoved { .. }
+        | Change::ListStored { .. }
+        | Change::RecipientRemoved { .. }
+        | Change::ImportUndone { .. }
+        | Change::PolicySet { .. } => {}
+    }
+    Ok(false)
+}
+
+/// Whether something is left that needs the word of a person, or a node.
+fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
+    let (rows, at) = (&*context.state, lost.at);
+    Ok(match &lost.change {
+        Change::NodeRemoved { id } => people::is_member_since(context, *id, at)?,
+        Change::ListStored { heading, .. } => {
+            let stored = rows.row::<ListRecord>(&heading.scope)?.and_then(|record| record.stored);
+            stored.is_none_or(|stored| heading.version.is_newer_than(&stored.version))
+        }
+        Change::RecipientRemoved { recipient } => {
+            let OfflineRecipients(all) = OfflineRecipients::read(rows, context.at)?;
+            all.iter().any(|one| one.recipient == *recipient && one.since <= at)
+        }
+        // Ended assignments have the name too, and only a scan of all machines finds those.
+        Change::PersonForgotten { .. } => true,
+        Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
+        Change::KeyMoved { key_id, from, .. } => machines::still_on(context, *key_id, from)?.is_some(),
+        Change::ImportUndone { import } => {
+            rows.row::<ImportLog>(&import.row_key())?.is_some_and(|log| log.undone_at.is_none())
+        }
+        Change::PolicySet { digest } => lookup::policy_record(rows)?
+            .is_none_or(|own| own.set_at < at && policy_digest(&own.policy) != *digest),
+        _ => false,
+    })
+}

@@ -1,0 +1,141 @@
+//! Lost enrolments and revocations of devices.
+//!
+//! A device that comes back can store keys, and no more. Like any device that chose its own name, it must prove its disk before
+//! its users get a key, even if an officer had named it.
+
+use data_encoding::HEXLOWER;
+
+use super::machines;
+use crate::access::devices::{Standing, proofs_since};
+use crate::apply::enrolment::{self, namesakes, replace_computer, revoke_device};
+use crate::apply::{ApplyContext, ApplyError, machine_change};
+use crate::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use crate::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
+use crate::lookup;
+use crate::records::AuditEvent;
+use crate::salvage::Cost;
+use crate::state::{Row as _, State, StateError};
+
+/// Stores `device`, which the lost history had at the time `at`, in the place of older ones.
+pub(super) fn enrol<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    device: &DeviceRecord,
+    lost_key: Option<&EnrolmentKeyRecord>,
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    let others = namesakes(context, &device.machine)?;
+    if let Some(same) = others.iter().find(|other| other.public_key == device.public_key) {
+        let is_named_since =
+            same.enrolled_at > at && same.enrolled_with(context.state)?.as_ref().is_some_and(is_named);
+        if device.is_revoked && !same.is_revoked && !is_named_since {
+            revoke_device(context, same.clone())?;
+        }
+        return Ok(());
+    }
+    let enrolled_at = device.enrolled_at.min(at);
+    let machine = machines::known(context, &device.machine)?;
+    let access = machine.map(|machine| lookup::access(context.state, &machine.id)).transpose()?.flatten();
+    // A device that has called before was replaced or released since, and would get its standing back.
+    if others.iter().any(|other| other.enrolled_at >= enrolled_at)
+        || access.is_some_and(|access| access.device(device.id()).is_some())
+    {
+        return Ok(());
+    }
+    let lost_key = lost_key.filter(|key| key.id == device.enrolment_key && key.id != EnrolmentKeyId::NONE);
+    for replaced in others {
+        if lost_key.is_none_or(is_named) {
+            replace_computer(context, &replaced)?;
+        }
+        revoke_device(context, replaced.clone())?;
+        // A revoked row that stayed would look like the work of an officer.
+        context.state.delete::<DeviceRecord>(&replaced.key());
+    }
+    let key = lost_key.map(|key| count_use(context, key)).transpose()?;
+    let is_revoked =
+        device.is_revoked || key.as_ref().is_some_and(|key| key.revokes_devices && is_named(key));
+    let key_created_by = key.as_ref().map_or(context.by(), |key| &key.created_by).clone();
+    let enrolment_key = key.filter(|key| !is_named(key)).map_or(EnrolmentKeyId::NONE, |key| key.id);
+    // An older device would count as the sender of the keys that its name stored before proofs were recorded.
+    let enrolled_at = enrolled_at.max(proofs_since(context.state)?);
+    let machine = device.machine.clone();
+    context.state.put(&DeviceRecord { enrolment_key, enrolled_at, is_revoked, ..device.clone() });
+    context.audit(if is_revoked {
+        AuditEvent::DeviceRevoked { machine }
+    } else {
+        let public_key = HEXLOWER.encode(&device.public_key);
+        AuditEvent::DeviceEnrolled { machine, public_key, enrolment_key, key_created_by, denied: None }
+    });
+    Ok(())
+}
+
+/// Counts an enrolment by `lost`. A key that the cluster lacks is stored as revoked: it enrols nobody, and an officer can
+/// still end its devices.
+fn count_use<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    lost: &EnrolmentKeyRecord,
+) -> Result<EnrolmentKeyRecord, StateError> {
+    let unknown = || EnrolmentKeyRecord { enrolled: 0, is_revoked: true, ..lost.clone() };
+    let mut key = context.state.row(&lost.key())?.unwrap_or_else(unknown);
+    key.enrolled = key.enrolled.saturating_add(1);
+    context.state.put(&key);
+    Ok(key)
+}
+
+/// Whether an officer made the key for one machine, so that its device is trusted at once.
+fn is_named(key: &EnrolmentKeyRecord) -> bool {
+    matches!(key.scope, EnrolmentScope::Machine(_))
+}
+
+/// Revokes the device of `machine`, if it had enrolled before the time `at`.
+pub(super) fn revoke<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    at: Timestamp,
+) -> Result<(), StateError> {
+    match context.state.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
+        Some(device) if !device.is_revoked && device.enrolled_at < at => revoke_device(context, device),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn reject<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    device: DeviceId,
+) -> Result<(), ApplyError> {
+    let Some(machine) = machines::known(context, name)? else { return Ok(()) };
+    if lookup::access(context.state, &machine.id)?.is_some_and(|access| access.device(device).is_some()) {
+        machine_change::settle(context, &machine, device, Standing::Rejected)?;
+    }
+    Ok(())
+}
+
+pub(super) fn revoke_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: EnrolmentKeyId,
+    with_devices: bool,
+) -> Result<(), ApplyError> {
+    if context.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())?.is_some() {
+        enrolment::revoke_key(context, id, with_devices)?;
+    }
+    Ok(())
+}
+
+/// An enrolment that may displace a device is an ending.
+pub(super) fn cost_of_device<S: State>(
+    context: &ApplyContext<'_, S>,
+    device: &DeviceRecord,
+) -> Result<Cost, ApplyError> {
+    let is_harmless = |other: &DeviceRecord| other.public_key == device.public_key;
+    let ends_none = !device.is_revoked && namesakes(context, &device.machine)?.iter().all(is_harmless);
+    Ok(if ends_none { Cost::Records(1) } else { Cost::Endings(1) })
+}
+
+/// The revocation of a key with its devices ends the right of each.
+pub(super) fn cost_of_key<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: EnrolmentKeyId,
+) -> Result<Cost, StateError> {
+    let key = context.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())?.filter(|key| !key.revokes_devices);
+    Ok(Cost::Endings(key.map_or(0, |key| u64::from(key.enrolled) + 1)))
+}

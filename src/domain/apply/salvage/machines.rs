@@ -1,0 +1,171 @@
+//! Lost changes of machines, their users and their keys. A machine that the cluster does not know has no right to end.
+
+use crate::access::MachineAccess;
+use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::life::{Loss, RetiredBy};
+use crate::apply::access::{AccessEdit, edit, edit_id};
+use crate::apply::refile::{self, Verdict};
+use crate::apply::{ApplyContext, ApplyError, check_reason, copies, life};
+use crate::ids::{Invalid, KeyId, MachineId, Timestamp};
+use crate::lookup;
+use crate::names::resolve;
+use crate::records::{AuditEvent, Fingerprint, KeyRecord, KeyState, MachineRecord};
+use crate::sources::Withdrawal;
+use crate::state::{State, StateError};
+
+/// The machine that `name` means.
+pub(super) fn known<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+) -> Result<Option<MachineRecord>, StateError> {
+    lookup::machine(context.state, &resolve(context.state, name, "")?.id())
+}
+
+/// Ends the assignment that has `ended` in the lost history. Returns whether anything has changed.
+pub(super) fn end_assignment<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    ended: &Assignment,
+) -> Result<bool, StateError> {
+    let (Some(machine), Some((at, cause))) = (known(context, name)?, ended.end) else { return Ok(false) };
+    let (access, at) = (MachineAccess::read(context.state, &machine, context.at)?, at.min(context.at));
+    let is_same = |own: &Assignment| {
+        (&own.user, own.rights_from, own.source.kind())
+            == (&ended.user, ended.rights_from, ended.source.kind())
+    };
+    let is_added_since = |own: &Assignment| {
+        own.user == ended.user && matches!(own.source, AssignedBy::Officer(_)) && own.rights_from > at
+    };
+    if access.assignments.iter().any(|own| is_added_since(own) || (is_same(own) && own.end.is_some())) {
+        return Ok(false);
+    }
+    // A source that repeats itself does not undo the word of an officer. It does undo a lapse.
+    let ends = |own: &Assignment| {
+        (is_same(own) && (ended.ended_by_officer().is_some() || own.last <= at))
+            || (own.user == ended.user && ended.holds_off(&own.source))
+    };
+    let is_held_off = |own: &Assignment| own.user == ended.user && own.holds_off(&ended.source);
+    if access.current().any(ends) {
+        edit(context, &machine, |access| access.end(at, cause, ends))?;
+    } else if is_held_off(ended) && !access.assignments.iter().any(is_held_off) {
+        // The cluster has lost the assignment too, and its source would make it again.
+        let (first, last, rights_from) = (ended.first.min(at), ended.last.min(at), ended.rights_from.min(at));
+        let kept = Assignment { first, last, rights_from, end: Some((at, cause)), ..ended.clone() };
+        edit(context, &machine, |access| access.assignments.push(kept))?;
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
+}
+
+/// Notes that `keys` count as seen from the time `at`. Returns whether that is news.
+pub(super) fn disclose<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[KeyId],
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let mut is_news = false;
+    for id in keys {
+        if let Some(key) = lookup::key(context.state, *id)?.filter(|key| key.state == KeyState::Active) {
+            copies::disclose(context, &key, at)?;
+            is_news = true;
+        }
+    }
+    Ok(is_news)
+}
+
+/// Keeps the lost evidence: the last report before the loss may be lost too.
+pub(super) fn lose<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    loss: &Loss,
+) -> Result<(), ApplyError> {
+    check(&loss.reason)?;
+    let Some(machine) = known(context, name)? else { return Ok(()) };
+    let lost_at = loss.at.min(context.at);
+    let last_report = loss.last_report.map(|(at, was_encrypted)| (at.min(lost_at), was_encrypted));
+    let kept = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
+    if MachineAccess::read(context.state, &machine, context.at)?.life.loss.is_none() {
+        edit(context, &machine, |access| access.life.loss = Some(kept))?;
+        let (reason, was_encrypted) =
+            (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));
+        context.audit(AuditEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
+    }
+    Ok(())
+}
+
+/// The machine, unless its device has called since the time `at`. That would have ended its retirement.
+pub(super) fn unused_since<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+    at: Timestamp,
+) -> Result<Option<MachineRecord>, StateError> {
+    let Some(machine) = known(context, name)? else { return Ok(None) };
+    let contact = lookup::last_contact(context.state, &machine.id)?;
+    Ok(contact.is_none_or(|contact| contact.at <= at).then_some(machine))
+}
+
+/// The retirement begins now, so that a forged one does not shorten the wait for a purge.
+pub(super) fn retire<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    cause: RetiredBy,
+    reason: &str,
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    check(reason)?;
+    let Some(machine) = unused_since(context, name, at)? else { return Ok(()) };
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    life::retire(context, &mut edit, cause, reason)?;
+    Ok(edit.finish(context)?)
+}
+
+/// No disk proves that two officers agreed, so the keys stay. Its device was revoked by a change of its own.
+pub(super) fn retire_purged<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    retire(context, name, RetiredBy::Officer, "it was purged in a history that the cluster has lost", at)
+}
+
+pub(super) fn withdraw_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    fingerprint: Fingerprint,
+    reason: &str,
+) -> Result<(), ApplyError> {
+    check(reason)?;
+    let is_meant = |key: KeyRecord| key.fingerprint == fingerprint && key.state != KeyState::Withdrawn;
+    if lookup::key(context.state, id)?.is_some_and(is_meant) {
+        refile::judge(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
+    }
+    Ok(())
+}
+
+/// The key `id`, if it is still filed under `name`.
+pub(super) fn still_on<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: KeyId,
+    name: &MachineId,
+) -> Result<Option<KeyRecord>, StateError> {
+    let machine = resolve(context.state, name, "")?.id();
+    Ok(lookup::key(context.state, id)?.filter(|key| key.machine == machine))
+}
+
+/// A move would give the key to the users of another machine. So it is only taken from those of this one.
+pub(super) fn withhold<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    name: &MachineId,
+) -> Result<(), StateError> {
+    let Some(key) = still_on(context, id, name)? else { return Ok(()) };
+    edit_id(context, &key.machine, |access| {
+        access.lose_key(id);
+        access.withhold(&[id]);
+    })
+}
+
+fn check(reason: &str) -> Result<(), Invalid> {
+    if reason.is_empty() { Ok(()) } else { check_reason(reason).map(drop) }
+}

@@ -1,0 +1,181 @@
+//! Lost endings of the access of people and nodes. Each spares the rights that began after it.
+
+use crate::access::MachineAccess;
+use crate::apply::invitations::{self, end_access, is_token_of};
+use crate::apply::{ApplyContext, ApplyError, erase, people};
+use crate::filing::REFILED_PER_ENTRY_MAX;
+use crate::ids::{DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
+use crate::invitations::{
+    INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
+};
+use crate::lookup;
+use crate::people::{Person, UserNames};
+use crate::records::{AuditEvent, MachineRecord};
+use crate::rows::{UserMachine, number_key};
+use crate::salvage::Cost;
+use crate::scope::Scope;
+use crate::state::{Row as _, State, StateError};
+
+/// Ends the access that `name` had at the time `at`, and the access that they have got from it since.
+pub(super) fn revoke<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &str,
+    spared: &[DeviceId],
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    let profiles: Vec<ProfileRecord> = context.state.rows(&[], None, PROFILES_MAX)?;
+    let had_access = profiles.iter().any(|own| is_meant(&own.name, name) && own.since <= at);
+    // Until now the person may have acted with a right that had ended.
+    let is_own_work = |by: &Identity| had_access && by.node_id().is_none() && is_meant(&by.name, name);
+    let is_withdrawn = |own: &InvitationRecord| {
+        (own.created_at <= at && is_token_of(own, name)) || is_own_work(&own.created_by)
+    };
+    let invitations: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
+    let is_old = |id| invitations.iter().any(|own| own.id == id && own.created_at <= at);
+    let is_ended = |own: &ProfileRecord| {
+        is_meant(&own.name, name)
+            && !spared.contains(&own.id())
+            && (own.since <= at || is_old(own.invitation) || is_own_work(&own.invited_by))
+    };
+    end_access(context, name, &is_ended, &is_withdrawn).map(drop)
+}
+
+/// The profile with the key of `new`, without the roles and groups that `new` lacks; `None` if it has no more than those.
+pub(super) fn reduced<S: State>(
+    context: &ApplyContext<'_, S>,
+    new: &ProfileRecord,
+) -> Result<Option<ProfileRecord>, StateError> {
+    let Some(old) = ProfileRecord::read(context.state, new.id())?.filter(|old| old.since < new.since) else {
+        return Ok(None);
+    };
+    let mut reduced = old.clone();
+    reduced.roles.retain(|role| new.roles.contains(role));
+    if new.groups.is_limited() {
+        let both: Vec<&str> = new.groups.groups().filter(|group| old.groups.covers(group)).collect();
+        // No groups would mean all machines.
+        match Scope::new(&both) {
+            Ok(groups) if !both.is_empty() => reduced.groups = groups,
+            _ => reduced.roles.clear(),
+        }
+    }
+    Ok((reduced != old).then_some(reduced))
+}
+
+/// Returns whether the profile has changed.
+pub(super) fn reduce<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    new: &ProfileRecord,
+) -> Result<bool, StateError> {
+    let Some(reduced) = reduced(context, new)? else { return Ok(false) };
+    if reduced.roles.is_empty() {
+        context.state.delete::<ProfileRecord>(&reduced.key());
+        context.state.delete::<KnownAuthority>(&reduced.key());
+    } else {
+        context.state.put(&reduced);
+    }
+    Ok(true)
+}
+
+pub(super) fn withdraw<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result<(), ApplyError> {
+    if let Some(invitation) = context.state.row(&id.row_key())? {
+        invitations::withdraw(context, invitation)?;
+    }
+    Ok(())
+}
+
+/// Whether the node that had `id` at the time `at` is a member. After a restore, another node may have its id.
+pub(super) fn is_member_since<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: NodeId,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let is_old = lookup::node(context.state, id)?.is_some_and(|node| node.admitted_at <= at);
+    Ok(is_old && !lookup::has_departed(context.state, id)?)
+}
+
+/// Revokes the node that had `id` at the time `at`. A member keeps its key until an operator removes it.
+pub(super) fn revoke_node<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: NodeId,
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    let name = format!("node {id}");
+    end_access(context, &name, &|own| own.invited_by.node_id() == Some(id) && own.since <= at, &|_| false)?;
+    let is_gone = match lookup::node(context.state, id)? {
+        Some(node) => node.admitted_at <= at && lookup::has_departed(context.state, id)?,
+        None => true,
+    };
+    let key = context.state.row::<NodeKeyRecord>(&number_key(id))?;
+    if is_gone && key.is_some_and(|key| key.public_key.is_some() && key.joining.is_none()) {
+        context.state.put(&NodeKeyRecord { id, public_key: None, joining: None });
+        context.audit(AuditEvent::AccessRevoked { name, profiles: 0 });
+    }
+    Ok(())
+}
+
+/// Takes `names` from the account that had them at the time `at`. Its assignments and profiles end by changes of their own.
+pub(super) fn release<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+    names: &[UserName],
+    at: Timestamp,
+) -> Result<(), StateError> {
+    let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
+    let Some(person) = Person::named(context.state, name)?.filter(is_bound) else { return Ok(()) };
+    let staying = people::staying_name(Some(&person), name);
+    people::take_names(context, person, names, staying)?;
+    context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
+    Ok(())
+}
+
+/// Erases `name` from the machines that it had at the time `at`, and the person unless the name is in use again.
+pub(super) fn forget<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+    at: Timestamp,
+) -> Result<(), StateError> {
+    let names = names_of(context, name)?;
+    let (rows, mut machines) = (machines_of(context, &names)?, Vec::new());
+    for row in &rows {
+        let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
+        let access = MachineAccess::read(context.state, &machine, context.at)?;
+        if access.current().all(|own| !names.contains(&own.user) || own.rights_from <= at) {
+            machines.push(machine.id);
+        }
+    }
+    let binding = Person::named(context.state, name)?.and_then(|person| person.binding);
+    let is_in_use = machines.len() < rows.len() || binding.is_some_and(|binding| binding.at > at);
+    let changed = erase::forget_on(context, &names, &machines)?;
+    let person = Person::named(context.state, name)?.filter(|_| !is_in_use);
+    if changed > 0 || person.is_some() {
+        context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+    }
+    person.map_or(Ok(()), |person| people::delete(context, person))
+}
+
+pub(super) fn cost_of_erasure<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &UserName,
+) -> Result<Cost, StateError> {
+    Ok(Cost::Endings(machines_of(context, &names_of(context, name)?)?.len() as u64 + 1))
+}
+
+fn names_of<S: State>(context: &ApplyContext<'_, S>, name: &UserName) -> Result<Vec<UserName>, StateError> {
+    Ok(UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?.iter().cloned().collect())
+}
+
+/// The first machines under `names`. The officer who finishes the erasure finds the others.
+fn machines_of<S: State>(
+    context: &ApplyContext<'_, S>,
+    names: &[UserName],
+) -> Result<Vec<UserMachine>, StateError> {
+    let mut rows = Vec::new();
+    for name in names {
+        rows.extend(context.state.rows(
+            &UserMachine::prefix(name),
+            None,
+            REFILED_PER_ENTRY_MAX - rows.len(),
+        )?);
+    }
+    Ok(rows)
+}

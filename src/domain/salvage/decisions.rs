@@ -1,0 +1,194 @@
+//! What the cluster remembers from level 13 on, so that no lost change comes back twice, too late, or without a bound.
+
+use serde::{Deserialize, Serialize};
+
+use super::LostChange;
+use crate::digest::Canonical;
+use crate::growth::AddedRow;
+use crate::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::latest::Event;
+use crate::records::{AuditEvent, ClusterRecord, KeyState};
+use crate::rows::ONLY_ROW;
+use crate::state::{Rows, State, StateError};
+use crate::typed::lower;
+
+/// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
+/// `salvage`, and so the offline identity.
+pub const HANDED_OVER_MAX: Quota = Quota { records: 100_000, endings: 1_000, people: 8 };
+
+/// When the cluster last decided about a subject. The row key is a digest, so the row outlasts an erasure and holds no name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Decision {
+    /// The time.
+    pub at: Timestamp,
+}
+
+impl AddedRow for Decision {
+    const TABLE: u8 = 140;
+}
+
+/// What old nodes have handed over: one row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HandedOver {
+    /// The cluster that took it. Its successor begins with a whole quota.
+    pub cluster: ClusterId,
+    /// How much it was.
+    pub used: Quota,
+}
+
+impl AddedRow for HandedOver {
+    const TABLE: u8 = 141;
+}
+
+/// The last entry that ended a right: one row. A backup from before it would bring that right back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LastEnding {
+    /// Its index.
+    pub index: u64,
+}
+
+impl AddedRow for LastEnding {
+    const TABLE: u8 = 142;
+}
+
+/// Amounts that are handed over.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Quota {
+    /// Keys, reveals, and enrolments of new names. A key counts once more for each KiB.
+    pub records: u64,
+    /// Changes that end the right of a device or a user.
+    pub endings: u64,
+    /// Changes that end the access of a person or a node.
+    pub people: u64,
+}
+
+/// The part of a [`Quota`] that one item takes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Cost {
+    Records(u64),
+    Endings(u64),
+    Person,
+}
+
+/// Something that the cluster can decide about.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Subject<'a> {
+    /// This very change has come back.
+    Change(&'a LostChange),
+    /// The name has lost its device.
+    Enrolment(&'a MachineId),
+    /// The device was accepted.
+    Device(DeviceId),
+    /// The key was put into use, or moved.
+    Key(KeyId),
+    /// An officer has ended the loss of the machine.
+    Loss(&'a MachineId),
+    /// The machine has come back into use.
+    Retirement(&'a MachineId),
+    /// The user was assigned to the machine.
+    Assignment(&'a MachineId, &'a UserName),
+    /// The users of the machine were restored.
+    Users(&'a MachineId),
+    /// The person was erased.
+    Person(&'a UserName),
+}
+
+impl HandedOver {
+    /// The row of the present cluster.
+    pub(crate) fn current<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.id;
+        let stored = Self::read(rows, ONLY_ROW)?.filter(|stored| stored.cluster == cluster);
+        Ok(stored.unwrap_or(Self { cluster, used: Quota::default() }))
+    }
+
+    /// The row after `cost`; `None` if that is beyond [`HANDED_OVER_MAX`].
+    pub(crate) fn with(mut self, cost: Cost) -> Option<Self> {
+        let (used, more, max) = match cost {
+            Cost::Records(count) => (&mut self.used.records, count, HANDED_OVER_MAX.records),
+            Cost::Endings(count) => (&mut self.used.endings, count, HANDED_OVER_MAX.endings),
+            Cost::Person => (&mut self.used.people, 1, HANDED_OVER_MAX.people),
+        };
+        *used = used.checked_add(more).filter(|sum| *sum <= max)?;
+        Some(self)
+    }
+}
+
+impl<'a> Subject<'a> {
+    /// The subjects that `event` decides about, if a caller in `role` causes it.
+    pub(crate) fn decided_by(event: &'a Event, role: Role) -> Vec<Self> {
+        use AuditEvent::*;
+        match event.released() {
+            Some(DeviceRevoked { machine } | MachineReleased { machine } | MachinePurged { machine, .. }) => {
+                vec![Self::Enrolment(machine)]
+            }
+            Some(DeviceSettled { device, accepted: true, .. }) => vec![Self::Device(*device)],
+            Some(KeyStateChanged { key_id, state, .. }) if !state.is_aside() => vec![Self::Key(*key_id)],
+            Some(KeyMoved { key_id, .. }) => vec![Self::Key(*key_id)],
+            // A thief may start the computer.
+            Some(MachineReactivated { machine }) if role != Role::Officer => vec![Self::Retirement(machine)],
+            Some(MachineReactivated { machine }) => vec![Self::Retirement(machine), Self::Loss(machine)],
+            Some(UserAdded { machine, user }) => vec![Self::Assignment(machine, user)],
+            Some(UsersRestored { machine, .. }) => vec![Self::Users(machine)],
+            Some(PersonForgotten { name, .. }) => vec![Self::Person(name)],
+            _ => Vec::new(),
+        }
+    }
+
+    /// When the cluster last decided about it.
+    pub(crate) fn decided_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.row_key())?.map(|decision| decision.at))
+    }
+
+    pub(crate) fn decide<S: State>(self, state: &mut S, at: Timestamp) {
+        Decision { at }.put(state, &self.row_key());
+    }
+
+    pub(crate) fn row_key(self) -> [u8; 32] {
+        let start = |number| Canonical::new("strongroom decision v1").number(number);
+        let of = |number, machine: &MachineId| start(number).text(&lower(machine.as_str()));
+        let canonical = match self {
+            Self::Change(change) => start(1).bytes(&change.to_bytes()),
+            // A device may enrol with its domain or without it.
+            Self::Enrolment(machine) => start(2).text(&lower(machine.parts().0)),
+            Self::Device(device) => start(3).uuid(device.0),
+            Self::Key(key) => start(4).uuid(key.0),
+            Self::Loss(machine) => of(5, machine),
+            Self::Retirement(machine) => of(6, machine),
+            Self::Assignment(machine, user) => of(7, machine).text(&user.folded()),
+            Self::Users(machine) => of(8, machine),
+            Self::Person(user) => start(9).text(&user.folded()),
+        };
+        canonical.sha256()
+    }
+}
+
+/// Whether `event` ends or restricts a right.
+pub fn is_ending(event: &Event) -> bool {
+    use AuditEvent::*;
+    matches!(
+        event.released(),
+        Some(
+            AccessRevoked { .. }
+                | DeviceRevoked { .. }
+                | DeviceSettled { accepted: false, .. }
+                | EnrolmentKeyRevoked { .. }
+                | ImportUndone { .. }
+                | InvitationWithdrawn { .. }
+                | KeyStateChanged { state: KeyState::Withdrawn, .. }
+                | MachineLost { .. }
+                | MachinePurged { .. }
+                | MachineRetired { .. }
+                | NodeRemoved { .. }
+                | PersonForgotten { .. }
+                | PersonReleased { .. }
+                | PolicySet { .. }
+                | RecipientRemoved { .. }
+                | RevocationListStored { .. }
+                | UserRemoved { .. }
+        )
+    ) || matches!(event, Event::Added(crate::latest::AddedEvent::ChangeSalvaged { .. }))
+}

@@ -1,0 +1,242 @@
+//! What comes back from a history that the cluster has lost, beside its keys: reveals, enrolments, and everything that
+//! ends or restricts a right.
+//!
+//! The source may be an old disk, a backup, an old node, a replaced state, or entries that were cut off the log. Each is
+//! [read](ChangeReader) into [`LostChange`]s, and one command applies those. The source is not trusted, so:
+//!
+//! - No change gives a person a right, and none deletes a key. A lost purge only retires its machine.
+//! - A change that the cluster has in its own audit trail is not lost, and is skipped. So an old backup changes nothing.
+//! - A change takes effect once, and not if the cluster has decided about its [`Subject`] since.
+//! - An old node hands over without anybody asking for it, so it has a [`Quota`].
+//!
+//! | file | contents |
+//! |---|---|
+//! | `read` | finds the changes in a state |
+//! | `decisions` | what the cluster remembers, so that nothing comes back twice or too late |
+//! | `revealers` | who can get a key from a state |
+
+mod decisions;
+mod read;
+mod revealers;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::decisions::{Cost, Subject};
+pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, Quota, is_ending};
+pub(crate) use self::read::policy_digest;
+pub use self::read::{ChangeReader, of_unapplied};
+pub use self::revealers::{Revealer, Revealers};
+use super::access::assignments::Assignment;
+use super::access::life::{Loss, RetiredBy};
+use super::audit::ChainHead;
+use super::enrolment::{DeviceRecord, EnrolmentKeyRecord};
+use super::ids::{
+    DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp, UserName,
+};
+use super::invitations::ProfileRecord;
+use super::journal::JournalEntry;
+use super::records::Fingerprint;
+use super::revocation::ListHeading;
+
+/// Most changes in one command or message.
+pub const CHANGES_PER_ENTRY_MAX: usize = 128;
+/// Most bytes of one change in a command.
+pub const CHANGE_MAX_BYTES: usize = 8 * 1024;
+/// Largest revocation list that comes back: about 4,000 entries of AD CS. It must fit into one message.
+pub const RETURNED_LIST_MAX_BYTES: usize = 200 * 1024;
+
+/// A change in another history of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LostChange {
+    /// Its audit record, or a later one if it has none. An entry of a journal has neither.
+    pub origin: Option<ChainHead>,
+    /// When it was made.
+    pub at: Timestamp,
+    /// Who made it, if the source says so.
+    pub by: Option<Identity>,
+    /// What it was.
+    pub change: Change,
+}
+
+/// The kinds of changes that come back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs, reason = "the fields are those of the records")]
+pub enum Change {
+    /// Somebody asked for a key, or decided about an approval without a quorum.
+    Reveal(Box<JournalEntry>),
+    /// An approval was used up.
+    ApprovalUsed { approval: RequestId },
+    /// These keys count as seen.
+    RotationDue { machine: MachineId, keys: Vec<KeyId> },
+    /// The last device of a name, enrolled or revoked, with the key that enrolled it.
+    Device { device: DeviceRecord, key: Option<Box<EnrolmentKeyRecord>> },
+    /// The device that had the name at that time was revoked.
+    DeviceRevoked { machine: MachineId },
+    /// An officer rejected a device.
+    DeviceRejected { machine: MachineId, device: DeviceId },
+    /// An officer revoked an enrolment key.
+    EnrolmentKeyRevoked { id: EnrolmentKeyId, with_devices: bool },
+    /// The access of a person ended, but for the profiles that the source still has.
+    PersonRevoked { name: String, spared: Vec<DeviceId> },
+    /// A profile got other roles or groups. It loses those that it no longer has, and gains none.
+    ProfileReplaced(Box<ProfileRecord>),
+    /// An invitation was withdrawn.
+    InvitationWithdrawn { id: RequestId },
+    /// A member was removed.
+    NodeRemoved { id: NodeId },
+    /// A former member was revoked.
+    NodeRevoked { id: NodeId },
+    /// A CA published a revocation list. A node verifies and stores `der`, and leaves it out of the command.
+    ListStored {
+        heading: ListHeading,
+        #[serde(with = "serde_bytes")]
+        der: Vec<u8>,
+    },
+    /// An offline recipient was removed. A node does that, because it takes a new keyring.
+    RecipientRemoved { recipient: String },
+    /// An assignment ended.
+    AssignmentEnded { machine: MachineId, assignment: Box<Assignment> },
+    /// An officer freed the names of an account.
+    PersonReleased { name: UserName, names: Vec<UserName> },
+    /// An officer erased a person.
+    PersonForgotten { name: UserName },
+    /// An officer marked a machine as lost.
+    MachineLost { machine: MachineId, loss: Loss },
+    /// A machine was retired.
+    MachineRetired { machine: MachineId, cause: RetiredBy, reason: String },
+    /// Two officers purged a machine.
+    MachinePurged { machine: MachineId },
+    /// An officer withdrew a key.
+    KeyWithdrawn { key_id: KeyId, fingerprint: Fingerprint, reason: String },
+    /// An officer filed a key under another machine.
+    KeyMoved { key_id: KeyId, from: MachineId, to: MachineId },
+    /// An import was undone.
+    ImportUndone { import: RequestId },
+    /// The policy of reveals was replaced by the one with this digest.
+    PolicySet { digest: [u8; 32] },
+}
+
+impl LostChange {
+    /// An entry of a journal.
+    pub fn of_journal(entry: JournalEntry) -> Self {
+        let (at, by) = (entry.what.at(), Some(entry.what.by().clone()));
+        Self { origin: None, at, by, change: Change::Reveal(Box::new(entry)) }
+    }
+
+    /// Its form in messages and files.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        rmp_serde::to_vec_named(self).expect("names and numbers, and no I/O")
+    }
+
+    /// Reads [that form](Self::to_bytes).
+    ///
+    /// # Errors
+    /// [`Invalid`] if the bytes are damaged, or a later release wrote them.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Invalid> {
+        rmp_serde::from_slice(bytes).map_err(|_| Invalid::new("changes", "changes that this release knows"))
+    }
+}
+
+impl Change {
+    /// The name of its kind. Scripts rely on these.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Reveal(_) => "reveal",
+            Self::ApprovalUsed { .. } => "approval-used",
+            Self::RotationDue { .. } => "rotation-due",
+            Self::Device { device, .. } if !device.is_revoked => "device-enrolled",
+            Self::Device { .. } | Self::DeviceRevoked { .. } => "device-revoked",
+            Self::DeviceRejected { .. } => "device-rejected",
+            Self::EnrolmentKeyRevoked { .. } => "enrolment-key-revoked",
+            Self::PersonRevoked { .. } => "access-revoked",
+            Self::ProfileReplaced(_) => "roles-reduced",
+            Self::InvitationWithdrawn { .. } => "invitation-withdrawn",
+            Self::NodeRemoved { .. } => "node-removed",
+            Self::NodeRevoked { .. } => "node-revoked",
+            Self::ListStored { .. } => "revocation-list",
+            Self::RecipientRemoved { .. } => "recipient-removed",
+            Self::AssignmentEnded { .. } => "assignment-ended",
+            Self::PersonReleased { .. } => "person-released",
+            Self::PersonForgotten { .. } => "person-forgotten",
+            Self::MachineLost { .. } => "machine-lost",
+            Self::MachineRetired { .. } => "machine-retired",
+            Self::MachinePurged { .. } => "machine-purged",
+            Self::KeyWithdrawn { .. } => "key-withdrawn",
+            Self::KeyMoved { .. } => "key-moved",
+            Self::ImportUndone { .. } => "import-undone",
+            Self::PolicySet { .. } => "policy-set",
+        }
+    }
+
+    /// The machine that it names.
+    pub fn machine(&self) -> Option<&MachineId> {
+        match self {
+            Self::Device { device: DeviceRecord { machine, .. }, .. }
+            | Self::RotationDue { machine, .. }
+            | Self::DeviceRevoked { machine }
+            | Self::DeviceRejected { machine, .. }
+            | Self::AssignmentEnded { machine, .. }
+            | Self::MachineLost { machine, .. }
+            | Self::MachineRetired { machine, .. }
+            | Self::MachinePurged { machine }
+            | Self::KeyMoved { from: machine, .. } => Some(machine),
+            _ => None,
+        }
+    }
+
+    /// What a person must do if the cluster could not repeat all of it. These texts are in the audit trail.
+    pub fn advice(&self) -> String {
+        match self {
+            Self::NodeRemoved { id } => format!("run `strongroom member remove {id}`"),
+            Self::ListStored { .. } => "put that list, or a newer one, into the file of a node".to_owned(),
+            Self::RecipientRemoved { recipient } => {
+                format!("add another, and run `strongroom keyring recipient remove {recipient}`")
+            }
+            Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
+            Self::MachinePurged { machine } => {
+                format!("it is retired; two officers run `strongroom machine purge {machine}`")
+            }
+            Self::KeyMoved { key_id, to, .. } => {
+                format!("it is withheld; run `strongroom key move {key_id} --to {to}`")
+            }
+            Self::ImportUndone { import } => format!("run `strongroom import undo {import}`"),
+            Self::PolicySet { .. } => "check `strongroom policy show`, and set the policy again".to_owned(),
+            _ => "repeat it".to_owned(),
+        }
+    }
+}
+
+/// Whom or what it is about. These texts are in the audit trail.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Reveal(entry) => match entry.what.reveal() {
+                Some(reveal) => write!(f, "key {} for {}", reveal.key_id, reveal.by.name),
+                None => write!(f, "a step of an approval by {}", entry.what.by().name),
+            },
+            Self::ApprovalUsed { approval: id }
+            | Self::InvitationWithdrawn { id }
+            | Self::ImportUndone { import: id } => id.fmt(f),
+            Self::Device { device: DeviceRecord { machine, .. }, .. }
+            | Self::RotationDue { machine, .. }
+            | Self::DeviceRevoked { machine }
+            | Self::MachineLost { machine, .. }
+            | Self::MachineRetired { machine, .. }
+            | Self::MachinePurged { machine } => machine.fmt(f),
+            Self::DeviceRejected { machine, device } => write!(f, "{device} as {machine}"),
+            Self::EnrolmentKeyRevoked { id, .. } => id.fmt(f),
+            Self::PersonRevoked { name, .. } | Self::RecipientRemoved { recipient: name } => name.fmt(f),
+            Self::ProfileReplaced(profile) => profile.name.fmt(f),
+            Self::NodeRemoved { id } | Self::NodeRevoked { id } => write!(f, "node {id}"),
+            Self::ListStored { heading, .. } => heading.name.fmt(f),
+            Self::AssignmentEnded { machine, assignment } => write!(f, "{} on {machine}", assignment.user),
+            Self::PersonReleased { name, .. } | Self::PersonForgotten { name } => name.fmt(f),
+            Self::KeyWithdrawn { key_id, .. } | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
+            Self::PolicySet { .. } => f.write_str("the policy of reveals"),
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Finds the changes in a state of another history.
+//!
+//! The audit trail says what happened and when. The state says whether that still held at the end: a machine that was lost
+//! and found again gives no change. A refused command has left no such record. Assignments also end without a record, so they
+//! are read from the machines.
+
+use uuid::Uuid;
+
+use super::{Change, LostChange, RETURNED_LIST_MAX_BYTES};
+use crate::access::MachineAccess;
+use crate::access::assignments::{Assignment, EndCause};
+use crate::access::devices::Standing;
+use crate::audit::ChainHead;
+use crate::command::Refusal;
+use crate::digest::Canonical;
+use crate::enrolment::DeviceRecord;
+use crate::ids::{MachineId, RequestId, Timestamp};
+use crate::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
+use crate::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use crate::latest::AuditRecord;
+use crate::lookup;
+use crate::names::resolve;
+use crate::people::Person;
+use crate::recipients::OfflineRecipients;
+use crate::records::{AuditEvent, KeyState};
+use crate::revocation::ListRecord;
+use crate::sources::{KeySources, Withdrawal};
+use crate::state::{Rows, StateError};
+
+/// Rows that are read at once.
+const PAGE_ROWS: usize = 256;
+/// Most profiles of a person that a revocation spares.
+const SPARED_MAX: usize = 64;
+
+/// Reads all changes of a state, page by page. It does not know which of them the cluster has.
+#[derive(Debug, Clone)]
+pub enum ChangeReader {
+    /// At the audit trail, after this record.
+    Trail(u64),
+    /// At the machines, after this one.
+    Machines(Option<MachineId>),
+}
+
+impl ChangeReader {
+    /// At the beginning.
+    pub const START: Self = Self::Trail(0);
+
+    /// The changes of the next page, which may be none. `None` at the end.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn next<R: Rows>(&mut self, rows: &R) -> Result<Option<Vec<LostChange>>, StateError> {
+        let mut changes = Vec::new();
+        match self {
+            Self::Trail(after) => {
+                let page = AuditRecord::after(rows, *after, PAGE_ROWS)?;
+                *self = page.last().map_or(Self::Machines(None), |last| Self::Trail(last.sequence));
+                changes.extend(of_records(rows, page)?);
+            }
+            Self::Machines(after) => {
+                let key = after.as_ref().map(MachineId::row_key);
+                let page: Vec<MachineAccess> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
+                let Some(last) = page.last() else { return Ok(None) };
+                *after = Some(last.machine.clone());
+                let head = lookup::heads(rows)?.audit;
+                changes.extend(page.iter().flat_map(|access| of_assignments(access, head)));
+            }
+        }
+        Ok(Some(changes))
+    }
+
+    /// All changes of `rows`. It ends after an error.
+    pub fn all<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<LostChange>, StateError>> {
+        let mut reader = Some(Self::START);
+        std::iter::from_fn(move || {
+            let page = reader.as_mut()?.next(rows).transpose()?;
+            reader.take_if(|_| page.is_err());
+            Some(page)
+        })
+    }
+}
+
+/// The changes of entries that are cut off the log. They were applied to `rows` on trial, after the audit record `after`, and
+/// have written `machines`.
+///
+/// Most such entries were never committed. So their reveals showed no key, and their senders repeat what is no ending.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn of_unapplied<R: Rows>(
+    rows: &R,
+    (mut after, since): (u64, Timestamp),
+    machines: &[MachineAccess],
+) -> Result<Vec<LostChange>, StateError> {
+    let (mut changes, head) = (Vec::new(), lookup::heads(rows)?.audit);
+    while let page = AuditRecord::after(rows, after, PAGE_ROWS)?
+        && let Some(last) = page.last()
+    {
+        after = last.sequence;
+        changes.extend(of_records(rows, page)?);
+    }
+    changes.extend(machines.iter().flat_map(|access| of_assignments(access, head)));
+    changes.retain(|lost| match &lost.change {
+        Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. } => false,
+        Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
+        _ => true,
+    });
+    Ok(changes)
+}
+
+/// The digest of a stored policy.
+pub(crate) fn policy_digest(policy: &str) -> [u8; 32] {
+    Canonical::new("strongroom salvaged policy v1").text(policy).sha256()
+}
+
+/// The ended assignments of users who did not get the machine again. Those of a retired machine end with its retirement.
+fn of_assignments(access: &MachineAccess, head: ChainHead) -> Vec<LostChange> {
+    let mut changes = Vec::new();
+    for ended in &access.assignments {
+        let Some((at, _)) = ended.end.filter(|(_, cause)| *cause != EndCause::Retired) else { continue };
+        if access.current().any(|own| own.user == ended.user) {
+            continue;
+        }
+        // The cluster may have lost a rename too. A former id may be that of another computer now, so under it only this
+        // very assignment ends.
+        for machine in [&access.machine].into_iter().chain(&access.former_ids) {
+            let is_still_named = ended.is_still_named && *machine == access.machine;
+            let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
+            let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
+            changes.push(LostChange { origin: Some(head), at, by: None, change });
+        }
+    }
+    changes
+}
+
+fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostChange>, StateError> {
+    let is_about_profiles = |record: &AuditRecord| {
+        matches!(
+            record.event.released(),
+            Some(AuditEvent::AccessRevoked { .. } | AuditEvent::InvitationUsed { .. })
+        )
+    };
+    let profiles =
+        rows.rows(&[], None, if records.iter().any(is_about_profiles) { PROFILES_MAX } else { 0 })?;
+    let mut changes = Vec::new();
+    for record in records {
+        let change = match record.event.released() {
+            Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }) => {
+                journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
+            }
+            Some(event) => of_event(rows, &profiles, event, record.at)?,
+            None => None,
+        };
+        let Some(change) = change else { continue };
+        changes.push(LostChange { origin: Some(record.head()), at: record.at, by: Some(record.by), change });
+    }
+    Ok(changes)
+}
+
+fn of_event<R: Rows>(
+    rows: &R,
+    profiles: &[ProfileRecord],
+    event: &AuditEvent,
+    at: Timestamp,
+) -> Result<Option<Change>, StateError> {
+    use AuditEvent::*;
+    let access = |machine: &MachineId| lookup::access(rows, &resolve(rows, machine, "")?.id());
+    Ok(match event.clone() {
+        ApprovalUsed { approval, .. } => Some(Change::ApprovalUsed { approval }),
+        RotationRequested { machine, to_rotate } | UserRemoved { machine, to_rotate, .. } => {
+            Some(Change::RotationDue { machine, keys: to_rotate })
+        }
+        DeviceEnrolled { machine, denied: None, .. } | ComputerEnrolled { machine, denied: None, .. } => {
+            last_device(rows, &machine, at)?
+        }
+        DeviceRevoked { machine } => last_device(rows, &machine, at)?
+            .filter(|last| matches!(last, Change::Device { device, .. } if device.is_revoked))
+            .or(Some(Change::DeviceRevoked { machine })),
+        DeviceSettled { machine, device, accepted: false } => access(&machine)?
+            .filter(|access| access.device(device).is_none_or(|own| own.standing == Standing::Rejected))
+            .map(|_| Change::DeviceRejected { machine, device }),
+        EnrolmentKeyRevoked { enrolment_key: id, with_devices } => {
+            Some(Change::EnrolmentKeyRevoked { id, with_devices })
+        }
+        AccessRevoked { name, .. } => Some(match name.strip_prefix("node ").and_then(|id| id.parse().ok()) {
+            Some(id) => Change::NodeRevoked { id },
+            None => {
+                let own = profiles.iter().filter(|profile| is_meant(&profile.name, &name));
+                let spared = own.map(ProfileRecord::id).take(SPARED_MAX).collect();
+                Change::PersonRevoked { name, spared }
+            }
+        }),
+        InvitationUsed { invitation, invitee: Invitee::Person { .. }, .. } => profiles
+            .iter()
+            .find(|profile| profile.invitation == invitation)
+            .map(|profile| Change::ProfileReplaced(Box::new(profile.clone()))),
+        InvitationWithdrawn { invitation: id } => Some(Change::InvitationWithdrawn { id }),
+        NodeRemoved { node: id } => Some(Change::NodeRemoved { id }),
+        RevocationListStored { list, .. } => {
+            let mut stored = ListRecord::all(rows)?.into_iter().filter_map(|record| record.stored);
+            let Some(heading) = stored.find(|heading| heading.name == list) else { return Ok(None) };
+            let der = if heading.bytes <= RETURNED_LIST_MAX_BYTES { heading.read(rows)? } else { Vec::new() };
+            Some(Change::ListStored { heading, der })
+        }
+        RecipientRemoved { recipient, .. } => (!OfflineRecipients::in_use(rows)?.contains(&recipient))
+            .then_some(Change::RecipientRemoved { recipient }),
+        PersonReleased { name, names, .. } => {
+            // The first steps of a release leave the person as they are.
+            let binding = Person::named(rows, &name)?.and_then(|person| person.binding);
+            binding.is_none_or(|binding| binding.at >= at).then_some(Change::PersonReleased { name, names })
+        }
+        PersonForgotten { name, .. } => Some(Change::PersonForgotten { name }),
+        MachineLost { machine, .. } => access(&machine)?
+            .and_then(|access| access.life.loss)
+            .map(|loss| Change::MachineLost { machine, loss }),
+        MachineRetired { machine, cause, reason } => access(&machine)?
+            .filter(|access| access.life.retirement().is_some())
+            .map(|_| Change::MachineRetired { machine, cause, reason }),
+        MachinePurged { machine, .. } => Some(Change::MachinePurged { machine }),
+        KeyStateChanged { key_id, state: KeyState::Withdrawn, reason, .. } => {
+            let is_by_officer = KeySources::read(rows, key_id)?.withdrawal == Some(Withdrawal::ByOfficer);
+            let key = lookup::key(rows, key_id)?.filter(|_| is_by_officer);
+            key.map(|key| Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason })
+        }
+        KeyMoved { key_id, from_key_id, from_machine: from, .. } if key_id == from_key_id => {
+            let from_now = resolve(rows, &from, "")?.id();
+            let key = lookup::key(rows, key_id)?.filter(|key| key.machine != from_now);
+            key.map(|key| Change::KeyMoved { key_id, from, to: key.machine })
+        }
+        ImportUndone { import } => Some(Change::ImportUndone { import }),
+        PolicySet { version, policy } => (lookup::policy_version(rows)? == version)
+            .then(|| Change::PolicySet { digest: policy_digest(&policy) }),
+        _ => None,
+    })
+}
+
+/// The device that has the name at the end, if it had enrolled by the time `at`.
+fn last_device<R: Rows>(rows: &R, machine: &MachineId, at: Timestamp) -> Result<Option<Change>, StateError> {
+    let device: Option<DeviceRecord> = rows.row(&DeviceRecord::row_key(machine))?;
+    let Some(device) = device.filter(|device| device.enrolled_at <= at) else { return Ok(None) };
+    Ok(Some(Change::Device { key: device.enrolled_with(rows)?.map(Box::new), device }))
+}
+
+/// Turns the audit record of a reveal into a journal entry; `None` for other records. The same record always
+/// gives the same entry, so that it is recorded once, however many disks have it.
+fn journal_entry(record: AuditRecord) -> Option<JournalEntry> {
+    let hash = record.hash();
+    let (half, _) = hash.split_first_chunk::<16>()?;
+    let id = uuid::Builder::from_custom_bytes(*half).into_uuid();
+    let AuditRecord { sequence, previous, at, by, source, position, event } = record;
+    let reveal = match event.into_released()? {
+        AuditEvent::RevealReconciled { reveal, .. } => *reveal,
+        AuditEvent::Reveal { key_id, machine, user, reason, denied } => DegradedReveal {
+            request: RequestId(id),
+            at,
+            by,
+            source,
+            key_id,
+            machine,
+            user,
+            reason,
+            denied: denied.map(Refusal::Denied),
+            approval: None,
+            knowledge: Knowledge { position, quorum_age_ms: Some(0), policy_version: 0 },
+        },
+        _ => return None,
+    };
+    let place = JournalPlace { journal: Uuid::from_bytes(id.into_bytes()), sequence };
+    Some(JournalEntry { place, previous, what: JournalEvent::Reveal(reveal) })
+}

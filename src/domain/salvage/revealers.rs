@@ -1,0 +1,85 @@
+//! Who can get a key from a state. If only a backup is left, nothing knows of later revocations, so a person must check this list.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::ids::Role;
+use crate::invitations::{PROFILES_MAX, ProfileRecord};
+use crate::policy::{Operation, allows};
+use crate::recipients::OfflineRecipients;
+use crate::state::{Rows, StateError};
+
+/// Most people in the text. The JSON has all.
+const SHOWN_MAX: usize = 50;
+
+/// Everybody whom a state gives a way to a key. Scripts rely on the names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Revealers {
+    /// The staff with a profile, those who reveal first. Every role but the auditor's can lead to a key.
+    pub people: Vec<Revealer>,
+    /// How many profiles of end users there are.
+    pub end_users: usize,
+    /// The offline recipients. Their identities open every key.
+    pub offline_recipients: Vec<String>,
+}
+
+/// A person or a service with a profile.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Revealer {
+    /// The name, as `access revoke` takes it.
+    pub name: String,
+    /// The roles.
+    pub roles: Vec<Role>,
+    /// The groups that the roles are limited to; empty for all machines.
+    pub groups: Vec<String>,
+    /// Whether one of the roles reveals keys. The others can grant a role, add a node, or name users.
+    pub reveals: bool,
+}
+
+impl Revealers {
+    /// Those of `rows`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        let (mut people, mut end_users) = (Vec::new(), 0);
+        for ProfileRecord { name, roles, groups, .. } in rows.rows(&[], None, PROFILES_MAX)? {
+            if roles.iter().all(|role| matches!(role, Role::Auditor | Role::SelfService)) {
+                end_users += usize::from(roles.contains(&Role::SelfService));
+                continue;
+            }
+            let reveals = roles.iter().any(|role| allows(*role, Operation::Recover));
+            people.push(Revealer {
+                name,
+                roles,
+                groups: groups.groups().map(str::to_owned).collect(),
+                reveals,
+            });
+        }
+        people.sort_by_cached_key(|one| (!one.reveals, one.to_string()));
+        people.dedup();
+        Ok(Self { people, end_users, offline_recipients: OfflineRecipients::in_use(rows)? })
+    }
+}
+
+impl fmt::Display for Revealers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "who can get keys; revoke those who have left since:")?;
+        self.people.iter().take(SHOWN_MAX).try_for_each(|one| writeln!(f, "  {one}"))?;
+        if self.people.len() > SHOWN_MAX {
+            writeln!(f, "  and {} more: `strongroom access list` has all", self.people.len() - SHOWN_MAX)?;
+        }
+        self.offline_recipients.iter().try_for_each(|one| writeln!(f, "  the offline identity of {one}"))?;
+        writeln!(f, "  the users that are assigned to a machine, for its keys")?;
+        write!(f, "  whoever has a role from single sign-on or from a CA of your own")
+    }
+}
+
+impl fmt::Display for Revealer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let roles: Vec<&str> = self.roles.iter().map(|role| role.as_str()).collect();
+        write!(f, "{} ({})", self.name, roles.join(", "))?;
+        if self.groups.is_empty() { Ok(()) } else { write!(f, " for {}", self.groups.join(", ")) }
+    }
+}
