@@ -61,8 +61,13 @@ impl BackupKeeper {
     /// # Errors
     /// Any [`BackupError`]; it is the [fault](Self::fault) until a backup succeeds.
     pub async fn write(&self) -> Result<PathBuf, BackupError> {
+        self.write_in_place_of(None).await
+    }
+
+    /// As [`BackupKeeper::write`]. The backup `replaced` is removed once the new one is verified, so that no older one has to go.
+    pub(super) async fn write_in_place_of(&self, replaced: Option<PathBuf>) -> Result<PathBuf, BackupError> {
         let _one_at_a_time = self.writing.lock().await;
-        let written = self.write_verified().await;
+        let written = self.write_verified(replaced).await;
         match &written {
             Ok(path) => tracing::info!(path = %path.display(), "a backup is written and verified"),
             Err(error) => tracing::error!(error = chain(error), "a backup failed"),
@@ -71,7 +76,7 @@ impl BackupKeeper {
         written
     }
 
-    async fn write_verified(&self) -> Result<PathBuf, BackupError> {
+    async fn write_verified(&self, replaced: Option<PathBuf>) -> Result<PathBuf, BackupError> {
         let (backup, folder, trust) =
             (Backup::take(&self.node, &self.tls).await?, self.folder()?, self.tls.trust());
         let manifest = backup.manifest.statement.clone();
@@ -83,7 +88,11 @@ impl BackupKeeper {
         let keyring = self.node.keyring_cache().open_another(&contents.keyring)?;
         let path = apart(move || {
             match contents.verify_audit_chain().and_then(|()| contents.verify_keys(&keyring)) {
-                Ok(()) => folder.publish(file, manifest.at),
+                Ok(()) => {
+                    // If it stays, it is removed in its turn.
+                    drop(replaced.map(std::fs::remove_file));
+                    folder.publish(file, manifest.at)
+                }
                 Err(BackupError::Damaged(why)) => {
                     Err(BackupError::Flawed { why, path: folder.publish_flawed(file)? })
                 }

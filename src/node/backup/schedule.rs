@@ -2,8 +2,12 @@
 //!
 //! The times come from the newest file and from the replicated record of the last drill. So a restart neither
 //! repeats nor postpones anything, and a folder that was emptied is filled again.
+//!
+//! A restore brings back every right that has ended since its backup. So an extra backup soon follows each such ending. Within one
+//! period, each extra backup replaces the one before it, so they push at most one older backup out of `backup.keep`.
 
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +15,10 @@ use strongroom_config::Period;
 use strongroom_domain::backup::{BackupAction, BackupRecord};
 use strongroom_domain::command::Action;
 use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::growth::AddedRow as _;
 use strongroom_domain::ids::Timestamp;
-use strongroom_domain::rows::number_key;
+use strongroom_domain::rows::{ONLY_ROW, number_key};
+use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::signed::Manifest;
 use strongroom_util::error::chain;
@@ -30,6 +36,9 @@ const LOOK_EVERY_MAX: Duration = Duration::from_secs(60);
 const LEADER_PATIENCE: Duration = Duration::from_secs(60);
 /// The pause after a failure doubles up to this, or up to the period.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+/// An extra backup waits until the last one is this old, or a twentieth of the period. So an import that retires machines
+/// all day does not keep the disk busy.
+const EXTRA_AFTER_MAX: Duration = Duration::from_secs(300);
 /// Backup software that is told to exclude caches skips a directory with this file.
 const TAG_FILE: &str = "CACHEDIR.TAG";
 const TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55\n# A running Strongroom node. Save its backup.folder instead.\n";
@@ -62,16 +71,21 @@ impl BackupKeeper {
             sleep(TICK).await;
         }
         let usual = (every / 20).clamp(TICK, LOOK_EVERY_MAX);
-        let mut pause = usual;
+        let (mut pause, mut extra) = (usual, None);
         while self.node.removal().reason().is_none() {
-            let newest = self.newest().await.ok().flatten().and_then(|(_, backup)| backup.ok());
+            let (path, newest) = self.newest().await.ok().flatten().unzip();
+            let newest = newest.and_then(Result::ok);
             // A node's certificate changes with the CA. An older backup would lock out the clients that have learned that.
             let certificate = self.tls.certificates().first().cloned();
             let current = newest
                 .filter(|backup| backup.manifest.certificates.first() == certificate.as_ref())
                 .map(|backup| backup.manifest.statement)
                 .filter(|newest| self.is_current(newest, every));
-            let wait = if let Some(manifest) = current {
+            let is_outdated = match &current {
+                Some(newest) => self.lacks_ending(newest, every).await,
+                None => false,
+            };
+            let wait = if let Some(manifest) = current.filter(|_| !is_outdated) {
                 // The process that wrote it may have ended before it was recorded.
                 lock(&self.unrecorded).get_or_insert(manifest);
                 self.tag_data_dir(true).await;
@@ -79,7 +93,10 @@ impl BackupKeeper {
                 usual
             } else {
                 // The error is logged, and shown in the status.
-                let is_written = self.write().await.is_ok();
+                let is_written = match is_outdated {
+                    true => self.write_extra(&mut extra, path, every).await,
+                    false => self.write().await.is_ok(),
+                };
                 self.tag_data_dir(is_written).await;
                 let longer = (2 * pause).min(every).min(RETRY_AFTER_MAX);
                 std::mem::replace(&mut pause, longer)
@@ -99,6 +116,29 @@ impl BackupKeeper {
             && (newest.quorum || !self.has_leader())
             && newest.index <= self.node.applied()
             && self.fault().is_none()
+    }
+
+    /// Whether a right has ended since the backup `newest`, and an extra one may be made.
+    async fn lacks_ending(&self, newest: &Manifest, every: Duration) -> bool {
+        let last = self.node.read_briefly(|node| Ok(LastEnding::read(&node.view()?, ONLY_ROW)?)).await;
+        last.is_ok_and(|last| last.is_some_and(|last| last.index > newest.index))
+            && is_due(newest.at, (every / 20).min(EXTRA_AFTER_MAX), now())
+    }
+
+    /// Writes an extra backup, and returns whether that has worked. `last` is the extra one before it, with the time of the first
+    /// that it stands for. After a period it stays, or endings that never stop would leave no backup of the days between.
+    async fn write_extra(
+        &self,
+        last: &mut Option<(PathBuf, Instant)>,
+        newest: Option<PathBuf>,
+        every: Duration,
+    ) -> bool {
+        let is_replaced = |(path, since): &(PathBuf, Instant)| {
+            Some(path) == newest.as_ref() && since.elapsed() < every && self.settings.keep > 1
+        };
+        let (replaced, since) = last.clone().filter(is_replaced).unzip();
+        let written = self.write_in_place_of(replaced).await;
+        written.map(|path| *last = Some((path, since.unwrap_or_else(Instant::now)))).is_ok()
     }
 
     /// Tells the cluster of each verified backup. One without a quorum or from the future does not count,

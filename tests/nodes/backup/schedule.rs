@@ -16,6 +16,23 @@ async fn backup_after(test: &TestCluster, index: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_follows_each_ending_and_a_run_of_them_spares_the_older_ones() {
+    let test = cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '60s'\nkeep = 2\n").await;
+    until(&test, "the feature level", |status| status.feature_level >= 13).await;
+    let (folder, kept) = (test.dir.path().join("node-1/kept"), escrow(&test, &[1], 1, 2).await);
+    backup_after(&test, 0).await;
+    let regular = backups_in(&folder).pop().expect("a backup");
+    for (deposit, _) in &kept {
+        let before = until(&test, "the status", |_| true).await.nodes[0].applied;
+        let lost = test.strongroom("officer", &[1], &["machine", "lost", deposit.machine.as_str()]);
+        crate::membership::steps::done(&lost);
+        backup_after(&test, before).await;
+    }
+    let files = backups_in(&folder);
+    assert!(files.len() == 2 && files.contains(&regular), "{files:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_keeps_the_configured_number_of_backups() {
     let mut test =
         cluster_of(1, "[backup]\nfolder = 'kept'\nevery = '1s'\nkeep = 2\ndrill_every = '2s'\n").await;
