@@ -13,9 +13,12 @@ use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
 use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
 use strongroom_protocol::proto::correction_service_client::CorrectionServiceClient;
 use strongroom_protocol::proto::enrolment_service_client::EnrolmentServiceClient;
-use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;
 use strongroom_protocol::proto::invitation_service_client::InvitationServiceClient;
 use strongroom_protocol::proto::keyring_service_client::KeyringServiceClient;
+use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClient;
+use strongroom_protocol::proto::latest::{
+    SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest, SalvageKeyringResponse,
+};
 use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
 use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
 use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
@@ -136,6 +139,8 @@ unary! {
         import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
+        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse;
+        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse;
     }
     InvitationServiceClient {
         adopt_authority(AdoptAuthorityRequest) -> Directory;

@@ -7,8 +7,10 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::deposit::LostKey;
 use strongroom_domain::ids::KeyId;
 use strongroom_domain::records::KeyRecord;
+use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::latest::{ChangeAnswer, SalvageChangesRequest, SalvageKeyringRequest};
 use strongroom_protocol::proto::salvage_answer::Answer as SalvageResult;
 use strongroom_protocol::proto::{KeptKey, SalvageAnswer, SalvageRequest, SeenUser};
 
@@ -47,6 +49,48 @@ impl Client {
     /// As [`Client::lacks`]. Some keys may be stored by then: repeating is safe.
     pub async fn salvage(&self, keyring: &[u8; 32], keys: &[LostKey]) -> Result<Vec<Salvaged>, ClientError> {
         self.salvage_by_messages(keyring, keys.iter().map(with_secret)).await
+    }
+
+    /// Offers `changes` to the cluster, which repeats those that it lacks if `apply` is set. Answers in their order.
+    ///
+    /// # Errors
+    /// As [`Client::salvage`].
+    #[doc(hidden)]
+    pub async fn salvage_changes(
+        &self,
+        keyring: &[u8; 32],
+        changes: &[LostChange],
+        apply: bool,
+    ) -> Result<Vec<ChangeAnswer>, ClientError> {
+        let (mut answers, mut changes) = (Vec::new(), changes.iter().map(LostChange::to_bytes).peekable());
+        while let Some(first) = changes.next() {
+            let mut bytes = first.len();
+            let fitting = std::iter::from_fn(|| {
+                changes.next_if(|next| {
+                    bytes += next.len();
+                    bytes <= KEYS_MAX_BYTES
+                })
+            });
+            let changes = [first].into_iter().chain(fitting).take(CHANGES_PER_ENTRY_MAX).collect();
+            let request = SalvageChangesRequest { keyring: keyring.to_vec(), changes, apply };
+            let answered = self.call(|_| request.clone()).await?.answers;
+            if answered.len() != request.changes.len() {
+                return Err(ClientError::Malformed {
+                    what: "the node answered other changes than it was asked",
+                });
+            }
+            answers.extend(answered);
+        }
+        Ok(answers)
+    }
+
+    /// The sealed keyring of the cluster, for a client with the credentials of a node.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    #[doc(hidden)]
+    pub async fn sealed_keyring(&self) -> Result<Vec<u8>, ClientError> {
+        Ok(self.call(|_| SalvageKeyringRequest {}).await?.age_file)
     }
 
     async fn salvage_by_messages(

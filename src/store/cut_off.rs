@@ -1,18 +1,24 @@
-//! The folder `cut-off/`: the keys of log entries that were removed without being applied.
+//! The folder `cut-off/`: the keys and changes of log entries that were removed without being applied.
 //!
 //! Raft removes only entries that were never committed, unless a majority has forgotten them. Then this node may have
 //! the last copy of an acknowledged key, and cannot know it. So the keys are written here, sealed as they are, before
 //! the log is cut. The `raft` module returns those that the cluster lacks, and removes the file (see
 //! `raft::disk_loss::salvage` in the node).
+//!
+//! The same holds for a revocation. The entries are applied on trial to find such [changes](strongroom_domain::salvage), so a
+//! refused command gives none.
 
-use std::fs;
+use std::error::Error;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use bytes::Bytes;
 use strongroom_domain::apply::sealed_bytes;
 use strongroom_domain::latest::Command;
 use strongroom_domain::lookup;
 use strongroom_domain::records::LogPosition;
+use strongroom_domain::salvage::{LostChange, of_unapplied};
+use strongroom_domain::state::StateError;
 use strongroom_domain::unapplied::{Unapplied, UnappliedKey};
 
 use super::StoreError;
@@ -21,6 +27,7 @@ use super::files::{create_dir, entries, remove_durably, unless_gone, write_durab
 use super::format::{self, Payload};
 use super::log::Log;
 use super::state_store::StateStore;
+use super::view::Transaction;
 
 /// Most files. Beyond it the oldest are removed.
 pub const FILES_MAX: usize = 512;
@@ -30,7 +37,10 @@ const FILE_BYTES: usize = 1024 * 1024;
 const KEY_OVERHEAD_BYTES: usize = 256;
 /// Bytes of entries that are read at once.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-const EXTENSION: &str = ".keys";
+/// Most changes in one file.
+const FILE_CHANGES: usize = 1_024;
+const KEYS: &str = ".keys";
+const CHANGES: &str = ".changes";
 
 /// The folder `cut-off/`. It is made with its first file.
 #[derive(Debug, Clone)]
@@ -44,13 +54,24 @@ impl CutOff {
         Self { path: directory.path().join("cut-off") }
     }
 
-    /// Keeps the keys of the entries of `log` from the index `from` on. Durable when this returns. Blocks.
+    /// Keeps the keys and changes of the entries of `log` from the index `from` on. Durable when this returns. Blocks.
     ///
     /// # Errors
     /// [`StoreError::Log`], [`StoreError::Io`]: the entries must stay in the log.
     pub fn keep(&self, log: &Log, state_store: &StateStore, from: u64) -> Result<(), StoreError> {
         if log.state().map_err(StoreError::Log)?.last.is_none_or(|last| last.index < from) {
             return Ok(());
+        }
+        match changes_from(log, state_store, from) {
+            Ok(Some((position, changes))) => {
+                for part in changes.chunks(FILE_CHANGES) {
+                    let encoded: Vec<Vec<u8>> = part.iter().map(LostChange::to_bytes).collect();
+                    self.write_file(position, &format::encode(&encoded), CHANGES)?;
+                }
+            }
+            Ok(None) => {}
+            // A damaged state must not keep the node from following the leader, who repairs it.
+            Err(error) => tracing::warn!(%error, "of the entries that are cut off, only the keys are kept"),
         }
         // Entries before `from` that are not applied yet may hold a newer keyring.
         let mut next = state_store.applied().position.map_or(0, |applied| applied.index + 1).min(from);
@@ -89,17 +110,21 @@ impl CutOff {
             let (keys, behind) = rest.split_at(rest.iter().take_while(has_space).count());
             let content =
                 format::encode(&Unapplied { keyrings: found.keyrings.clone(), keys: keys.to_vec() });
-            // A cut that is repeated after a crash writes the same file again.
-            let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &content);
-            let hash = data_encoding::HEXLOWER.encode(&hash.as_ref()[..8]);
-            let LogPosition { term, index } = first.key.position;
-            let path = self.path.join(format!("{term:020}-{index:020}-{hash}{EXTENSION}"));
-            create_dir(&self.path).map_err(StoreError::io("creating", &self.path))?;
-            self.make_space()?;
-            write_durably(&path, &content).map_err(StoreError::io("writing", &path))?;
+            self.write_file(first.key.position, &content, KEYS)?;
             rest = behind;
         }
         Ok(())
+    }
+
+    fn write_file(&self, position: LogPosition, content: &[u8], extension: &str) -> Result<(), StoreError> {
+        // A cut that is repeated after a crash writes the same file again.
+        let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, content);
+        let hash = data_encoding::HEXLOWER.encode(&hash.as_ref()[..8]);
+        let LogPosition { term, index } = position;
+        let path = self.path.join(format!("{term:020}-{index:020}-{hash}{extension}"));
+        create_dir(&self.path).map_err(StoreError::io("creating", &self.path))?;
+        self.make_space()?;
+        write_durably(&path, content).map_err(StoreError::io("writing", &path))
     }
 
     /// Removes unfinished files, and the oldest beyond the bound.
@@ -119,17 +144,30 @@ impl CutOff {
 
     /// The files, the oldest first.
     pub fn files(&self) -> Result<Vec<PathBuf>, StoreError> {
-        let files = entries(&self.path, |name| name.ends_with(EXTENSION));
+        let files = entries(&self.path, |name| name.ends_with(KEYS) || name.ends_with(CHANGES));
         files
             .or_else(|error| unless_gone(error).map(|()| Vec::new()))
             .map_err(StoreError::io("listing", &self.path))
     }
 
-    /// The content of a file. Its keys may be damaged: compare each with its fingerprint.
+    /// The keys of a file. They may be damaged: compare each with its fingerprint.
     pub fn read(file: &Path) -> Result<Unapplied, StoreError> {
+        Self::read_any(file).map(|(keys, _)| keys)
+    }
+
+    /// The keys or the changes of a file.
+    pub fn read_any(file: &Path) -> Result<(Unapplied, Vec<LostChange>), StoreError> {
         let content = fs::read(file).map_err(StoreError::io("reading", file))?;
-        format::decode(&content).map_err(|error| {
-            StoreError::io("reading", file)(std::io::Error::new(std::io::ErrorKind::InvalidData, error))
+        let decode = || -> Result<_, Box<dyn Error + Send + Sync>> {
+            if !file.to_string_lossy().ends_with(CHANGES) {
+                return Ok((format::decode(&content)?, Vec::new()));
+            }
+            let encoded: Vec<Vec<u8>> = format::decode(&content)?;
+            let changes = encoded.iter().map(|change| LostChange::from_bytes(change));
+            Ok((Unapplied::default(), changes.collect::<Result<_, _>>()?))
+        };
+        decode().map_err(|error| {
+            StoreError::io("reading", file)(io::Error::new(io::ErrorKind::InvalidData, error))
         })
     }
 
@@ -137,6 +175,32 @@ impl CutOff {
     pub fn remove(file: &Path) -> Result<(), StoreError> {
         remove_durably(file)
     }
+}
+
+/// The position of the first entry from the index `from` on, and the changes that these entries would make.
+fn changes_from(
+    log: &Log,
+    state_store: &StateStore,
+    from: u64,
+) -> Result<Option<(LogPosition, Vec<LostChange>)>, StateError> {
+    let view = state_store.view()?;
+    let mut next = view.position().map_or(0, |applied| applied.index + 1);
+    let (mut trial, mut first) = (Transaction::over(view), None);
+    while let records = log.read_blocking(next, u64::MAX, READ_BYTES).map_err(StoreError::Log)?
+        && let Some((last, _)) = records.last()
+    {
+        next = last.index + 1;
+        for (position, record) in &records {
+            if position.index >= from && first.is_none() {
+                first = Some((*position, lookup::heads(&trial)?));
+            }
+            for command in commands_in(record) {
+                command.apply(&mut trial, *position)?;
+            }
+        }
+    }
+    let Some((position, heads)) = first else { return Ok(None) };
+    Ok(Some((position, of_unapplied(&trial, (heads.audit.sequence, heads.last_stamp), &trial.written()?)?)))
 }
 
 /// Those commands of a log record that this release can decode.

@@ -172,6 +172,14 @@ impl Journal {
         Ok(Self(Arc::new(SharedJournal { directory, writing: Mutex::default(), content })))
     }
 
+    /// The entries of the journal in `directory`, and what is wrong with it. This changes nothing there.
+    pub(crate) fn read(directory: &Path) -> Result<(Vec<JournalEntry>, Vec<String>), StoreError> {
+        let (own, _, own_fault) = load(&directory.join(OWN_FILE), OwnEntries::begin, check_chain)?;
+        let (told, _, told_fault) =
+            load(&directory.join(TOLD_FILE), PeerEntries::default, PeerEntries::check)?;
+        Ok(([own.entries, told.entries].concat(), own_fault.into_iter().chain(told_fault).collect()))
+    }
+
     /// Lets `decide` see all entries that wait, and appends the entry that it makes, durably. An inner `Err` is
     /// an answer that needs no entry. No other decision is made meanwhile, so two requests cannot both use the rest of a limit.
     ///

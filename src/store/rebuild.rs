@@ -72,7 +72,7 @@ pub(super) fn open_database(
     OpenDatabase::new(database, durable)
 }
 
-/// Keeps `old`, the database in use, beside its replacement `new` if it has keys of entries up to `upto` that
+/// Keeps `old`, the database in use, beside its replacement `new` if it has keys or revocations of entries up to `upto` that
 /// `new` lacks: nobody else may have them.
 pub(super) fn keep_if_it_has_more(
     dir: &DatabaseDir,
@@ -81,7 +81,9 @@ pub(super) fn keep_if_it_has_more(
     upto: u64,
 ) -> Result<(), StoreError> {
     let new = new.clone();
-    match old.read_apart(move |old| replaced::has_more_keys(old, &new, upto)) {
+    match old.read_apart(move |old| {
+        Ok(replaced::has_more_keys(old, &new, upto)? || replaced::has_more_changes(old, &new, upto)?)
+    }) {
         Ok(false) => Ok(()),
         Ok(true) => {
             tracing::error!(

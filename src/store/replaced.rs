@@ -1,4 +1,4 @@
-//! Old states with keys that their replacement lacks.
+//! Old states with keys or revocations that their replacement lacks.
 //!
 //! Applied entries are committed, and keys are never deleted. So if a new state lacks a key that the old one
 //! has, the cluster lost that key. The old state stays beside the database (`base/replaced-<n>`) until the
@@ -9,7 +9,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::records::KeyRecord;
+use strongroom_domain::rows::{Heads, ONLY_ROW, number_key};
+use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
 
 use super::StoreError;
@@ -20,7 +24,7 @@ use super::files::{entries, sync_dir, unless_gone};
 use super::format;
 use super::removal;
 use super::shared::{OpenDatabase, SharedState};
-use super::view::View;
+use super::view::{View, row_key};
 
 /// Memory of sled's cache for such a state. It is read once, from one end to the other.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;
@@ -76,6 +80,26 @@ pub(super) fn has_more_keys(old: &Database, new: &Database, upto: u64) -> Result
             Some(Ok((_, same))) if same == key || secret(&same).ok() == secret(&key).ok() => {}
             _ if format::decode::<KeyRecord>(&key).is_ok_and(|key| key.position.index > upto) => {}
             _ => return Ok(true),
+        }
+    }
+    Ok(false)
+}
+
+/// Whether `old` has audited an enrolment or the end of a right in an entry up to `upto`, and `new` has not.
+pub(super) fn has_more_changes(old: &Database, new: &Database, upto: u64) -> Result<bool, StoreError> {
+    let Some(heads) = old.get(&row_key::<Heads>(ONLY_ROW))? else { return Ok(false) };
+    let last = format::decode::<Heads>(&heads).map_or(0, |heads| heads.audit.sequence);
+    for sequence in (1..=last).rev() {
+        let key = row_key::<AuditRecord>(&number_key(sequence));
+        // Each record covers those before it.
+        let Some(record) =
+            old.get(&key)?.filter(|record| new.get(&key).ok().flatten().as_ref() != Some(record))
+        else {
+            break;
+        };
+        let Ok(AuditRecord { position, event, .. }) = format::decode(&record) else { continue };
+        if position.index <= upto && (is_ending(&event) || event.kind() == EventKind::Enrolment) {
+            return Ok(true);
         }
     }
     Ok(false)

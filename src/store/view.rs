@@ -180,6 +180,12 @@ impl Transaction {
         }
     }
 
+    /// The rows of one table that it has written.
+    pub(super) fn written<R: Row>(&self) -> Result<Vec<R>, StateError> {
+        let own = self.changes.iter().filter(|(key, _)| key[0] == R::TABLE as u8);
+        own.filter_map(|(_, change)| change.as_deref()).map(decode).collect()
+    }
+
     /// The value under the key of a row.
     fn value(&self, key: &[u8]) -> Result<RowChange, StoreError> {
         if self.changed_tables & table_bit(key) != 0

@@ -47,13 +47,14 @@ const ANSWER_MAX_BYTES: usize = 1024 * 1024;
 const GROWTH_MAX_BYTES: u64 = 96 * 1024 * 1024;
 
 /// Every call that a client may make, and one that there is not.
-const CALLS: [&str; 18] = [
+const CALLS: [&str; 19] = [
     "strongroom.v1.EscrowService/Escrow",
     "strongroom.v1.EscrowService/Rotation",
     "strongroom.v1.EscrowService/ConfirmKey",
     "strongroom.v1.EscrowService/EscrowMany",
     "strongroom.v1.EscrowService/ImportMachines",
     "strongroom.v1.EscrowService/Salvage",
+    "strongroom.v1.EscrowService/SalvageChanges",
     "strongroom.v1.RecoveryService/Find",
     "strongroom.v1.RecoveryService/Search",
     "strongroom.v1.RecoveryService/Recover",

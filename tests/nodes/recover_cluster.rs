@@ -402,7 +402,7 @@ async fn a_recovery_advises_to_salvage_the_old_disks_before_they_are_wiped() {
     let (test, cluster) = stopped_survivor().await;
     let next = document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]))["next"].to_string();
     let place = |words| next.find(words).unwrap_or_else(|| panic!("{words} is not in {next}"));
-    assert!(place("salvage --data DIR --identity FILE --apply") < place("wipe"), "{next}");
+    assert!(place("salvage DIR --identity FILE --apply") < place("wipe"), "{next}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -193,6 +193,38 @@ async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removed_user_stays_removed_although_a_majority_is_rolled_back() {
+    let mut test = three_nodes().await;
+    let is_raised = |status: &StatusResponse| status.feature_level >= 13;
+    test.cluster.wait_for("the feature level", SOON, &ALL, is_raised).await.expect("raised");
+    let (deposit, receipt) = escrow(&test, &ALL, 1, 1).await.remove(0);
+    test.cluster.wait_settled(&ALL).await.expect("all have it");
+    let image = |test: &TestCluster, node| test.dir.path().join(format!("image-{node}"));
+    for node in [1, 2] {
+        assert!(test.cluster.stop(node).await.expect("stopped"), "by itself");
+        copy_dir(&trail::data(&test, node), &image(&test, node));
+        test.cluster.start(node).await.expect("it starts");
+        test.cluster.wait_settled(&ALL).await.expect("it catches up");
+    }
+    let (machine, user) = (deposit.machine.to_string(), deposit.user.expect("a user"));
+    let words = ["machine", "user", "remove", &machine, &user.to_string()];
+    crate::membership::steps::done(&test.strongroom("officer", &ALL, &words));
+    test.cluster.wait_settled(&ALL).await.expect("all have the removal");
+    test.cluster.stop_all().await.expect("stopped");
+
+    for node in [1, 2] {
+        let image = image(&test, node);
+        restart_with(&mut test, node, &image).await;
+    }
+    escrow(&test, &[1, 2], 200, 3).await;
+    let desk = test.client("helpdesk", &[1, 2]);
+    desk.recover(receipt.key_id, "locked out", Some(&user)).await.expect("nobody knows better");
+    test.cluster.start(3).await.expect("the node that knows is back");
+    test.logs(3, "returned keys and reveals that the cluster had lost").await;
+    desk.recover(receipt.key_id, "locked out", Some(&user)).await.expect_err("she is removed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_follower_is_detected_and_recovers() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;

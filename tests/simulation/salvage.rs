@@ -37,7 +37,9 @@ impl Life {
     async fn give_back(&self, state: &Replaced) -> Option<()> {
         let keys = keys_of(state).expect("it opens");
         // So that what was committed so far is known here.
-        self.world.quorum_read(self.host.id, keys.first()?.id).await?;
+        if let Some(first) = keys.first() {
+            self.world.quorum_read(self.host.id, first.id).await?;
+        }
         let lacking = self.lacking(keys).ok()?;
         if lacking.is_empty() {
             state.remove().expect("it is removed");

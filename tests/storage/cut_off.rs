@@ -1,7 +1,10 @@
 //! Keys are preserved when their entries are removed from the log.
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
-use strongroom::domain::ids::KeyId;
+use strongroom::domain::command::Action;
+use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::filing::{Correction, Filing};
+use strongroom::domain::ids::{KeyId, Role};
 use strongroom::domain::lookup;
 use strongroom::domain::records::LogPosition;
 use strongroom::raft::storage::log_store::log_id;
@@ -50,6 +53,30 @@ async fn entries_are_truncated_only_after_their_keys_are_saved() {
     let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
     assert_eq!((remains.position, remains.unread.len()), (Some(last), 0));
     assert!(remains.unapplied.keys.iter().any(|offered| offered.key.id == sample::key_id(5)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::begin(dir.path(), small()).await;
+    node.escrow(0, 1).await;
+    let last = node.storage.log.state().unwrap().last.unwrap();
+    let key = lookup::key(&node.storage.state_store.view().unwrap(), sample::key_id(0)).unwrap().unwrap();
+    let correct = |correction| Action::Filing(Filing::Correct(correction), Vec::new());
+    let (machine, reason) = (key.machine, String::new());
+    let entries = [
+        (Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2)),
+        (Role::Helpdesk, correct(Correction::Retire { machine: machine.clone(), reason: reason.clone() })),
+        (Role::Officer, correct(Correction::Lose { machine, reason, at: None })),
+    ];
+    for (index, (role, action)) in (last.index + 1..).zip(entries) {
+        let mut command = sample::escrow(index, 9);
+        (command.by.role, command.action) = (role, action);
+        node.append(LogPosition { term: 1, index }, &[sample::encoded(&command)]).await;
+    }
+    node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();
+    let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
+    assert_eq!(Vec::from_iter(remains.changes.iter().map(|lost| lost.change.kind())), ["machine-lost"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

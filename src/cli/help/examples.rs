@@ -200,8 +200,8 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         ],
     ),
     (
-        RoleWithNote(Salvage, "It also needs an offline identity."),
-        &["salvage --data /mnt/old --identity - --dry-run", "salvage --data /mnt/old --identity - --apply"],
+        RoleWithNote(Salvage, "Root on a node needs no role. Both need an offline identity."),
+        &["salvage /mnt/old --identity - --dry-run", "salvage /mnt/old --identity - --apply"],
     ),
     // The host of a node.
     (

@@ -17,6 +17,7 @@ mod keyring;
 mod node_config;
 mod recover_cluster;
 mod salvage;
+mod salvage_changes;
 mod sample;
 mod server;
 mod service_user;

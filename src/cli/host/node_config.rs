@@ -52,7 +52,7 @@ pub(super) struct NodeConfig {
     pub(super) config: PathBuf,
     /// Override a field of the file and the environment, such as listen.api=0.0.0.0:7420. May be repeated.
     #[arg(long, value_name = "FIELD=VALUE")]
-    set: Vec<String>,
+    pub(super) set: Vec<String>,
 }
 
 impl NodeConfig {

@@ -1,6 +1,7 @@
-//! `strongroom salvage`: returns keys that the cluster lost, from the disk of an old node.
+//! `strongroom salvage`: returns what the cluster has lost, from an old disk or a backup.
 
 use std::collections::{BTreeMap, HashSet};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
@@ -9,69 +10,139 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
 use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyState};
+use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
+use strongroom_node::server::{ServerError, load_tls};
 use strongroom_util::error::chain;
 
-use super::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
+use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};
+use super::identity::load_identity;
+use super::node_config::{INSTALLED_CONFIG, NodeConfig, node_client};
+use super::salvage_changes::{self, LackingChange, Outcome};
 use crate::cli::find::{key_table, minute};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
+const ONLY_KEYS: &str = "warning: below feature level 13 only keys come back, and no revocations: finish the upgrade, and run \
+                         this again";
 const NEEDS_UPGRADE: &str = "below feature level 12 the cluster cannot withhold this key from later users of its \
                              machine: finish the upgrade, and run this again; until then `keyring open` shows the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
     "start old nodes whose disks are whole; stop each when `status` says that it has handed over";
 pub(super) const SALVAGE_OLD_DISKS: &str =
-    "strongroom salvage --data DIR --identity FILE --apply, for each old disk";
+    "strongroom salvage DIR --identity FILE --apply, for each old disk";
 pub(super) const WIPE_OLD_DISKS: &str =
     "wipe an old disk only after `salvage` has succeeded; revoke the nodes that are gone";
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
-/// Bring lost keys back from the disk of an old node.
+/// Bring back lost keys and revocations from an old disk or a backup.
 ///
-/// The node may have been removed, left out by `recover-cluster`, or broken. No node may be using the disk. Run
-/// this before you wipe it. With --apply, the cluster stores the missing keys again, each with an audit record. It
-/// is safe to repeat the command, also after an interruption. The disk may be damaged, and is not changed.
+/// The cluster gets the keys, reveals and enrolments that it lacks, and everything that has ended a right, each with an audit
+/// record. Nobody gets a right, and no key is deleted. No node may be using the disk. It is safe to repeat the command, also
+/// after an interruption. The source may be damaged, and is not changed.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalvageCommand {
-    #[command(flatten)]
-    disk: Disk,
-    /// List the missing keys, and change nothing. This is the default.
+    /// The data directory of a stopped node or a copy of it, a backup, or a folder of backups.
+    #[arg(required_unless_present = "data")]
+    source: Option<PathBuf>,
+    #[arg(long, hide = true, conflicts_with = "source")]
+    data: Option<PathBuf>,
+    /// The file of an identity that the keyring is sealed to, or - to type it or pipe it in.
+    #[arg(long, value_name = "FILE")]
+    identity: PathBuf,
+    /// Ask as root on a node, without a profile. That is the default on an installed node, if there is no profile. If this
+    /// host's node is stopped, add --endpoints.
+    #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = INSTALLED_CONFIG)]
+    as_node: Option<PathBuf>,
+    /// List what the cluster lacks, and change nothing. This is the default.
     #[arg(long = "dry-run", conflicts_with = "apply")]
     _dry_run: bool,
-    /// Store the missing keys in the cluster again.
+    /// Give the cluster what it lacks.
     #[arg(long)]
     apply: bool,
 }
 
 impl SalvageCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let client = global.client()?;
-        let copy = self.disk.open()?;
+        let installed = || {
+            Some(PathBuf::from(INSTALLED_CONFIG)).filter(|file| global.profile().is_err() && file.exists())
+        };
+        let as_node = self.as_node.or_else(installed);
+        let client =
+            as_node.clone().map_or_else(|| global.client(), |config| client_as_node(config, global))?;
+        let (source, identity) =
+            (self.source.or(self.data).unwrap_or_default(), load_identity(&self.identity)?);
+        let copy = OfflineDisk::open_source(&source, identity.clone()).map_err(|error| match error {
+            ServerError::Seal(error) => wrong_identity(&error),
+            error => error.into(),
+        })?;
         warn_of_unread(&copy, printer);
+        let (proof, level) = match as_node {
+            Some(_) => (proof_of_identity(&client, &copy, &identity).await?, FeatureLevel::SUPPORTED),
+            None => (copy.mark(), FeatureLevel(client.status().await?.feature_level)),
+        };
         let mut search =
             DiskSearch { client, apply: self.apply, on_disk: HashSet::new(), lacking: BTreeMap::new() };
         let cluster = copy.cluster();
-        search.all(&copy).await.map_err(|failure| search.with_progress(failure, cluster))?;
+        search.all(&copy, &proof, level).await.map_err(|failure| search.with_progress(failure, cluster))?;
+        let changes = if level < FeatureLevel::VERSION_0_3 {
+            printer.note(ONLY_KEYS);
+            Vec::new()
+        } else {
+            let changes = salvage_changes::offer(&search.client, &proof, &copy, self.apply).await;
+            changes.map_err(|failure| search.with_progress(failure, cluster))?
+        };
         let report = SalvageReport {
             disk_cluster: cluster.map(|cluster| cluster.id),
             disk_cluster_name: cluster.map(|cluster| cluster.name.clone()),
             applied: self.apply,
             on_disk: search.on_disk.len(),
             lacking: search.lacking.into_values().collect(),
+            changes,
             unread: copy.unread().to_vec(),
         };
         printer.result(&report, || report.text())?;
         check_all_read(&copy)?;
         let (left, of) =
             (report.lacking.iter().filter(|key| key.reason.is_some()).count(), report.lacking.len());
-        if left == 0 {
-            return Ok(());
-        }
-        Err(Failure::failed(format!("{left} of {of} lacking keys cannot be given back")).with_hint(KEEP_DISK))
+        let why = match (left, report.changes.iter().filter(|one| one.outcome == Outcome::Refused).count()) {
+            (0, 0) => return Ok(()),
+            (0, refused) => format!("{refused} lacking changes cannot be given back"),
+            _ => format!("{left} of {of} lacking keys cannot be given back"),
+        };
+        Err(Failure::failed(why).with_hint(KEEP_DISK))
     }
+}
+
+/// A client with the credentials of this host's node. That node may be stopped, and belong to the cluster that was replaced.
+fn client_as_node(config: PathBuf, global: &Global) -> Result<Client, Failure> {
+    let endpoints = global.given_endpoints();
+    if endpoints.is_empty() {
+        return node_client(config, global);
+    }
+    let config = NodeConfig { config, set: Vec::new() }.load_unchecked()?;
+    Ok(Client::new(endpoints, load_tls(&config)?, global.options())?)
+}
+
+/// Opens the keyring of the cluster. That takes the place of an officer's profile.
+async fn proof_of_identity(
+    client: &Client,
+    source: &OfflineDisk,
+    identity: &OfflineIdentity,
+) -> Result<[u8; 32], Failure> {
+    let keyring = Keyring::open(&client.sealed_keyring().await?, identity).map_err(|error| {
+        wrong_identity(&error).with_hint("without a profile, the identity must also open the running cluster")
+    })?;
+    if keyring.mark() != source.mark() {
+        return Err(Failure::new(Exit::Conflict, "the keys are of another cluster"));
+    }
+    Ok(keyring.salvage_proof())
+}
+
+fn wrong_identity(error: &SealError) -> Failure {
+    Failure::new(Exit::Invalid, format!("identity: {}", chain(error)))
 }
 
 /// The result. Scripts rely on the names.
@@ -82,6 +153,7 @@ struct SalvageReport {
     applied: bool,
     on_disk: usize,
     lacking: Vec<LackingKey>,
+    changes: Vec<LackingChange>,
     unread: Vec<String>,
 }
 
@@ -121,12 +193,16 @@ struct DiskSearch {
 }
 
 impl DiskSearch {
-    async fn all(&mut self, copy: &OfflineDisk) -> Result<(), Failure> {
-        let (mark, level) = (copy.mark(), FeatureLevel(self.client.status().await?.feature_level));
+    async fn all(
+        &mut self,
+        copy: &OfflineDisk,
+        proof: &[u8; 32],
+        level: FeatureLevel,
+    ) -> Result<(), Failure> {
         for page in copy.pages() {
             let page = page?;
             self.on_disk.extend(page.iter().map(|key| key.id));
-            let answers = self.client.lacks(&mark, &page).await?;
+            let answers = self.client.lacks(proof, &page).await?;
             let mut opened = Vec::new();
             for (key, answer) in page.into_iter().zip(answers) {
                 if answer == Salvaged::Known {
@@ -136,7 +212,9 @@ impl DiskSearch {
                     Ok(_) if copy.must_wait(&key, level) => {
                         self.record(&key, LostKeyOutcome::Refused, None, Some(NEEDS_UPGRADE.to_owned()));
                     }
-                    Ok(lost) => {
+                    Ok(mut lost) => {
+                        // They would get the other keys of the machine. Older levels have no other way to name them again.
+                        lost.found.seen.retain(|_| level < FeatureLevel::VERSION_0_2);
                         self.note(&key, Ok(answer));
                         opened.push(lost);
                     }
@@ -144,7 +222,7 @@ impl DiskSearch {
                 }
             }
             if self.apply {
-                self.give_back(&mark, &opened).await?;
+                self.give_back(proof, &opened).await?;
             }
         }
         Ok(())
@@ -221,6 +299,18 @@ fn kept<'a>(keys: impl Iterator<Item = &'a LackingKey>) -> usize {
 
 impl SalvageReport {
     fn text(&self) -> String {
+        let (changes, keys) = (salvage_changes::text(&self.changes), self.text_of_keys());
+        match (self.changes.len(), self.applied) {
+            (0, _) => keys,
+            (count, true) => format!("{changes}{keys}\nit lacked the {count} changes above"),
+            (count, false) => {
+                let keys = keys.trim_end_matches(NOT_APPLIED).trim_end();
+                format!("{changes}{keys}\nit lacks the {count} changes above\n{NOT_APPLIED}")
+            }
+        }
+    }
+
+    fn text_of_keys(&self) -> String {
         let cluster = self
             .disk_cluster_name
             .as_ref()
@@ -315,6 +405,7 @@ mod tests {
             applied: false,
             on_disk: 9,
             lacking: lacking.into(),
+            changes: Vec::new(),
             unread: vec!["it is damaged".to_owned()],
         };
         let planned = report.text();

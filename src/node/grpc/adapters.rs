@@ -216,6 +216,8 @@ adapter! {
         confirm_key(ConfirmKeyRequest) -> ConfirmKeyResponse, Escrow;
         import_machines(ImportMachinesRequest) -> ImportMachinesResponse, EscrowMany;
         salvage(SalvageRequest) -> SalvageResponse, Salvage;
+        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse, Salvage;
+        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse, Salvage;
     }
 
     type EscrowManyStream = StatusStream<proto::EscrowManyResponse>;

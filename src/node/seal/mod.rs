@@ -28,6 +28,7 @@ mod offline_identity;
 mod plugin;
 mod recipient;
 mod resealed;
+mod salvage_proof;
 mod sealed;
 mod token;
 

@@ -4,37 +4,27 @@
 //! This is the last resort when no node is left. There is no authorisation and no audit; keeping the offline
 //! identity locked away takes their place.
 
-mod keyrings;
-mod loose_keys;
+mod backups;
 
 use std::path::Path;
 
-use strongroom_domain::apply::salvaged;
 pub use strongroom_domain::deposit::{LostKey, OpenedKey};
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_domain::names::find_by_name;
 use strongroom_domain::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord, LogPosition};
-use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::salvage::LostChange;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
 
-use self::keyrings::Keyrings;
-use self::loose_keys::LooseKeys;
 use super::ServerError;
-use crate::raft::{NodeError, StopReason};
-use crate::seal::{Keyring, OfflineIdentity, Part, SealError, context_of};
-
-/// Keys in one page.
-const PAGE: usize = 256;
+use crate::raft::NodeError;
+use crate::raft::disk_loss::salvage::disk::Disk;
+pub use crate::raft::disk_loss::salvage::disk::open_key;
+use crate::seal::{Keyring, OfflineIdentity, SealError};
 
 /// The keys on a disk, and the keyrings that open them.
-pub struct OfflineDisk {
-    remains: Remains,
-    keyrings: Keyrings,
-    loose_keys: LooseKeys,
-    cluster: Option<ClusterRecord>,
-}
+pub struct OfflineDisk(Disk);
 
 impl OfflineDisk {
     /// Reads the data directory of a stopped node, or a copy of one. Blocks.
@@ -44,51 +34,60 @@ impl OfflineDisk {
     /// [`ServerError::Store`] if the directory holds no storage, is in use, or no keyring is left in it;
     /// [`ServerError::Node`] if it belongs to no cluster, or to one whose commands this release cannot apply.
     pub fn open(data_dir: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
-        let mut remains = Remains::read(data_dir)?;
-        let Records { cluster, current, others } = records_in(&remains)?;
-        // An identity that was taken off the keyring stays out while the keyring in use is readable.
-        let is_final = current.is_some() && !remains.lacks_entries;
-        let Some(keyrings) = Keyrings::open(current, others, key, is_final)? else {
-            if remains.unread.is_empty() {
-                return Err(NodeError::NoCluster.into());
+        Self::of(Remains::read(data_dir)?, data_dir, key)
+    }
+
+    /// As [`OfflineDisk::open`], also for a backup or a folder of backups.
+    #[doc(hidden)]
+    pub fn open_source(path: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
+        Self::of(backups::read(path)?.map_or_else(|| Remains::read(path), Ok)?, path, key)
+    }
+
+    fn of(remains: Remains, path: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
+        let opener = Box::new(move |record: &KeyringRecord| Keyring::open(&record.age_file, &key));
+        match Disk::open(remains, opener) {
+            Ok(Ok(disk)) => Ok(Self(disk)),
+            Ok(Err(unread)) if unread.is_empty() => Err(NodeError::NoCluster.into()),
+            Ok(Err(unread)) => {
+                let unread = unread.join("; ");
+                let reason = format!(
+                    "no keyring is readable, so no key opens: keep it, and try another disk ({unread})"
+                );
+                Err(StoreError::Directory { path: path.to_owned(), reason }.into())
             }
-            let unread = remains.unread.join("; ");
-            let reason =
-                format!("no keyring is readable, so no key opens: keep it, and try another disk ({unread})");
-            return Err(StoreError::Directory { path: data_dir.to_owned(), reason }.into());
-        };
-        let loose_keys = LooseKeys::collect(&mut remains, &keyrings).map_err(NodeError::from)?;
-        Ok(Self { remains, keyrings, loose_keys, cluster })
+            Err(NodeError::Keyring(error)) => Err(error.into()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The cluster that the keys belong to, if that is readable.
     pub fn cluster(&self) -> Option<&ClusterRecord> {
-        self.cluster.as_ref()
+        self.0.cluster.as_ref()
     }
 
     /// Identifies the cluster that the keys belong to: see [`Keyring::mark`].
     pub fn mark(&self) -> [u8; 32] {
-        self.keyrings.newest().mark()
+        self.0.keyrings.newest().mark()
     }
 
     /// The version of the newest data key.
     pub fn key_version(&self) -> u32 {
-        self.keyrings.newest().current_version()
+        self.0.keyrings.newest().current_version()
     }
 
     /// The entry up to which nothing is missing. It need not be known to be committed.
     pub fn position(&self) -> LogPosition {
-        self.remains.position.unwrap_or_default()
+        self.0.remains.position.unwrap_or_default()
     }
 
     /// What could not be read, and why.
     pub fn unread(&self) -> &[String] {
-        &self.remains.unread
+        &self.0.remains.unread
     }
 
     /// Whether that may hold keys that no readable file has.
     pub fn may_hide_keys(&self) -> bool {
-        self.remains.may_hide_keys
+        self.0.remains.may_hide_keys
     }
 
     /// Looks keys up by id and machine.
@@ -96,13 +95,13 @@ impl OfflineDisk {
     /// # Errors
     /// [`NodeError::Invalid`] if the query is not well formed, [`NodeError::State`] if the storage fails.
     pub fn find(&self, query: &Query) -> Result<FoundKeys, NodeError> {
-        let mut found = lookup::find(&self.remains.state, query).map_err(|error| match error {
+        let mut found = lookup::find(&self.0.remains.state, query).map_err(|error| match error {
             LookupError::Invalid(invalid) => NodeError::Invalid(invalid),
             LookupError::State(error) => NodeError::State(error),
         })?;
-        let machines = query.machine.as_ref().map(|name| find_by_name(&self.remains.state, name));
+        let machines = query.machine.as_ref().map(|name| find_by_name(&self.0.remains.state, name));
         let machines = machines.transpose()?.unwrap_or_default();
-        let mut loose_keys = self.loose_keys.keys().filter(|key| {
+        let mut loose_keys = self.0.loose_keys.keys().filter(|key| {
             let has_id = |digits| key.id.0.simple().to_string().starts_with(digits);
             // The state may not know the machine, and so none of its other names.
             let has_name = |name: &str| {
@@ -129,22 +128,24 @@ impl OfflineDisk {
 
     /// All keys, page by page: those of the newest state, then those that only other files have.
     pub fn pages(&self) -> impl Iterator<Item = Result<Vec<KeyRecord>, NodeError>> {
-        let mut loose_keys = self.loose_keys.keys().cloned();
-        let loose_keys = std::iter::repeat_with(move || loose_keys.by_ref().take(PAGE).collect::<Vec<_>>());
-        pages(&self.remains.state)
-            .map(|page| Ok(page?))
-            .chain(loose_keys.take_while(|page| !page.is_empty()).map(Ok))
+        self.0.pages()
+    }
+
+    /// All reveals, enrolments and endings of rights, page by page.
+    #[doc(hidden)]
+    pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
+        self.0.changes()
     }
 
     /// Opens a key.
     pub fn open_key(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
-        self.keyrings.open_key(key).map(|(opened, _)| opened)
+        self.0.keyrings.open_key(key).map(|(opened, _)| opened)
     }
 
     /// Whether `key` must not go back to a cluster at `level`. Below level 12 a cluster can neither withhold a key nor
     /// set it aside, so a key that it may never have accepted would go to a later user of the machine.
     pub fn must_wait(&self, key: &KeyRecord, level: FeatureLevel) -> bool {
-        level < FeatureLevel::VERSION_0_2 && (key.state.is_aside() || self.loose_keys.is_only_in_log(key))
+        level < FeatureLevel::VERSION_0_2 && (key.state.is_aside() || self.0.loose_keys.is_only_in_log(key))
     }
 
     /// Opens a key to be restored to its cluster.
@@ -153,57 +154,9 @@ impl OfflineDisk {
     /// [`ServerError::Seal`] if the key does not open, or is not what was escrowed; [`ServerError::Node`] if
     /// the storage fails.
     pub fn lost_key(&self, key: KeyRecord) -> Result<LostKey, ServerError> {
-        let (opened, keyring) = self.keyrings.open_key(&key)?;
+        let (opened, keyring) = self.0.keyrings.open_key(&key)?;
         keyring.check_kept(&key)?;
-        let found = match self.loose_keys.found(&key) {
-            Some(found) => found.clone(),
-            None => salvaged(&self.remains.state, key).map_err(NodeError::from)?,
-        };
+        let found = self.0.found(key).map_err(NodeError::from)?;
         Ok(LostKey { found, opened })
     }
-}
-
-/// The records that the keys of a disk depend on.
-struct Records {
-    cluster: Option<ClusterRecord>,
-    /// The keyring of the newest state.
-    current: Option<KeyringRecord>,
-    /// All other keyrings.
-    others: Vec<KeyringRecord>,
-}
-
-fn records_in(remains: &Remains) -> Result<Records, NodeError> {
-    let level = lookup::feature_level(&remains.state)?;
-    if level > FeatureLevel::SUPPORTED {
-        return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
-    }
-    let mut cluster = lookup::cluster(&remains.state)?;
-    let mut others =
-        [&remains.unapplied.keyrings[..], &remains.damaged.keyrings, &remains.fragments.keyrings].concat();
-    for other in remains.other_states() {
-        cluster = cluster.or(lookup::cluster(other)?);
-        others.extend(lookup::keyring(other)?);
-    }
-    let cluster = cluster.or_else(|| remains.fragments.cluster.clone());
-    Ok(Records { cluster, current: lookup::keyring(&remains.state)?, others })
-}
-
-/// The keys of `rows` in the order of ids, page by page. It ends after an error.
-fn pages<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
-    let mut next = Some(None);
-    std::iter::from_fn(move || match lookup::keys_after(rows, next.take()?, PAGE) {
-        Ok(page) => {
-            next = Some(Some(page.last()?.id));
-            Some(Ok(page))
-        }
-        Err(error) => Some(Err(error)),
-    })
-}
-
-/// Opens `key` and its package.
-pub fn open_key(keyring: &Keyring, key: &KeyRecord) -> Result<OpenedKey, SealError> {
-    let secret = keyring.open_sealed(&context_of(key, Part::Secret), &key.sealed)?;
-    let package = key.sealed_package.as_ref();
-    let package = package.map(|sealed| keyring.open_sealed(&context_of(key, Part::Package), sealed));
-    Ok(OpenedKey { secret, package: package.transpose()? })
 }

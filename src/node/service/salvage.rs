@@ -1,19 +1,26 @@
-//! Restores keys that the cluster lost, from the disk of a node that is gone. An officer's client opens the
-//! disk and asks here which of its keys the cluster lacks.
+//! Restores keys and changes that the cluster lost, from an old disk or a backup. The client of an officer, or of root on a
+//! node, opens that source and asks here which of its keys the cluster lacks.
 //!
 //! The question takes no secrets. A key that comes with its secret is sealed under the current data key, like
 //! an escrow, and committed like the keys that a node [returns by itself](crate::raft::disk_loss::salvage).
 
 use std::sync::Arc;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
 use strongroom_domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
 use strongroom_domain::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
+use strongroom_domain::lookup;
 use strongroom_domain::names::sealed_for;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
+use strongroom_protocol::proto::latest::{
+    ChangeAnswer, ChangeOutcome, SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest,
+    SalvageKeyringResponse,
+};
 use strongroom_protocol::proto::salvage_answer::Answer;
 use strongroom_protocol::proto::{self, SalvageAnswer, SalvageRequest, SalvageResponse};
 use strongroom_store::view::View;
@@ -23,6 +30,7 @@ use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::escrow::{SEALINGS_MAX, seal};
 use super::{Service, ServiceError, wire};
+use crate::raft::disk_loss::salvage::merge::Bringer;
 use crate::raft::leader::PROPOSE_TIMEOUT;
 use crate::raft::{Committed, Node, NodeError};
 use crate::seal::Keyring;
@@ -56,20 +64,96 @@ struct Comparison {
 }
 
 impl Service {
+    /// Repeats the changes that the cluster has lost, or says what that would do.
+    ///
+    /// # Errors
+    /// As [`Service::salvage`].
+    #[doc(hidden)]
+    pub async fn salvage_changes(
+        &self,
+        caller: &Caller,
+        request: SalvageChangesRequest,
+    ) -> Result<SalvageChangesResponse, ServiceError> {
+        let SalvageChangesRequest { keyring, changes, apply } = request;
+        self.authorize_salvage(caller, &keyring)?;
+        self.require_level(FeatureLevel::VERSION_0_3)?;
+        wire::check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
+        let changes =
+            changes.iter().map(|change| LostChange::from_bytes(change)).collect::<Result<Vec<_>, _>>()?;
+        let bringer = Bringer::Caller(caller.identity.clone(), caller.source.clone());
+        let outcomes = self.unless_removed(async {
+            self.fresh(proto::Consistency::Quorum.into()).await?;
+            Ok(match apply {
+                true => self.node.merge_changes(&changes, &bringer).await?,
+                false => self.node.try_changes(&changes, &bringer).await?,
+            })
+        });
+        let answer = |outcome| {
+            let (outcome, reason) = match outcome {
+                SalvageOutcome::Kept => (ChangeOutcome::Kept, String::new()),
+                SalvageOutcome::KnownBefore => (ChangeOutcome::Known, String::new()),
+                SalvageOutcome::Differs => (ChangeOutcome::NeedsAPerson, String::new()),
+                SalvageOutcome::Refused(refusal) => (ChangeOutcome::Refused, refusal.to_string()),
+            };
+            ChangeAnswer { outcome: outcome.into(), reason }
+        };
+        Ok(SalvageChangesResponse { answers: outcomes.await?.into_iter().map(answer).collect() })
+    }
+
+    /// The sealed keyring, from which root on a node makes its proof. Every backup has it too.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED` for any other caller; as [`Service::check_serves`].
+    #[doc(hidden)]
+    pub async fn salvage_keyring(
+        &self,
+        caller: &Caller,
+        _: SalvageKeyringRequest,
+    ) -> Result<SalvageKeyringResponse, ServiceError> {
+        self.check_is_node(caller)?;
+        self.require_level(FeatureLevel::VERSION_0_3)?;
+        let keyring =
+            self.node.read_briefly(|node| lookup::keyring(&node.view()?)?.ok_or(NodeError::NoCluster));
+        Ok(SalvageKeyringResponse { age_file: keyring.await?.age_file })
+    }
+
+    /// An officer shows the mark of the source's keyring. A node need not be a member, so it may be a stolen one, which has
+    /// that mark: it must show that it has opened the current keyring.
+    fn authorize_salvage(&self, caller: &Caller, shown: &[u8]) -> Result<(), ServiceError> {
+        if caller.identity.role != Role::Node {
+            self.authorize(caller, Operation::Salvage)?;
+            let is_related = shown == self.node.keyring()?.mark();
+            return is_related
+                .then_some(())
+                .ok_or_else(|| ServiceError::failed_precondition("the keys are of another cluster"));
+        }
+        self.check_is_node(caller)?;
+        verify_slices_are_equal(shown, &self.node.keyring()?.salvage_proof()).map_err(|_| {
+            ServiceError::permission_denied(
+                "a node salvages only with the current keyring, which may have changed meanwhile: run this again",
+            )
+        })
+    }
+
+    fn check_is_node(&self, caller: &Caller) -> Result<(), ServiceError> {
+        let certificate = caller.certificate.as_ref().filter(|_| caller.identity.role == Role::Node);
+        let certificate =
+            certificate.ok_or_else(|| ServiceError::permission_denied("only a node may ask for this"))?;
+        self.check_caller_certificate(certificate)?;
+        self.check_serves()
+    }
+
     pub(super) async fn restore_lost_keys(
         &self,
         caller: &Caller,
         request: SalvageRequest,
     ) -> Result<SalvageResponse, ServiceError> {
-        self.authorize(caller, Operation::Salvage)?;
-        self.require_level(FeatureLevel::SALVAGE)?;
         let SalvageRequest { keyring, keys } = request;
+        self.authorize_salvage(caller, &keyring)?;
+        self.require_level(FeatureLevel::SALVAGE)?;
         // They become one entry. Their bytes fit too: a message is smaller than an entry may be.
         wire::check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
         let keys: Arc<Vec<_>> = Arc::new(keys.into_iter().map(DiskKey::try_from).collect());
-        if keyring != self.node.keyring()?.mark() {
-            return Err(ServiceError::failed_precondition("the keys are of another cluster"));
-        }
         self.fresh(proto::Consistency::Quorum.into()).await?;
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         for _ in 0..SEALINGS_MAX {

@@ -222,6 +222,13 @@ impl Tls {
         self.shared.current.load().trust.clone()
     }
 
+    /// The revocation list in `der`, if a trusted CA has signed it.
+    #[doc(hidden)]
+    pub fn signed_list(&self, der: &[u8]) -> Option<Arc<RevocationList>> {
+        let own_chain: Vec<_> = self.certificates().into_iter().map(Into::into).collect();
+        self.trust().signed_list(der, &own_chain)
+    }
+
     /// Whether the cluster issued the own certificate, and so renews it.
     pub fn is_enrolled(&self) -> bool {
         self.shared.current.load().own.device_key.is_some()

@@ -267,6 +267,18 @@ impl TrustAnchors {
         self
     }
 
+    /// The list in `der`, if one of the CAs whose lists count has signed it.
+    pub(super) fn signed_list(
+        &self,
+        der: &[u8],
+        own_chain: &[CertificateDer<'_>],
+    ) -> Option<Arc<RevocationList>> {
+        match RevocationList::parse(der, &self.list_issuers(own_chain)) {
+            Ok(Parsed::Signed(list)) => Some(list),
+            _ => None,
+        }
+    }
+
     /// The CAs whose lists count.
     fn list_issuers<'a>(&self, own_chain: &[CertificateDer<'a>]) -> Vec<CertificateDer<'a>> {
         let authorities: Vec<_> = self.authorities.iter().map(|ca| ca.certificate.clone()).collect();

@@ -21,7 +21,9 @@ mod states;
 
 use std::path::Path;
 
+use strongroom_domain::lookup;
 use strongroom_domain::records::LogPosition;
+use strongroom_domain::salvage::LostChange;
 use strongroom_domain::unapplied::Unapplied;
 
 pub use self::fragments::Fragments;
@@ -30,7 +32,9 @@ use super::StoreError;
 use super::cut_off::{CutOff, commands_in};
 use super::directory::DataDir;
 use super::format::{self, Payload};
+use super::journal::Journal;
 use super::log::scan::{ScannedEntry, ScannedLog};
+use super::snapshot::SnapshotFile;
 use super::view::{Transaction, View};
 
 /// Everything that is readable on a disk.
@@ -47,6 +51,8 @@ pub struct Remains {
     pub unapplied: Unapplied,
     /// The same of entries that are damaged. Those that open are intact.
     pub damaged: Unapplied,
+    /// The changes that no state has: those of entries that were cut off, and the journal.
+    pub changes: Vec<LostChange>,
     /// Rows of files that are not whole.
     pub fragments: Fragments,
     /// What could not be read, and why.
@@ -55,8 +61,11 @@ pub struct Remains {
     pub may_hide_keys: bool,
     log: ScannedLog,
     states: States,
-    directory: DataDir,
+    /// `None` for a running node, and for backups.
+    directory: Option<DataDir>,
 }
+
+const NO_DIRECTORY: &str = "only the remains of a stopped node are asked for their directory";
 
 impl Remains {
     /// Reads the data directory of a stopped node, or a copy of one. It takes about as much space in the
@@ -67,27 +76,55 @@ impl Remains {
     /// files. Damage is no error.
     pub fn read(path: &Path) -> Result<Self, StoreError> {
         let directory = DataDir::open_to_read(path)?;
-        let log = ScannedLog::read(&directory.log())?;
-        let identity = directory.identity_fault().unwrap_or_else(|error| Some(error.to_string()));
-        let mut unread: Vec<String> = identity.into_iter().chain(log.faults.iter().cloned()).collect();
-        let states = States::read(&directory, &mut unread)?;
+        let remains = Self::in_directory(&directory, None)?;
+        Ok(Self { directory: Some(directory), ..remains })
+    }
+
+    /// As [`Remains::read`], for the node that has `directory` open, and has the state `view`.
+    ///
+    /// # Errors
+    /// As [`Remains::read`].
+    pub fn of_running(directory: &DataDir, view: View) -> Result<Self, StoreError> {
+        Self::in_directory(directory, Some(view))
+    }
+
+    /// The snapshots of some backups. The first counts as the newest state. `unread` are backups that did not open. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Snapshot`] if the first is damaged; [`StoreError::Io`].
+    pub fn of_snapshots(files: &[SnapshotFile], mut unread: Vec<String>) -> Result<Self, StoreError> {
+        let states = States::of_snapshots(files, &mut unread)?;
+        Ok(Self::new(ScannedLog::default(), states, unread))
+    }
+
+    fn new(log: ScannedLog, states: States, unread: Vec<String>) -> Self {
         let applied = &states.newest.applied;
-        let mut remains = Self {
+        Self {
             state: Transaction::over(states.newest.view.clone()),
             position: applied.position,
             membership: applied.membership.clone().map(|(_, bytes)| bytes),
             lacks_entries: false,
             unapplied: Unapplied::default(),
             damaged: Unapplied::default(),
+            changes: Vec::new(),
             fragments: Fragments::default(),
             unread,
             may_hide_keys: states.has_lost_keys,
             log,
             states,
-            directory,
-        };
+            directory: None,
+        }
+    }
+
+    fn in_directory(directory: &DataDir, running: Option<View>) -> Result<Self, StoreError> {
+        let log = ScannedLog::read(&directory.log())?;
+        let identity = directory.identity_fault().unwrap_or_else(|error| Some(error.to_string()));
+        let mut unread: Vec<String> = identity.into_iter().chain(log.faults.iter().cloned()).collect();
+        let states = States::read(directory, running, &mut unread)?;
+        let mut remains = Self::new(log, states, unread);
         remains.apply_log();
-        remains.read_cut_off();
+        remains.read_cut_off(directory);
+        remains.read_journal(directory);
         // A log that ends before the state has lost its end, so it does not tell how far the node was.
         let is_short = remains.log.last.is_none() || remains.log.last < remains.position;
         if remains.lacks_entries {
@@ -95,7 +132,7 @@ impl Remains {
             remains.unread.push(format!("entries of the log from {next} on are missing, or may be"));
             remains.unapplied.dispute();
         } else if remains.log.last.is_none() && remains.position.is_some() {
-            remains.unread.push(format!("{} has no entries", remains.directory.log().display()));
+            remains.unread.push(format!("{} has no entries", directory.log().display()));
         }
         remains.may_hide_keys |= remains.lacks_entries || (is_short && remains.states.has_damage);
         remains.fragments = remains.states.search(!remains.lacks_entries && !is_short, &mut remains.unread);
@@ -108,8 +145,11 @@ impl Remains {
     }
 
     /// The directory, open for reading.
+    ///
+    /// # Panics
+    /// Unless these are from [`Remains::read`].
     pub fn directory(&self) -> &DataDir {
-        &self.directory
+        self.directory.as_ref().expect(NO_DIRECTORY)
     }
 
     /// The index up to which `state` is known to be committed.
@@ -175,18 +215,28 @@ impl Remains {
         Ok(())
     }
 
+    /// Reads the entries of the journal that the state has not recorded.
+    fn read_journal(&mut self, directory: &DataDir) {
+        let (mut entries, faults) =
+            Journal::read(&directory.journal()).unwrap_or_else(|error| (Vec::new(), vec![error.to_string()]));
+        entries.retain(|entry| !matches!(lookup::reconciled(&self.state, entry), Ok(Some(_))));
+        self.changes.extend(entries.into_iter().map(LostChange::of_journal));
+        self.unread.extend(faults);
+    }
+
     /// Reads the keys that were cut off: those that the node has kept, and those that are still in the files of its log.
-    fn read_cut_off(&mut self) {
+    fn read_cut_off(&mut self, directory: &DataDir) {
         for (position, record) in &self.log.cut_off {
             commands_in(record).iter().for_each(|command| self.unapplied.collect(*position, command));
         }
-        let files = match CutOff::of(&self.directory).files() {
-            Ok(files) => files.iter().map(|file| CutOff::read(file)).collect(),
+        let files = match CutOff::of(directory).files() {
+            Ok(files) => files.iter().map(|file| CutOff::read_any(file)).collect(),
             Err(error) => vec![Err(error)],
         };
         for file in files {
             match file {
-                Ok(Unapplied { keyrings, keys }) => {
+                Ok((Unapplied { keyrings, keys }, changes)) => {
+                    self.changes.extend(changes);
                     self.unapplied.keyrings.extend(keyrings);
                     self.unapplied.keys.extend(keys);
                 }

@@ -37,7 +37,7 @@ impl Remains {
     /// from their keys. Blocks, in a process that does nothing else.
     pub async fn repair(self, storage: Uuid) -> Result<(), StoreError> {
         let Self { state, position, lacks_entries, mut unapplied, log, states, directory, .. } = self;
-        let directory = directory.open_to_repair(storage)?;
+        let directory = directory.expect(super::NO_DIRECTORY).open_to_repair(storage)?;
         let recovering = RecoveringNote::open(&directory.recovering_note())?;
         if recovering.current().is_none() {
             recovering.set(Shortfall::UNREADABLE)?;

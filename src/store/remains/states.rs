@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::lookup;
 use tempfile::TempDir;
 
 use super::fragments::Fragments;
@@ -27,7 +28,8 @@ const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 pub(super) struct WholeState {
     pub view: View,
     pub applied: Applied,
-    _folder: TempDir,
+    /// `None` for the state of a running node.
+    _folder: Option<TempDir>,
 }
 
 /// The states of a disk.
@@ -47,8 +49,13 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Reads each database and snapshot by itself. Notes in `unread` those that are not whole.
-    pub fn read(directory: &DataDir, unread: &mut Vec<String>) -> Result<Self, StoreError> {
+    /// Reads each database and snapshot by itself. Notes in `unread` those that are not whole. The state of a
+    /// `running` node stands for its database and its snapshots.
+    pub fn read(
+        directory: &DataDir,
+        running: Option<View>,
+        unread: &mut Vec<String>,
+    ) -> Result<Self, StoreError> {
         let (mut own, mut others, mut other_databases) = (Vec::new(), Vec::new(), Vec::new());
         let (mut has_damage, mut has_lost_keys) = (false, false);
         let mut list = |folder: PathBuf, meant: &dyn Fn(&str) -> bool| match entries(&folder, meant) {
@@ -61,10 +68,10 @@ impl States {
             }
         };
         // `base/current` may be damaged, so every number counts.
-        let in_use = list(directory.database(), &|name| name.parse::<u64>().is_ok());
+        let in_use = list(directory.database(), &|name| running.is_none() && name.parse::<u64>().is_ok());
         let replaced = list(directory.database(), &|name| name.starts_with(REPLACED));
         other_databases.extend(list(directory.database(), &|name| name.starts_with(DAMAGED)));
-        let snapshots = list(directory.snapshots(), &|name| name.ends_with(".snapshot"));
+        let snapshots = list(directory.snapshots(), &|name| running.is_none() && name.ends_with(".snapshot"));
         let mut damaged_snapshots = list(directory.snapshots(), &|name| name.ends_with(".damaged"));
         let mut note = |path: &Path, error: StoreError| {
             let why = match error {
@@ -73,6 +80,10 @@ impl States {
             };
             unread.push(format!("{} is not whole, and was searched for keys: {why}", path.display()));
         };
+        if let Some(view) = running {
+            let applied = Applied { position: view.position(), ..Applied::default() };
+            own.push((WholeState { view, applied, _folder: None }, None));
+        }
         for path in in_use {
             match WholeState::of_database(&path) {
                 Ok(state) => own.push((state, Some(path))),
@@ -128,6 +139,33 @@ impl States {
         })
     }
 
+    /// The states in `files`. The first counts as the newest. Those of an unrelated cluster are left out, and so noted in `unread`.
+    pub fn of_snapshots(files: &[SnapshotFile], unread: &mut Vec<String>) -> Result<Self, StoreError> {
+        let (newest, mut others) = (WholeState::of_snapshot(files.first())?, Vec::new());
+        // A restore keeps both.
+        let birth = |state: &WholeState| {
+            lookup::cluster(&state.view).ok().flatten().map(|own| (own.name, own.created_at))
+        };
+        for file in files.iter().skip(1) {
+            match WholeState::of_snapshot(Some(file)) {
+                Ok(state) if birth(&state) == birth(&newest) => others.push(state),
+                Ok(_) => {
+                    unread.push(format!("{} is of another cluster: name it by itself", file.path().display()))
+                }
+                Err(error) => unread.push(error.to_string()),
+            }
+        }
+        Ok(Self {
+            newest,
+            others,
+            has_damage: false,
+            has_lost_keys: !unread.is_empty(),
+            other_databases: Vec::new(),
+            own_database: None,
+            damaged_snapshots: Vec::new(),
+        })
+    }
+
     /// Searches the files that may have more than the whole states. Behind damage sled silently goes back to an
     /// earlier state, so a whole database is searched too, unless the log has all that came after it.
     pub fn search(&self, has_all_entries: bool, unread: &mut Vec<String>) -> Fragments {
@@ -176,7 +214,7 @@ impl WholeState {
     fn new(database: Database, applied: Applied, folder: TempDir) -> Result<Self, StoreError> {
         let view =
             SharedState::new(OpenDatabase::new(database, applied.clone())?, usize::MAX, usize::MAX).view()?;
-        Ok(Self { view, applied, _folder: folder })
+        Ok(Self { view, applied, _folder: Some(folder) })
     }
 }
 

@@ -4,6 +4,7 @@
 mod authority;
 mod host;
 mod interrupted;
+mod lost_rights;
 mod people;
 mod repeated;
 mod restore;

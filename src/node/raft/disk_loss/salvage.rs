@@ -1,111 +1,87 @@
-//! Returns keys to the cluster that the cluster has lost and this node still has.
+//! Returns to the cluster what the cluster has lost and this node still has.
 //!
-//! When a state is replaced, the old one stays on the disk if it has keys that the new one lacks
-//! ([`store::replaced`](strongroom_store::replaced)). A healthy node goes through these keys after a quorum read,
-//! and looks for each in its own replica. It seals the missing ones again and proposes them. After a crash
-//! this starts from the beginning, and finds the keys that were returned before.
+//! A node sets two things aside: a [replaced state](strongroom_store::replaced), and the keys and changes of entries that
+//! Raft has [cut off](strongroom_store::cut_off). A healthy node offers each to the cluster after a quorum read, and then
+//! removes it. After a crash this starts from the beginning. If something cannot be opened or is refused, the files stay, and
+//! the node tries again later.
 //!
-//! At the end the old state is removed. If a key in it cannot be opened or is refused, the state stays,
-//! and the node tries again later.
-//!
-//! Approvals, exemptions, policies and members of the lost history do not take effect again. Its reveals are
-//! recorded in the audit trail: see `reveals`.
-//!
-//! The keys of entries that Raft has removed from the log are returned too: see `cut_off`.
+//! | file | contents |
+//! |---|---|
+//! | `merge` | commits what the cluster lacks: for this task, for a hand-over, and for `strongroom salvage` |
+//! | `disk` | reads a whole disk or a backup, for the latter two |
+//! | `keyrings`, `loose_keys` | its keyrings, and its keys outside the newest state |
 
-mod cut_off;
-pub(in crate::raft) mod lost_key;
-pub(in crate::raft) mod reveals;
+pub(crate) mod disk;
+mod keyrings;
+mod loose_keys;
+pub(crate) mod merge;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::apply::{self, SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
-use strongroom_domain::command::{SalvageOutcome, SalvagedKey};
+use strongroom_domain::apply::salvaged;
 use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::KeyId;
 use strongroom_domain::lookup;
-use strongroom_domain::state::Rows;
+use strongroom_domain::salvage::ChangeReader;
+use strongroom_store::cut_off::CutOff;
 use strongroom_store::replaced::Replaced;
+use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
+use self::merge::{Bringer, Tally};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
-use crate::seal::Keyring;
 
-/// Between two checks for replaced states.
+/// Between two looks at the disk.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Most keys that are compared in one step. A step also ends once it has enough missing keys for
-/// one log entry.
-const STEP_KEYS: usize = 1_024;
+/// Keys that are compared in one step.
+const STEP_KEYS: usize = 256;
 /// Pause after each step.
-const STEP_REST: Duration = Duration::from_millis(10);
-/// Pause before another attempt at a state with keys that could not be returned.
+const STEP_REST: Duration = Duration::from_millis(3);
+/// How long the senders of cut-off entries have to repeat them. A repeated escrow stores more than salvage does.
+const RETRIES_FIRST: Duration = Duration::from_secs(10);
+/// Pause before another attempt at something that could not be returned.
 const RETRY_AFTER: Duration = Duration::from_secs(3_600);
 
 /// The replaced states on the disk of this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Salvage {
-    /// How many there are. A file of cut-off keys counts as one if they could not be returned.
+    /// How many there are. A file of cut-off entries counts as one if they could not be returned.
     pub states: usize,
-    /// How many of their keys could not be returned. A state that cannot be read counts as one.
+    /// How many of their keys and changes could not be returned. A state that cannot be read counts as one.
     pub left: u64,
     /// How many keys were returned since this node started.
     pub returned: u64,
 }
 
-/// The result of the last attempt at a replaced state.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum SetAside {
+    State(Replaced),
+    CutOff(PathBuf),
+}
+
 #[derive(Debug)]
-struct SalvageAttempt {
-    /// When the next attempt may start.
-    retry_at: Instant,
-    /// How many keys could not be returned.
+struct Attempt {
+    /// When the next one may start.
+    due_at: Instant,
+    /// How much the last one could not return.
     left: u64,
 }
 
 #[derive(Debug, Default)]
-struct SalvageProgress {
-    report: Salvage,
-    attempts: BTreeMap<Replaced, SalvageAttempt>,
-    /// The files of keys that were cut off the log.
-    cut_off: BTreeMap<PathBuf, SalvageAttempt>,
+struct Progress {
+    attempts: BTreeMap<SetAside, Attempt>,
+    returned: u64,
 }
 
-/// Returns the keys in replaced states to the cluster. Clones share the progress.
+/// Returns what this node has set aside to the cluster. Clones share the progress.
 #[derive(Clone)]
 pub struct Salvager {
     consensus: Consensus,
-    progress: Arc<Mutex<SalvageProgress>>,
-}
-
-/// The result of comparing some keys of a replaced state with the replica.
-struct SalvageStep {
-    /// The missing keys, to be proposed.
-    missing: Vec<SalvagedKey>,
-    /// How many keys are missing and cannot be opened.
-    unopened: u64,
-    /// The last key of this step; `None` if no keys follow.
-    last: Option<KeyId>,
-}
-
-/// The rows of a replaced state, and the keyring that opens its keys.
-struct ReplacedState<R> {
-    rows: R,
-    keyring: Keyring,
-}
-
-impl SalvageProgress {
-    /// Updates the report for the replaced `states` on the disk, and returns the first that may be tried now.
-    fn next_due(&mut self, states: Vec<Replaced>, now: Instant) -> Option<Replaced> {
-        let Self { report, attempts, .. } = self;
-        attempts.retain(|state, _| states.contains(state));
-        report.states = states.len();
-        report.left = attempts.values().map(|attempt| attempt.left).sum();
-        states.into_iter().find(|state| attempts.get(state).is_none_or(|attempt| attempt.retry_at <= now))
-    }
+    progress: Arc<Mutex<Progress>>,
 }
 
 impl Salvager {
@@ -114,7 +90,7 @@ impl Salvager {
         let task = salvager.clone();
         consensus.spawn(async move {
             loop {
-                if let Err(error) = task.salvage_next().await.and(task.salvage_cut_off().await) {
+                if let Err(error) = task.return_all().await {
                     tracing::debug!(%error, "keys that the cluster has lost cannot be returned yet");
                 }
                 sleep(CHECK_EVERY).await;
@@ -125,145 +101,129 @@ impl Salvager {
 
     /// The replaced states on this node's disk, and how many keys were returned.
     pub fn report(&self) -> Salvage {
-        let progress = self.progress();
-        let mut report = progress.report;
-        for attempt in progress.cut_off.values().filter(|attempt| attempt.left > 0) {
-            report.states += 1;
-            report.left += attempt.left;
-        }
-        report
-    }
-
-    fn progress(&self) -> MutexGuard<'_, SalvageProgress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the keys of the first replaced state that is due, if there is one.
-    async fn salvage_next(&self) -> Result<(), NodeError> {
-        let consensus = self.consensus.clone();
-        let states = on_own_thread(move || Ok(Replaced::all(consensus.directory())?)).await?;
-        let now = Instant::now();
-        let Some(state) = self.progress().next_due(states, now) else { return Ok(()) };
-        let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
-        if !is_healthy || lookup::feature_level(&self.consensus.view()?)? < FeatureLevel::SALVAGE {
-            return Ok(());
-        }
-        let path = state.path().display();
-        let left = match self.return_keys(&state).await {
-            Ok(0) => {
-                let done = state.clone();
-                on_own_thread(move || Ok(done.remove()?)).await?;
-                0
-            }
-            Ok(left) => {
-                tracing::error!(left, %path, "keys that the cluster lacks cannot be returned, and are kept");
-                left
-            }
-            // The next replaced state is tried all the same.
-            Err(error @ (NodeError::Keyring(_) | NodeError::State(_) | NodeError::Store(_))) => {
-                tracing::error!(%error, %path, "a replaced state cannot be read, and is kept");
-                1
-            }
-            Err(error) => return Err(error),
+        let Progress { attempts, returned } = &*lock(&self.progress);
+        // After an ordinary change of the leader, the senders have repeated their entries, and nothing is missing.
+        let counts = |(aside, attempt): &(&SetAside, &Attempt)| {
+            matches!(aside, SetAside::State(_)) || attempt.left > 0
         };
-        self.progress().attempts.insert(state, SalvageAttempt { retry_at: now + RETRY_AFTER, left });
+        let left = attempts.values().map(|attempt| attempt.left).sum();
+        Salvage { states: attempts.iter().filter(counts).count(), left, returned: *returned }
+    }
+
+    async fn return_all(&self) -> Result<(), NodeError> {
+        for aside in self.due().await? {
+            let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
+            let (path, level) = match &aside {
+                SetAside::State(state) => (state.path(), FeatureLevel::SALVAGE),
+                // Lower levels know no disputed keys.
+                SetAside::CutOff(file) => (file.as_path(), FeatureLevel::VERSION_0_2),
+            };
+            if !is_healthy || self.consensus.feature_level()? < level {
+                continue;
+            }
+            let index = self.consensus.read_index().await.map_err(fatal)?;
+            self.consensus.wait_applied(index).await?;
+            let returned = match &aside {
+                SetAside::State(state) => self.return_state(state).await,
+                SetAside::CutOff(file) => self.return_cut_off(file).await,
+            };
+            let path = path.display();
+            let left = match returned {
+                Ok(left) => left,
+                // The next one is tried all the same.
+                Err(error @ (NodeError::Keyring(_) | NodeError::State(_) | NodeError::Store(_))) => {
+                    tracing::error!(%error, %path, "keys that were set aside cannot be read");
+                    1
+                }
+                Err(error) => return Err(error),
+            };
+            if left == 0 {
+                on_own_thread(move || match aside {
+                    SetAside::State(state) => Ok(state.remove()?),
+                    SetAside::CutOff(file) => Ok(CutOff::remove(&file)?),
+                })
+                .await?;
+            } else {
+                tracing::error!(left, %path, "keys or changes that the cluster lacks cannot be returned, and are kept");
+                let attempt = Attempt { due_at: Instant::now() + RETRY_AFTER, left };
+                lock(&self.progress).attempts.insert(aside, attempt);
+            }
+        }
         Ok(())
     }
 
-    /// Returns every key of a replaced state that the cluster lacks. Returns how many of them are left.
-    async fn return_keys(&self, state: &Replaced) -> Result<u64, NodeError> {
-        let index = self.consensus.read_index().await.map_err(fatal)?;
-        self.consensus.wait_applied(index).await?;
-        let (salvager, opened) = (self.clone(), state.clone());
-        let old = on_own_thread(move || salvager.open(opened.view()?)).await?;
-        let Some(old) = old else { return Ok(0) };
-        let old = Arc::new(old);
-        let (mut after, mut returned, mut left) = (None, 0, 0);
+    /// Looks at the disk, and returns what may be tried now.
+    async fn due(&self) -> Result<Vec<SetAside>, NodeError> {
+        let consensus = self.consensus.clone();
+        let mut found: Vec<SetAside> = on_own_thread(move || {
+            let states = Replaced::all(consensus.directory())?.into_iter().map(SetAside::State);
+            Ok(states
+                .chain(CutOff::of(consensus.directory()).files()?.into_iter().map(SetAside::CutOff))
+                .collect())
+        })
+        .await?;
+        let (attempts, now) = (&mut lock(&self.progress).attempts, Instant::now());
+        attempts.retain(|aside, _| found.contains(aside));
+        found.retain(|aside| {
+            let due_at = if matches!(aside, SetAside::State(_)) { now } else { now + RETRIES_FIRST };
+            attempts.entry(aside.clone()).or_insert(Attempt { due_at, left: 0 }).due_at <= now
+        });
+        Ok(found)
+    }
+
+    /// Returns how much is left.
+    async fn return_state(&self, state: &Replaced) -> Result<u64, NodeError> {
+        let state = state.clone();
+        let (old, keyring) = on_own_thread(move || {
+            let view = state.view()?;
+            Ok((view.clone(), Vec::from_iter(lookup::keyring(&view)?)))
+        })
+        .await?;
+        let (mut keys, mut changes, mut after) = (Tally::default(), Tally::default(), None);
         loop {
-            let (salvager, from) = (self.clone(), old.clone());
-            let step = on_own_thread(move || salvager.compare_keys(&from, after)).await?;
-            if !step.missing.is_empty() {
-                let Some((accepted, refused)) = self.propose_keys(step.missing).await? else { continue };
-                (returned, left) = (returned + accepted, left + refused);
-                self.progress().report.returned += accepted;
-            }
-            left += step.unopened;
-            after = step.last;
-            if after.is_none() {
-                break;
-            }
+            let old = old.clone();
+            let page = on_own_thread(move || {
+                let page = lookup::keys_after(&old, after, STEP_KEYS)?.into_iter();
+                Ok(page.map(|key| salvaged(&old, key)).collect::<Result<Vec<_>, _>>()?)
+            });
+            let page = page.await?;
+            let Some(last) = page.last() else { break };
+            after = Some(last.key.id);
+            keys += self.consensus.merge_keys(page, &keyring, &Bringer::Own).await?;
             sleep(STEP_REST).await;
         }
-        let reveals = self.record_lost_reveals(&old).await?;
-        if returned + reveals > 0 {
-            tracing::warn!(keys = returned, reveals, "returned keys and reveals that the cluster had lost");
+        let mut reader = ChangeReader::START;
+        loop {
+            let old = old.clone();
+            let page;
+            (page, reader) = on_own_thread(move || Ok((reader.next(&old)?, reader))).await?;
+            let Some(page) = page else { break };
+            changes += self.consensus.merge_all_changes(&page, &Bringer::Own).await?;
         }
-        Ok(left)
+        Ok(self.note(keys, changes, "returned keys and reveals that the cluster had lost"))
     }
 
-    /// Opens the keyring of a replaced state. `None` if it has none, and so no keys.
-    fn open<R: Rows>(&self, rows: R) -> Result<Option<ReplacedState<R>>, NodeError> {
-        let Some(record) = lookup::keyring(&rows)? else { return Ok(None) };
-        let keyring = self.consensus.keyring_cache().open_another(&record)?;
-        Ok(Some(ReplacedState { rows, keyring }))
-    }
-
-    /// Looks for the keys after `after` in the replica, and seals the missing ones again, up to
-    /// the limit of one log entry.
-    fn compare_keys<R: Rows>(
-        &self,
-        old: &ReplacedState<R>,
-        after: Option<KeyId>,
-    ) -> Result<SalvageStep, NodeError> {
-        let view = self.consensus.view()?;
-        let keyring = self.consensus.keyring_in(&view)?;
-        let keys = lookup::keys_after(&old.rows, after, STEP_KEYS)?;
-        let mut step = SalvageStep { missing: Vec::new(), unopened: 0, last: None };
-        let (mut bytes, count) = (0, keys.len());
-        for key in keys {
-            let id = key.id;
-            if let Some(place) = lost_key::place_in(&view, &key)? {
-                let next = sealed_bytes(&key.sealed, &key.sealed_package);
-                let is_full = step.missing.len() >= SALVAGED_PER_ENTRY_MAX
-                    || bytes + next > SALVAGED_PER_ENTRY_MAX_BYTES;
-                if is_full && !step.missing.is_empty() {
-                    return Ok(step);
-                }
-                let found = apply::salvaged(&old.rows, key)?;
-                match lost_key::seal_again(&found, &place, &old.keyring, &keyring) {
-                    Ok(salvaged) => {
-                        bytes += next;
-                        step.missing.push(salvaged);
-                    }
-                    Err(error) => {
-                        tracing::error!(%error, key_id = %id, machine = %found.key.machine, "a lost key does not open");
-                        step.unopened += 1;
-                    }
-                }
-            }
-            step.last = Some(id);
-        }
-        if count < STEP_KEYS {
-            step.last = None;
-        }
-        Ok(step)
-    }
-
-    /// Proposes missing keys. Returns how many were accepted and how many refused; `None` if the
-    /// data key was rotated meanwhile.
-    async fn propose_keys(&self, keys: Vec<SalvagedKey>) -> Result<Option<(u64, u64)>, NodeError> {
-        let Some(outcomes) = lost_key::propose(&self.consensus, keys).await? else { return Ok(None) };
-        let (mut accepted, mut refused) = (0, 0);
-        for (key_id, outcome) in outcomes {
-            match outcome {
-                SalvageOutcome::Kept => accepted += 1,
-                SalvageOutcome::KnownBefore => {}
-                outcome @ (SalvageOutcome::Differs | SalvageOutcome::Refused(_)) => {
-                    tracing::error!(%key_id, ?outcome, "the cluster refuses a key that it had lost");
-                    refused += 1;
-                }
+    /// Returns the keys one by one, because each may decide about the next. Returns how much is left.
+    async fn return_cut_off(&self, file: &Path) -> Result<u64, NodeError> {
+        let path = file.to_owned();
+        let (found, changes) = on_own_thread(move || Ok(CutOff::read_any(&path)?)).await?;
+        let mut keys = Tally::default();
+        for offered in found.keys {
+            let consensus = self.consensus.clone();
+            if let Some(judged) = on_own_thread(move || Ok(offered.judged(&consensus.view()?)?)).await? {
+                keys += self.consensus.merge_keys(vec![judged], &found.keyrings, &Bringer::Own).await?;
             }
         }
-        Ok(Some((accepted, refused)))
+        let changes = self.consensus.merge_all_changes(&changes, &Bringer::Own).await?;
+        Ok(self.note(keys, changes, "returned keys that were cut off the log, and that the cluster lacked"))
+    }
+
+    /// Counts and logs what was returned. Returns how much is left.
+    fn note(&self, keys: Tally, changes: Tally, message: &str) -> u64 {
+        lock(&self.progress).returned += keys.returned;
+        if keys.returned + changes.returned > 0 {
+            tracing::warn!(keys = keys.returned, changes = changes.returned, "{message}");
+        }
+        keys.left + changes.left
     }
 }

@@ -1,12 +1,12 @@
-//! Brings the keys and reveals of a replaced cluster to its successor.
+//! Brings what a paused node has to the cluster that serves in its place.
 //!
-//! An old node sends every key, every reveal in its audit trail, and its journal. The successor commits those that it
-//! lacks before it answers. Both steps can be repeated, so after any failure the old node begins again. Keys stay sealed
-//! on the way: the old keyring goes along, sealed to the receiver.
+//! The old node reads its own disk as `strongroom salvage` would, and changes nothing on it: it may go on in its own cluster
+//! later. It sends every key and every [change](strongroom_domain::salvage). The successor commits those that it lacks before it
+//! answers. Both steps can be repeated, so after any failure the old node begins again. Keys stay sealed on the way: the old
+//! keyring goes along, sealed to the receiver.
 //!
-//! Users, policies, approvals and corrections of the old cluster stay behind, so the successor may know only a former
-//! user of a machine. It therefore withholds each key from users, like every salvaged key. A reveal that comes this way
-//! cannot be repeated.
+//! The old node may be a stolen one. So it gives nobody a right, and all old nodes together have a
+//! [quota](strongroom_domain::salvage::HANDED_OVER_MAX).
 
 mod receiver;
 mod sender;
@@ -14,9 +14,6 @@ mod sender;
 pub(super) use self::sender::watch;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
-
-/// Most audit records, and most journal entries, in one request.
-const REVEALS_MAX: usize = 256;
 
 fn failed(why: String) -> NodeError {
     PeerError::Handover(why).into()

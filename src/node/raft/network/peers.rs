@@ -102,6 +102,11 @@ impl Peers {
         }
     }
 
+    /// This node's credentials.
+    pub(in crate::raft) fn tls(&self) -> &Tls {
+        &self.tls
+    }
+
     /// This node's identity.
     pub fn identity(&self) -> Identity {
         self.tls.identity()

@@ -3,17 +3,21 @@
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 
+use strongroom_domain::deposit::OpenedKey;
 use strongroom_domain::records::{KeyRecord, KeyringRecord};
 
-use super::{OpenedKey, open_key};
-use crate::seal::{Keyring, OfflineIdentity, SealError};
+use super::disk::open_key;
+use crate::seal::{Keyring, SealError};
+
+/// Opens a keyring with an identity.
+pub(crate) type OpenKeyring = Box<dyn Fn(&KeyringRecord) -> Result<Keyring, SealError> + Send>;
 
 /// The keyrings of a disk. Each is opened when a key first needs it: the identity may ask its holder each time.
-pub(super) struct Keyrings {
+pub(crate) struct Keyrings {
     /// The first that opens.
     first: Keyring,
     others: Vec<(KeyringRecord, OnceCell<Option<Keyring>>)>,
-    identity: OfflineIdentity,
+    opener: OpenKeyring,
 }
 
 impl Keyrings {
@@ -24,7 +28,7 @@ impl Keyrings {
     pub fn open(
         current: Option<KeyringRecord>,
         mut others: Vec<KeyringRecord>,
-        identity: OfflineIdentity,
+        opener: OpenKeyring,
         is_final: bool,
     ) -> Result<Option<Self>, SealError> {
         others.sort_by_key(|record| (Reverse(record.generation), record.age_file.clone()));
@@ -32,10 +36,10 @@ impl Keyrings {
         others.retain(|other| Some(other) != current.as_ref());
         let (mut records, mut refusal) = (current.into_iter().chain(others), None);
         while let Some(record) = records.next() {
-            match Keyring::open(&record.age_file, &identity) {
+            match opener(&record) {
                 Ok(first) => {
                     let others = records.map(|record| (record, OnceCell::new())).collect();
-                    return Ok(Some(Self { first, others, identity }));
+                    return Ok(Some(Self { first, others, opener }));
                 }
                 Err(error) if is_final => return Err(error),
                 Err(error) => refusal = refusal.or(Some(error)),
@@ -54,9 +58,8 @@ impl Keyrings {
         open_key(&self.first, key).map(|opened| (opened, &self.first)).or_else(|error| {
             let fitting =
                 self.others.iter().filter(|(record, _)| record.current_key_version >= key.sealed.key_version);
-            let mut keyrings = fitting.filter_map(|(record, keyring)| {
-                keyring.get_or_init(|| Keyring::open(&record.age_file, &self.identity).ok()).as_ref()
-            });
+            let mut keyrings = fitting
+                .filter_map(|(record, keyring)| keyring.get_or_init(|| (self.opener)(record).ok()).as_ref());
             keyrings.find_map(|keyring| Some((open_key(keyring, key).ok()?, keyring))).ok_or(error)
         })
     }

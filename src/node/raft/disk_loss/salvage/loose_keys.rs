@@ -16,8 +16,8 @@ use strongroom_domain::state::{State as _, StateError};
 use strongroom_domain::unapplied::disputed;
 use strongroom_store::remains::Remains;
 
+use super::disk::pages;
 use super::keyrings::Keyrings;
-use super::pages;
 
 /// Where a key was found. A later source knows more than an earlier one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ enum FoundIn {
 
 /// Keys by id and secret.
 #[derive(Default)]
-pub(super) struct LooseKeys(BTreeMap<(KeyId, Fingerprint), (FoundIn, SalvagedKey)>);
+pub(crate) struct LooseKeys(BTreeMap<(KeyId, Fingerprint), (FoundIn, SalvagedKey)>);
 
 impl LooseKeys {
     /// Collects them, and takes those out of the state of `remains` that it cannot vouch for.

@@ -1,0 +1,109 @@
+//! The keys and changes in [what is left](strongroom_store::remains) of a disk, or in backups. `strongroom salvage` and an old
+//! node that hands over both read through this, so the node leaves nothing behind that the command would find.
+
+use strongroom_domain::apply::salvaged;
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::deposit::OpenedKey;
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::lookup;
+use strongroom_domain::records::{ClusterRecord, KeyRecord};
+use strongroom_domain::salvage::{ChangeReader, LostChange};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_store::remains::Remains;
+
+use super::keyrings::{Keyrings, OpenKeyring};
+use super::loose_keys::LooseKeys;
+use crate::raft::{NodeError, StopReason};
+use crate::seal::{Keyring, Part, Resealed, SealError, context_of};
+
+/// Keys in one page.
+const PAGE: usize = 256;
+
+/// The keys on a disk, and the keyrings that open them.
+pub(crate) struct Disk {
+    pub remains: Remains,
+    pub keyrings: Keyrings,
+    pub loose_keys: LooseKeys,
+    pub cluster: Option<ClusterRecord>,
+}
+
+impl Disk {
+    /// Opens the keyrings of `remains`. The inner error is what could not be read, if no keyring is left. Blocks.
+    pub fn open(mut remains: Remains, opener: OpenKeyring) -> Result<Result<Self, Vec<String>>, NodeError> {
+        let level = lookup::feature_level(&remains.state)?;
+        if level > FeatureLevel::SUPPORTED {
+            return Err(StopReason::FeatureLevel { level, supported: FeatureLevel::SUPPORTED }.into());
+        }
+        let (mut cluster, current) = (lookup::cluster(&remains.state)?, lookup::keyring(&remains.state)?);
+        let mut others =
+            [&remains.unapplied.keyrings[..], &remains.damaged.keyrings, &remains.fragments.keyrings]
+                .concat();
+        for other in remains.other_states() {
+            cluster = cluster.or(lookup::cluster(other)?);
+            others.extend(lookup::keyring(other)?);
+        }
+        let cluster = cluster.or_else(|| remains.fragments.cluster.clone());
+        // An identity that was taken off the keyring stays out while the keyring in use is readable.
+        let is_final = current.is_some() && !remains.lacks_entries;
+        let Some(keyrings) = Keyrings::open(current, others, opener, is_final)? else {
+            return Ok(Err(remains.unread));
+        };
+        let loose_keys = LooseKeys::collect(&mut remains, &keyrings)?;
+        Ok(Ok(Self { remains, keyrings, loose_keys, cluster }))
+    }
+
+    /// All keys, page by page: those of the newest state, then those that only other files have.
+    pub fn pages(&self) -> impl Iterator<Item = Result<Vec<KeyRecord>, NodeError>> {
+        let mut loose_keys = self.loose_keys.keys().cloned();
+        let loose_keys = std::iter::repeat_with(move || loose_keys.by_ref().take(PAGE).collect::<Vec<_>>());
+        pages(&self.remains.state)
+            .map(|page| Ok(page?))
+            .chain(loose_keys.take_while(|page| !page.is_empty()).map(Ok))
+    }
+
+    /// `key` with what is known of it.
+    pub fn found(&self, key: KeyRecord) -> Result<SalvagedKey, StateError> {
+        self.loose_keys.found(&key).cloned().map_or_else(|| salvaged(&self.remains.state, key), Ok)
+    }
+
+    /// As [`Disk::found`], sealed under the newest keyring. A key that does not open stays as it is: the cluster may have it.
+    pub fn under_newest(&self, key: KeyRecord) -> Result<SalvagedKey, StateError> {
+        let (mut found, newest) = (self.found(key)?, self.keyrings.newest());
+        let key = &mut found.key;
+        if let Ok((_, keyring)) = self.keyrings.open_key(key)
+            && !std::ptr::eq(keyring, newest)
+            && let Ok(Resealed { sealed, sealed_package }) = newest.seal_for(keyring, key, &key.place())
+        {
+            (key.sealed, key.sealed_package) = (sealed, sealed_package);
+        }
+        Ok(found)
+    }
+
+    /// All changes, page by page: those of each state, then those of cut-off entries and the journal.
+    pub fn changes(&self) -> impl Iterator<Item = Result<Vec<LostChange>, NodeError>> {
+        let Self { remains, .. } = self;
+        let of_states =
+            ChangeReader::all(&remains.state).chain(remains.other_states().flat_map(ChangeReader::all));
+        of_states.map(|page| Ok(page?)).chain([Ok(remains.changes.clone())])
+    }
+}
+
+/// The keys of `rows` in the order of ids, page by page. It ends after an error.
+pub(super) fn pages<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<KeyRecord>, StateError>> {
+    let mut next = Some(None);
+    std::iter::from_fn(move || match lookup::keys_after(rows, next.take()?, PAGE) {
+        Ok(page) => {
+            next = Some(Some(page.last()?.id));
+            Some(Ok(page))
+        }
+        Err(error) => Some(Err(error)),
+    })
+}
+
+/// Opens `key` and its package.
+pub fn open_key(keyring: &Keyring, key: &KeyRecord) -> Result<OpenedKey, SealError> {
+    let secret = keyring.open_sealed(&context_of(key, Part::Secret), &key.sealed)?;
+    let package = key.sealed_package.as_ref();
+    let package = package.map(|sealed| keyring.open_sealed(&context_of(key, Part::Package), sealed));
+    Ok(OpenedKey { secret, package: package.transpose()? })
+}

@@ -1,0 +1,323 @@
+//! The one way by which keys and [changes](strongroom_domain::salvage) come back, wherever they were found. Both steps can be
+//! repeated. Keys go first: a change may be about their machine, and a reveal marks its key as seen.
+
+use std::ops::AddAssign;
+use std::sync::Arc;
+
+use strongroom_domain::apply::{
+    SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, package_bytes, sealed_bytes, too_new,
+};
+use strongroom_domain::backup::BackupAction;
+use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::filing::KeyPlace;
+use strongroom_domain::growth::Grown;
+use strongroom_domain::ids::{Identity, KeyId};
+use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
+use strongroom_domain::lookup;
+use strongroom_domain::names::sealed_for;
+use strongroom_domain::recipients::RecipientChange;
+use strongroom_domain::records::{KeyRecord, KeyringRecord, LogPosition};
+use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
+use strongroom_store::view::Transaction;
+
+use crate::raft::consensus::{Consensus, KeyringChange};
+use crate::raft::error::NodeError;
+use crate::raft::{on_own_thread, unexpected};
+use crate::seal::{Keyring, Resealed};
+
+/// Most attempts at some keys, if the data key or their place changes each time.
+const SEALINGS_MAX: usize = 4;
+
+/// Who brings something back.
+#[derive(Debug, Clone)]
+pub(crate) enum Bringer {
+    /// This node, from its own disk.
+    Own,
+    /// An old node, within the quota of old nodes.
+    OldNode,
+    /// The caller of `salvage`.
+    Caller(Identity, Source),
+}
+
+/// What became of some keys or changes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::raft) struct Tally {
+    /// How many came back.
+    pub returned: u64,
+    /// How many the cluster lacks still.
+    pub left: u64,
+    /// How many changes a person must finish.
+    pub open: u64,
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        (self.returned, self.left, self.open) =
+            (self.returned + other.returned, self.left + other.left, self.open + other.open);
+    }
+}
+
+impl Consensus {
+    /// Commits those of `keys` that the cluster lacks. They are sealed under this cluster's keyring, or one of `keyrings`.
+    pub(in crate::raft) async fn merge_keys(
+        &self,
+        keys: Vec<SalvagedKey>,
+        keyrings: &[KeyringRecord],
+        bringer: &Bringer,
+    ) -> Result<Tally, NodeError> {
+        let (keys, mut tally) = (Arc::new(keys), Tally::default());
+        for _ in 0..SEALINGS_MAX {
+            let (consensus, keys, keyrings) = (self.clone(), keys.clone(), keyrings.to_vec());
+            let (sealed, unopened) = on_own_thread(move || consensus.seal_missing(&keys, &keyrings)).await?;
+            let mut must_repeat = false;
+            tally.left = unopened;
+            for part in in_entries(sealed) {
+                let ids: Vec<KeyId> = part.iter().map(|salvaged| salvaged.key.id).collect();
+                let has_quota = matches!(bringer, Bringer::OldNode) && self.has_changes()?;
+                let action = if has_quota {
+                    Grown::Added(AddedAction::HandedOverKeys(part))
+                } else {
+                    Action::Salvage(part).into()
+                };
+                let outcomes = match self.commit_as(bringer, action).await? {
+                    Reply::Salvaged(outcomes) => outcomes,
+                    Reply::OldDataKey { .. } => vec![SalvageOutcome::Differs],
+                    other => return Err(unexpected(other)),
+                };
+                for (key_id, outcome) in ids.into_iter().zip(outcomes) {
+                    match outcome {
+                        SalvageOutcome::Kept => tally.returned += 1,
+                        SalvageOutcome::KnownBefore => {}
+                        SalvageOutcome::Differs => must_repeat = true,
+                        SalvageOutcome::Refused(refusal) => {
+                            tracing::error!(%key_id, %refusal, "the cluster refuses a key that it had lost");
+                            tally.left += 1;
+                        }
+                    }
+                }
+            }
+            if !must_repeat {
+                return Ok(tally);
+            }
+        }
+        Err(NodeError::Overloaded {
+            what: "changes of the state while keys were taken back",
+            limit: SEALINGS_MAX,
+        })
+    }
+
+    /// Seals those of `keys` that the cluster lacks for their places in it. Also returns how many of them do not open.
+    fn seal_missing(
+        &self,
+        keys: &[SalvagedKey],
+        keyrings: &[KeyringRecord],
+    ) -> Result<(Vec<SalvagedKey>, u64), NodeError> {
+        let (view, mut lacking) = (self.view()?, Vec::new());
+        for found @ SalvagedKey { key, .. } in keys {
+            if let Some(key_id) =
+                missing(&view, key.id, &key.fingerprint, package_bytes(&key.sealed_package))?
+            {
+                lacking.push((
+                    found,
+                    KeyPlace { key_id, machine: sealed_for(&view, &key.machine, "")?, ..key.place() },
+                ));
+            }
+        }
+        let (own, withholds) =
+            (self.keyring_in(&view)?, lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_2);
+        drop(view);
+        let keyrings = keyrings.iter().rev().filter(|_| !lacking.is_empty());
+        let others = keyrings.filter_map(|record| self.keyring_cache().open_another(record).ok());
+        let others: Vec<Keyring> = others.filter(|other| other.mark() == own.mark()).collect();
+        let (mut sealed, mut unopened) = (Vec::new(), 0);
+        for (SalvagedKey { key, history, seen, .. }, place) in lacking {
+            let opened = others.iter().chain([&*own]).find_map(|old| own.seal_for(old, key, &place).ok());
+            let Some(Resealed { sealed: secret, sealed_package }) = opened else {
+                tracing::error!(key_id = %key.id, machine = %key.machine, "a lost key does not open");
+                unopened += 1;
+                continue;
+            };
+            let KeyPlace { key_id: id, machine, .. } = place;
+            sealed.push(SalvagedKey {
+                key: KeyRecord { id, machine, sealed: secret, sealed_package, ..key.clone() },
+                history: history.clone(),
+                // They would get the other keys of the machine. Older levels have no other way to name them again.
+                seen: if withholds { Vec::new() } else { seen.clone() },
+                instead_of: (id != key.id).then_some(key.id),
+            });
+        }
+        Ok((sealed, unopened))
+    }
+
+    /// As [`Consensus::merge_changes`], for any number of changes. It logs those that are left or open.
+    pub(in crate::raft) async fn merge_all_changes(
+        &self,
+        changes: &[LostChange],
+        bringer: &Bringer,
+    ) -> Result<Tally, NodeError> {
+        let mut tally = Tally::default();
+        for part in changes.chunks(CHANGES_PER_ENTRY_MAX) {
+            for (LostChange { change, .. }, outcome) in
+                part.iter().zip(self.merge_changes(part, bringer).await?)
+            {
+                let (kind, about) = (change.kind(), change.to_string());
+                match outcome {
+                    SalvageOutcome::Kept => tally.returned += 1,
+                    SalvageOutcome::KnownBefore => {}
+                    SalvageOutcome::Differs => {
+                        tracing::error!(kind, about, to_do = change.advice(), "a lost change needs a person");
+                        tally.open += 1;
+                    }
+                    SalvageOutcome::Refused(refusal) => {
+                        tracing::error!(kind, about, %refusal, "the cluster refuses a change that it had lost");
+                        tally.left += 1;
+                    }
+                }
+            }
+        }
+        Ok(tally)
+    }
+
+    /// The outcomes that `changes` would have. It changes nothing.
+    pub(crate) async fn try_changes(
+        &self,
+        changes: &[LostChange],
+        bringer: &Bringer,
+    ) -> Result<Vec<SalvageOutcome>, NodeError> {
+        let raise = self.own_command(Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+        let (consensus, command) =
+            (self.clone(), self.command_as(bringer, action_for(changes.iter(), bringer)));
+        on_own_thread(move || {
+            let view = consensus.view()?;
+            let last = view.position().unwrap_or_default();
+            let (mut trial, next) = (Transaction::over(view), LogPosition { index: last.index + 1, ..last });
+            // During an upgrade, this tells which changes must wait for its end.
+            if lookup::feature_level(&trial)? < FeatureLevel::VERSION_0_3 {
+                raise.apply(&mut trial, next)?;
+            }
+            match command.apply(&mut trial, next)?.reply {
+                Reply::Salvaged(outcomes) => Ok(outcomes),
+                other => Err(unexpected(other)),
+            }
+        })
+        .await
+    }
+
+    /// Commits those of `changes` that the cluster lacks, and returns the outcome of each. Most are known, and take no entry.
+    pub(crate) async fn merge_changes(
+        &self,
+        changes: &[LostChange],
+        bringer: &Bringer,
+    ) -> Result<Vec<SalvageOutcome>, NodeError> {
+        let mut outcomes = self.try_changes(changes, bringer).await?;
+        let mut due = Vec::new();
+        for (lost, outcome) in changes.iter().zip(&mut outcomes) {
+            if !matches!(outcome, SalvageOutcome::Kept | SalvageOutcome::Differs) {
+                continue;
+            }
+            if !self.has_changes()? {
+                *outcome = self.merge_during_upgrade(lost).await?;
+            } else if self.do_as_node(&lost.change, bringer).await? {
+                *outcome = SalvageOutcome::Kept;
+            } else {
+                due.push((lost, outcome));
+            }
+        }
+        if !due.is_empty() {
+            match self.commit_as(bringer, action_for(due.iter().map(|(lost, _)| *lost), bringer)).await? {
+                Reply::Salvaged(real) => {
+                    due.into_iter().zip(real).for_each(|((_, tried), real)| *tried = real)
+                }
+                other => return Err(unexpected(other)),
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Repeats a change that apply cannot, because it takes a keyring or a signature. Returns whether that is done.
+    async fn do_as_node(&self, change: &Change, bringer: &Bringer) -> Result<bool, NodeError> {
+        match change {
+            Change::RecipientRemoved { recipient } => {
+                let removal = RecipientChange::Remove(vec![recipient.clone()]);
+                let keyring = self.resealed(KeyringChange::Offline(removal.clone())).await?;
+                let action = Action::ChangeRecipients(removal, Some(keyring));
+                Ok(self.commit_as(bringer, action.into()).await? == Reply::RecipientsChanged)
+            }
+            Change::ListStored { der, .. } => {
+                // A delta list without its base list would undo revocations.
+                let list = self.peer_clients().tls().signed_list(der).filter(|list| !list.is_delta());
+                let (Some(list), mut is_stored) = (list, false) else { return Ok(false) };
+                for part in list.heading().split(list.der()).collect::<Vec<_>>() {
+                    let action = Action::StoreList(list.heading().clone(), part);
+                    is_stored = self.commit_as(&Bringer::Own, action.into()).await? == Reply::ListPartStored;
+                }
+                Ok(is_stored)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Older levels know only lost reveals.
+    async fn merge_during_upgrade(&self, lost: &LostChange) -> Result<SalvageOutcome, NodeError> {
+        let level = self.feature_level()?;
+        let action = match &lost.change {
+            Change::Reveal(entry) if level < FeatureLevel::VERSION_0_2 => {
+                Action::Reconcile((**entry).clone())
+            }
+            Change::Reveal(entry) => Action::Backup(BackupAction::Inherit(entry.clone())),
+            _ => return Ok(SalvageOutcome::Refused(too_new(FeatureLevel::VERSION_0_3, level))),
+        };
+        Ok(match self.commit_as(&Bringer::Own, action.into()).await? {
+            Reply::Refused(refusal) => SalvageOutcome::Refused(refusal),
+            _ => SalvageOutcome::Kept,
+        })
+    }
+
+    fn has_changes(&self) -> Result<bool, NodeError> {
+        Ok(self.feature_level()? >= FeatureLevel::VERSION_0_3)
+    }
+
+    fn command_as(&self, bringer: &Bringer, action: AnyAction) -> Command {
+        match bringer.clone() {
+            Bringer::Caller(by, source) => Command { by, source, ..self.own_command(action) },
+            Bringer::Own | Bringer::OldNode => self.own_command(action),
+        }
+    }
+
+    async fn commit_as(&self, bringer: &Bringer, action: AnyAction) -> Result<Reply, NodeError> {
+        let committed = self.propose(&self.command_as(bringer, action)).await?;
+        // The next comparison must find this in the replica.
+        self.wait_applied(committed.position.index).await?;
+        Ok(committed.reply)
+    }
+}
+
+fn action_for<'a>(changes: impl Iterator<Item = &'a LostChange>, bringer: &Bringer) -> AnyAction {
+    let mut changes: Vec<LostChange> = changes.cloned().collect();
+    for lost in &mut changes {
+        if let Change::ListStored { der, .. } = &mut lost.change {
+            der.clear();
+        }
+    }
+    Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: matches!(bringer, Bringer::OldNode) })
+}
+
+/// Splits `keys` into parts that each fit into one entry.
+pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<SalvagedKey>>::new(), 0);
+    for found in keys {
+        let size = sealed_bytes(&found.key.sealed, &found.key.sealed_package);
+        bytes += size;
+        match parts.last_mut() {
+            Some(last) if last.len() < SALVAGED_PER_ENTRY_MAX && bytes <= SALVAGED_PER_ENTRY_MAX_BYTES => {
+                last.push(found);
+            }
+            _ => {
+                parts.push(vec![found]);
+                bytes = size;
+            }
+        }
+    }
+    parts
+}

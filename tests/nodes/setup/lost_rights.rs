@@ -1,0 +1,119 @@
+//! After a restore, a right that has ended stays ended if an old node, its disk or a later backup knows of that.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::host::{Host, done, text};
+use crate::common::{SOON, run};
+
+/// A cluster that was restored from a backup. After that backup, the old one stored and revealed a key, and revoked Hanna.
+struct Restored {
+    old: Host,
+    new: Host,
+    hanna: PathBuf,
+    keys: [String; 2],
+}
+
+impl Restored {
+    fn new() -> Self {
+        let ((mut old, setup), mut new) = (Host::first(), Host::new());
+        let (admin, hanna) = (old.at("node/profile"), old.help_desk("hanna"));
+        let first = old.escrow(&admin, "PC-1", "correct horse");
+        fs::create_dir(new.at("backups")).unwrap();
+        done(old.command(&format!("backup create {}", new.at("backups/early").display())));
+        let second = old.escrow(&admin, "PC-2", "battery staple");
+        old.reveal(&hanna, &second);
+        done(old.command("access revoke hanna"));
+        done(old.command("machine lost PC-1"));
+        done(old.command(&format!("backup create {}", new.at("backups/late").display())));
+        old.kill();
+        fs::copy(old.at("offline"), new.at("offline")).unwrap();
+        let fingerprint = text(&setup["ca_fingerprint"]);
+        done(new.install(&format!(
+            "setup --restore backups/early --identity offline --fingerprint {fingerprint}"
+        )));
+        new.start();
+        new.wait_for_voters(1);
+        let restored = Self { old, new, hanna, keys: [first, second] };
+        assert!(restored.hanna_gets_in(), "the backup does not know better");
+        restored
+    }
+
+    fn endpoint(&self) -> String {
+        format!("--endpoints 127.0.0.1:{}", self.new.port)
+    }
+
+    fn hanna_gets_in(&self) -> bool {
+        let find = format!("find --machine PC-1 {} --profile {}", self.endpoint(), self.hanna.display());
+        let code = run(self.new.command(&find), "").status.code();
+        assert!(matches!(code, Some(0 | 4)), "{code:?}");
+        code == Some(0)
+    }
+
+    fn assert_all_is_back(&self) {
+        assert!(!self.hanna_gets_in());
+        assert_eq!(self.new.reveal(&self.new.help_desk("ivan"), &self.keys[1]), "battery staple");
+        let again = done(self.new.command("salvage backups/late --identity offline --apply"));
+        assert_eq!((listed(&again), &again["lacking"]), (vec![], &Value::Array(Vec::new())));
+    }
+}
+
+fn listed(report: &Value) -> Vec<String> {
+    let changes = report["changes"].as_array().unwrap().iter();
+    changes.map(|change| format!("{} {}", text(&change["kind"]), text(&change["outcome"]))).collect()
+}
+
+#[test]
+fn a_later_backup_in_a_folder_brings_back_a_revocation() {
+    let restored = Restored::new();
+    let salvage = |flags: &str| restored.new.command(&format!("salvage backups --identity offline {flags}"));
+    assert_eq!(
+        listed(&done(salvage(""))),
+        ["reveal lacking", "access-revoked lacking", "machine-lost lacking"]
+    );
+    let table = String::from_utf8(run(salvage("--output table"), "").stdout).unwrap();
+    assert!(
+        table.contains("access-revoked: 1\n  hanna\n") && table.ends_with("to give them back\n"),
+        "{table}"
+    );
+    assert!(restored.hanna_gets_in(), "a dry run changes nothing");
+    assert_eq!(
+        listed(&done(salvage("--apply"))),
+        ["reveal kept", "access-revoked kept", "machine-lost kept"]
+    );
+    restored.assert_all_is_back();
+}
+
+#[test]
+fn root_on_the_old_host_salvages_its_disk_with_the_offline_identity_only() {
+    let restored = Restored::new();
+    let salvage = |identity: &str| {
+        let flags = format!("--as-node node/node.toml {} --apply", restored.endpoint());
+        restored.old.command(&format!("salvage node/data --identity {identity} {flags}"))
+    };
+    let output = run(salvage("node/data/identity.key"), "");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(2) && said.contains("must also open the running cluster"), "{said}");
+    assert_eq!(
+        listed(&done(salvage("offline"))),
+        ["reveal kept", "access-revoked kept", "machine-lost kept"]
+    );
+    restored.assert_all_is_back();
+}
+
+#[test]
+fn an_old_node_hands_over_a_revocation() {
+    let mut restored = Restored::new();
+    restored.old.start();
+    let deadline = Instant::now() + SOON;
+    while !String::from_utf8_lossy(&run(restored.new.command("status"), "").stdout)
+        .contains("has handed over")
+    {
+        assert!(Instant::now() < deadline, "the old node hands over");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    restored.assert_all_is_back();
+}
