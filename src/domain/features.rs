@@ -126,6 +126,9 @@ impl Command {
             Grown::Released(action) => action,
             Grown::Added(added) => match *added {
                 latest::AddedAction::MoveNode(_) => return FeatureLevel::VERSION_0_3,
+                latest::AddedAction::HandedOverKeys(_) | latest::AddedAction::SalvageChanges { .. } => {
+                    return FeatureLevel::VERSION_0_3;
+                }
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,
             },

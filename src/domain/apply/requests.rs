@@ -127,6 +127,11 @@ fn digest(command: &Command) -> [u8; 32] {
                 let canonical = canonical.number(160).number(place.node).text(&place.peer_address);
                 return canonical.text(&place.api_address).text(&place.zone).sha256();
             }
+            // Not remembered: what has come back is recognised.
+            crate::latest::AddedAction::HandedOverKeys(_)
+            | crate::latest::AddedAction::SalvageChanges { .. } => {
+                return canonical.number(25).sha256();
+            }
             #[cfg(test)]
             crate::latest::AddedAction::Example(ref machine) => {
                 return canonical.number(100).text(machine.as_str()).sha256();

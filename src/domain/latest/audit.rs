@@ -51,6 +51,21 @@ pub enum AddedEvent {
         /// Its zone.
         zone: String,
     },
+    /// A change that the cluster had lost has come back. The records of its effects are just before this one.
+    ChangeSalvaged {
+        /// Its kind, such as `access-revoked`.
+        kind: String,
+        /// Whom or what it is about.
+        about: String,
+        /// Its machine, if it has one.
+        machine: Option<crate::ids::MachineId>,
+        /// When it was first made, as its source says.
+        made_at: Timestamp,
+        /// Who made it, as its source says.
+        made_by: Option<Identity>,
+        /// What a person must still do.
+        to_do: Option<String>,
+    },
     /// Shows that every reader of the trail takes an added event.
     #[cfg(test)]
     ExampleNoted {
@@ -93,6 +108,7 @@ impl Event {
             Self::Released(event) => Facts::of(event),
             Self::Added(added) => match *added {
                 AddedEvent::NodeMoved { .. } => Facts::about(None, None, None),
+                AddedEvent::ChangeSalvaged { ref machine, .. } => Facts::about(machine.as_ref(), None, None),
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
             },
@@ -105,6 +121,7 @@ impl Event {
             Self::Released(event) => EventKind::of(event),
             Self::Added(added) => match *added {
                 AddedEvent::NodeMoved { .. } => EventKind::Cluster,
+                AddedEvent::ChangeSalvaged { .. } => EventKind::Access,
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { .. } => EventKind::Machines,
             },
