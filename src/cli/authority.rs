@@ -24,7 +24,11 @@ pub(super) enum AuthorityCommand {
         config: PathBuf,
     },
     /// Change the cluster's own CA, together with the data key; nobody is locked out
-    Rotate,
+    Rotate {
+        /// Also replace the roots: clients then trust no restore of an earlier backup, and no earlier drill
+        #[arg(long)]
+        roots: bool,
+    },
     /// Show the cluster's own CA, and the devices and people that lack it
     Status,
 }
@@ -44,8 +48,13 @@ impl AuthorityCommand {
         let client = global.client()?;
         // First, so that a cluster without such a CA is told so, and keeps its data key.
         let mut status = client.authority_status().await?;
-        if matches!(self, Self::Rotate) {
-            client.rotate_keyring().await?;
+        if let Self::Rotate { roots } = self {
+            if roots {
+                client.rotate_roots().await?;
+                printer.note("Clients will trust no restore of an earlier backup. Make a new one, and copy it off the host.");
+            } else {
+                client.rotate_keyring().await?;
+            }
             global.refresh_profile().await;
             status = client.authority_status().await?;
         }

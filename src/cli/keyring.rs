@@ -25,7 +25,7 @@ impl KeyringCommand {
         match self {
             Self::Host(host) => host.run(global, printer).await,
             Self::Rotate => {
-                let key_version = global.client()?.rotate_keyring().await?;
+                let key_version = global.client()?.rotate_data_key().await?;
                 printer.result(&json!({ "key_version": key_version }), || {
                     format!(
                         "data key {key_version} seals everything from now on\nwhat is kept is sealed under it in the \

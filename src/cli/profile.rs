@@ -1,6 +1,7 @@
 //! A profile that the cluster has issued: `strongroom login` makes it, and every command keeps it up to date.
 //!
-//! Beside the files of any profile it has `endpoints`, with one member on each line, and `former-ca.crt`.
+//! Beside the files of any profile it has `endpoints`, with one member on each line, and `former-ca.crt`. Once it has
+//! called two related clusters, such as a drill and its original, `other-endpoints` has the members of the other one.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,9 +14,9 @@ use strongroom_domain::ids::Role;
 use strongroom_domain::secret::Secret;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::proto::{Credential, DeviceCertificate, Directory};
-use strongroom_protocol::tls::ca::FORMER_CA_FILE;
+use strongroom_protocol::tls::ca::{FORMER_CA_FILE, is_root_certificate};
 use strongroom_protocol::tls::{
-    AUTHORITIES_MAX, DeviceKey, Tls, TlsError, TlsPaths, Token, TrustAnchors, pem,
+    AUTHORITIES_MAX, CertificateFacts, DeviceKey, Tls, TlsError, TlsPaths, Token, TrustAnchors, pem,
 };
 use strongroom_util::private_file;
 
@@ -24,6 +25,8 @@ use super::{Exit, Failure, Global, Printer, input, system};
 const ENDPOINTS_FILE: &str = "endpoints";
 /// The endpoints that were given at the login, such as a balancer.
 const GIVEN_ENDPOINTS_FILE: &str = "given-endpoints";
+/// The members of the related cluster that the profile called before.
+const OTHER_ENDPOINTS_FILE: &str = "other-endpoints";
 /// A profile renews its certificate at this age, in seconds.
 const RENEW_AFTER_SECONDS: u64 = 24 * 3_600;
 /// Longest that a command is held up by keeping its profile up to date.
@@ -151,7 +154,7 @@ pub(super) fn not_redeemed(error: ClientError) -> Failure {
 
 /// The endpoints that the profile in `dir` knows.
 pub(super) fn endpoints(dir: &Path) -> Vec<EndpointAddress> {
-    let texts = [GIVEN_ENDPOINTS_FILE, ENDPOINTS_FILE]
+    let texts = [GIVEN_ENDPOINTS_FILE, ENDPOINTS_FILE, OTHER_ENDPOINTS_FILE]
         .map(|name| std::fs::read_to_string(dir.join(name)).unwrap_or_default());
     let mut seen = BTreeSet::new();
     let distinct =
@@ -189,7 +192,27 @@ fn store(dir: &Path, key: &DeviceKey, credential: &Credential) -> Result<(), Fai
     Ok(key.store(&certificate, dir)?)
 }
 
+/// Keeps the known endpoints if `directory` is of a related cluster, until a cluster changes its CA.
+fn keep_other_endpoints(dir: &Path, directory: &Directory) -> Result<(), Failure> {
+    let trusted = TrustAnchors::from_pem_file(&TlsPaths::profile(dir).ca).unwrap_or_default();
+    // The current CA of the cluster that was called last has signed the roots.
+    let root = trusted.certificates().find(|der| is_root_certificate(der));
+    let issuer = root.and_then(|root| CertificateFacts::parse(root).ok()).map(|root| root.issuer);
+    let mut known = trusted.certificates().zip(trusted.authorities());
+    let last = known.find(|(_, facts)| Some(&facts.subject) == issuer.as_ref()).map(|(der, _)| der.to_vec());
+    let Some(last) = last.filter(|last| *last != directory.authority) else { return Ok(()) };
+    if directory.former_authorities.contains(&last) && !directory.authorities.contains(&last) {
+        // Most profiles have no such file.
+        let _ = std::fs::remove_file(dir.join(OTHER_ENDPOINTS_FILE));
+        return Ok(());
+    }
+    let mut others: Vec<_> = endpoints(dir).iter().map(ToString::to_string).collect();
+    others.retain(|endpoint| !directory.endpoints.contains(endpoint));
+    write(dir, OTHER_ENDPOINTS_FILE, others.join("\n").as_bytes())
+}
+
 fn store_directory(dir: &Path, directory: &Directory) -> Result<(), Failure> {
+    keep_other_endpoints(dir, directory)?;
     write(
         dir,
         ENDPOINTS_FILE,

@@ -169,6 +169,14 @@ unary! {
     }
 }
 
+impl UnaryRequest for latest::RotateKeyringRequest {
+    type Response = RotateKeyringResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+        latest::cluster_service_client::ClusterServiceClient::new(channel).rotate_keyring(request).await
+    }
+}
+
 impl UnaryRequest for FindRequest {
     type Response = FindResponse;
 

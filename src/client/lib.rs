@@ -306,7 +306,7 @@ impl Client {
     }
 
     /// Replaces the data key by a new one, and returns its version. Stored keys are resealed in the
-    /// background.
+    /// background. The cluster's own CA changes too.
     pub async fn rotate_keyring(&self) -> Result<u32, ClientError> {
         Ok(self.call(|request_id| proto::RotateKeyringRequest { request_id }).await?.key_version)
     }

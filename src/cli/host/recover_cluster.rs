@@ -73,8 +73,11 @@ impl RecoverClusterCommand {
             return self.show(&plan.map_err(failure_of)?, printer);
         }
         let request = RecoveryOrder { allowed, confirmed: self.confirm.map(ClusterId) };
-        match recover::recover(&config, &request).await {
-            Ok(recovered) => self.done(&recovered, &config, printer),
+        match recover::recover_with_warnings(&config, &request).await {
+            Ok((recovered, warnings)) => {
+                warnings.iter().for_each(|warning| printer.note(&format!("warning: {warning}")));
+                self.done(&recovered, &config, printer)
+            }
             Err(RecoverError::Server(error)) => Err(failure_of(error)),
             Err(error @ RecoverError::Refused(_)) => Err(Failure::new(Exit::Conflict, error.to_string())
                 .with_hint("`strongroom recover-cluster --dry-run` shows what was found")),

@@ -12,6 +12,7 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use strongroom_protocol::signed::{Manifest, Signed};
@@ -27,6 +28,10 @@ const VERSION: u32 = 1;
 const HEADING_MAX_BYTES: u64 = 128 * 1024;
 /// Bytes that are copied at once.
 pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// Longest wait for a certificate of a new CA, and the pause between two looks.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
+const RENEWAL_POLL: Duration = Duration::from_millis(20);
 
 /// A backup: in a file, or ready to be written to one.
 #[derive(Debug, Clone)]
@@ -51,6 +56,7 @@ impl Backup {
         };
         let cluster = node.cluster()?.ok_or(NodeError::NoCluster)?.id;
         let snapshot = node.maintenance.snapshots.covering(node.applied()).await?;
+        wait_for_current_ca(node, tls).await?;
         let manifest = Manifest {
             cluster,
             node: tls.identity(),
@@ -144,4 +150,23 @@ impl Backup {
     pub fn verify_hash(&self) -> Result<(), BackupError> {
         self.snapshot.verify_hash().map_err(BackupError::of_snapshot)
     }
+}
+
+/// Waits until the node has a certificate of the CA in its keyring. A restore takes a backup for forged if its own keyring
+/// has withdrawn the CA of its signer.
+async fn wait_for_current_ca(node: &Node, tls: &Tls) -> Result<(), BackupError> {
+    let lags = || {
+        let (Ok(keyring), replicated) = (node.keyring(), tls.replicated()) else { return false };
+        let current = keyring.authority().map(|authority| authority.certificate());
+        !replicated.own.is_empty()
+            && replicated.authority.is_some()
+            && replicated.authority.as_deref() != current
+    };
+    let renewed = async {
+        while lags() {
+            tokio::time::sleep(RENEWAL_POLL).await;
+        }
+    };
+    let late = |_| BackupError::Differs("this node has no certificate of the new CA yet".to_owned());
+    tokio::time::timeout(RENEWAL_TIMEOUT, renewed).await.map_err(late)
 }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `file` | the format: makes a backup, and checks that one is whole and signed |
 //! | `contents` | checks the state in a backup, and reads it |
+//! | `signer` | checks that a member has signed it, and no removed node |
 //! | `restore` | makes the data directory of a new cluster from it |
 //! | `drill` | restores one for practice, and compares it with the running cluster |
 //! | `folder` | the files that a node keeps, and their bounds |
@@ -20,6 +21,7 @@ mod folder;
 mod keeper;
 mod restore;
 mod schedule;
+mod signer;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::file::CHUNK_BYTES;
 use super::{BackupContents, BackupError};
 use crate::raft::now;
-use crate::raft::recovery::next_keyring;
+use crate::raft::recovery::{next_keyring, restored_keyring};
 use crate::raft::storage::{Storage, StorageOptions};
 use crate::raft::types::Member;
 use crate::seal::Keyring;
@@ -101,18 +101,17 @@ fn first_commands(
     let (id, at, recipient) = (first.id, now(), first.recipient.clone());
     let Member { peer_address, api_address, zone, storage } = first.member.clone();
     let recipients = [vec![recipient.clone()], contents.recipients.clone()].concat();
+    let level = successor.unwrap_or(FeatureLevel::BACKUPS);
+    let keyring = restored_keyring(keyring, &contents.rows, level)?;
     let restore = RestoreCluster {
         cluster,
         backup: contents.backup.manifest.point(),
         node: NodeRecord { id, peer_address, api_address, zone, storage, recipient, admitted_at: at },
-        keyring: next_keyring(keyring, &contents.keyring, recipients)?,
+        keyring: next_keyring(&keyring, &contents.keyring, &recipients)?.0,
     };
     let begin = if successor.is_some() { BackupAction::Restore } else { BackupAction::RestoreCopy };
     // A backup from the middle of an upgrade is of a lower level.
-    let actions = [
-        Action::RaiseFeatureLevel(successor.unwrap_or(FeatureLevel::BACKUPS)),
-        Action::Backup(begin(restore.into())),
-    ];
+    let actions = [Action::RaiseFeatureLevel(level), Action::Backup(begin(restore.into()))];
     Ok(actions.map(|action| Command {
         request: RequestId(Uuid::new_v4()),
         at,

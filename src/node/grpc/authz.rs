@@ -27,7 +27,21 @@ impl PeerCaller {
     /// # Errors
     /// `PERMISSION_DENIED` if its certificate has expired or been revoked since it was authorised.
     pub fn check(&self, tls: &Tls) -> Result<(), ServiceError> {
-        check_certificate(tls, &self.certificate)
+        check_certificate(tls, &self.certificate)?;
+        self.check_is_not_related()
+    }
+
+    /// Whether it counts only as a node of a related cluster. Its id then says nothing about the node with the same id
+    /// in this cluster.
+    pub fn is_related(&self) -> bool {
+        self.certificate.is_related()
+    }
+
+    fn check_is_not_related(&self) -> Result<(), ServiceError> {
+        if !self.is_related() {
+            return Ok(());
+        }
+        Err(ServiceError::permission_denied(format!("node {} belongs to another cluster", self.id)))
     }
 }
 
@@ -74,6 +88,7 @@ impl Service {
         // the name of this directory, the caller may be a node of another cluster with the id of one that
         // left this one.
         if storage.is_some() {
+            caller.check_is_not_related()?;
             self.check_has_not_left(id)?;
             self.node.check_takes_part()?;
         } else if must_name_storage {
@@ -126,13 +141,14 @@ impl Service {
     /// `PERMISSION_DENIED` for anyone but a node; `FAILED_PRECONDITION` if the call does not name this data
     /// directory.
     pub fn authorize_reporter<T>(&self, request: &Request<T>) -> Result<NodeId, ServiceError> {
-        let id = self.node_caller(request)?.id;
+        let caller = self.node_caller(request)?;
+        caller.check_is_not_related()?;
         // A node that knows this directory was once a member of this cluster.
         let storage = header(request, STORAGE_HEADER);
         let storage =
             storage.ok_or_else(|| ServiceError::failed_precondition("the call names no data directory"))?;
         self.node.check_addressee(None, Some(storage)).map_err(ServiceError::failed_precondition)?;
-        Ok(id)
+        Ok(caller.id)
     }
 
     /// As [`Service::authorize_peer`], if the node is also a member, as far as this node knows.

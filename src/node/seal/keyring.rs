@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{Read, Write};
+use std::sync::Arc;
 
 use aws_lc_rs::rand;
-use strongroom_domain::ids::ClusterName;
 use strongroom_protocol::tls::ca::ClusterAuthority;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
+use super::authority::OpenedBy;
 use super::error::SealError;
 use super::offline_identity::Opener;
 use super::recipient::Recipient;
@@ -18,9 +19,9 @@ use super::recipient::Recipient;
 pub(super) const KEY_BYTES: usize = 32;
 /// Most data keys in a keyring. Every rotation adds one, and so does every removal of a node.
 pub const DATA_KEYS_MAX: usize = 1_024;
-/// Largest sealed keyring that is opened, in bytes. It has room for the largest plaintext (37 KiB), the
-/// output of every plugin (128 KiB), and far more recipients than a cluster has members.
-const SEALED_KEYRING_MAX_BYTES: usize = 256 * 1_024;
+/// Largest sealed keyring that is opened, in bytes. It has room for the largest plaintext (450 KiB with all roots),
+/// the output of every plugin (128 KiB), and far more recipients than a cluster has members.
+const SEALED_KEYRING_MAX_BYTES: usize = 768 * 1_024;
 
 /// A key in memory. It stays in one place on the heap, is wiped when dropped, and is never printed.
 pub(super) struct Key(Box<Zeroizing<[u8; KEY_BYTES]>>);
@@ -53,8 +54,10 @@ pub struct Keyring {
     /// Never rotated, so that equal secrets always have equal fingerprints.
     pub(super) fingerprint_key: Key,
     pub(super) data_keys: BTreeMap<u32, Key>,
-    /// The cluster's own CA, if it has one. It changes with the data key.
+    /// The cluster's own CA, if it has one.
     pub(super) authority: Option<ClusterAuthority>,
+    /// It is not stored.
+    pub(super) opened_by: Option<Arc<OpenedBy>>,
 }
 
 impl Keyring {
@@ -67,6 +70,7 @@ impl Keyring {
             fingerprint_key: Key::generate()?,
             data_keys: BTreeMap::from([(1, Key::generate()?)]),
             authority: None,
+            opened_by: None,
         })
     }
 
@@ -80,25 +84,8 @@ impl Keyring {
         if age_file.len() > SEALED_KEYRING_MAX_BYTES {
             return Err(SealError::KeyringMalformed("it is larger than any keyring"));
         }
-        let damaged = |error| match error {
-            age::DecryptError::NoMatchingKeys => SealError::NotARecipient,
-            error => SealError::KeyringDamaged(error),
-        };
-        let decryptor = age::Decryptor::new_buffered(age_file).map_err(damaged)?;
-        let mut reader =
-            decryptor.decrypt(std::iter::once(identity.age_identity())).map_err(|error| match error {
-                // The header is read by now, so only a plugin does I/O.
-                age::DecryptError::Plugin(_) | age::DecryptError::Io(_) => SealError::Plugin {
-                    program: "its plugin".to_owned(),
-                    reason: error.to_string().trim().to_owned(),
-                },
-                error => damaged(error),
-            })?;
-        // The plaintext is shorter than the file, so with this capacity the buffer never moves, and leaves no
-        // unwiped copy of the keys.
-        let mut plaintext = Zeroizing::new(Vec::with_capacity(age_file.len()));
-        reader.read_to_end(&mut plaintext).map_err(|error| damaged(error.into()))?;
-        Self::decode(&plaintext)
+        let opened_by = Some(Arc::new(identity.to_offline().into()));
+        Ok(Self { opened_by, ..Self::decode(&open_file(age_file, identity)?)? })
     }
 
     /// Seals the keyring to each of `recipients` (age public keys): those of the members and the offline ones.
@@ -120,24 +107,7 @@ impl Keyring {
         &self,
         recipients: &[String],
     ) -> Result<(Vec<u8>, Vec<SealError>), SealError> {
-        let mut seen = BTreeSet::new();
-        let distinct = recipients.iter().filter(|text| seen.insert(text.to_ascii_lowercase()));
-        let mut distinct = distinct.map(|text| Recipient::parse(text)).collect::<Result<Vec<_>, _>>()?;
-        if distinct.is_empty() {
-            return Err(SealError::NoRecipients);
-        }
-        // age gives up at the first malformed stanza of its kind. So those of plugins come last.
-        distinct.sort_by_key(|recipient| matches!(recipient, Recipient::Plugin(..)));
-        let encryptor = age::Encryptor::with_recipients(
-            distinct.iter().map(|recipient| recipient as &dyn age::Recipient),
-        )
-        .map_err(SealError::Encrypt)?;
-        let io = |error| SealError::Encrypt(age::EncryptError::Io(error));
-        let mut age_file = Vec::new();
-        let mut writer = encryptor.wrap_output(&mut age_file).map_err(io)?;
-        writer.write_all(&self.encode()).map_err(io)?;
-        writer.finish().map_err(io)?;
-        Ok((age_file, distinct.into_iter().filter_map(Recipient::into_failure).collect()))
+        seal_file(&self.encode(), recipients)
     }
 
     /// The version of the data key that new secrets are sealed with.
@@ -145,40 +115,28 @@ impl Keyring {
         self.current().0
     }
 
+    /// The same keyring with a new data key and a new CA, for when somebody who had both must lose them.
+    ///
+    /// # Errors
+    /// As [`Keyring::with_new_data_key`].
+    pub fn rotated(&self) -> Result<Self, SealError> {
+        let authority = self.authority.as_ref().map(ClusterAuthority::changed).transpose()?;
+        Ok(Self { authority, ..self.with_new_data_key()? })
+    }
+
     /// The same keyring with one more data key, which becomes current. Older secrets stay readable.
     ///
     /// # Errors
     /// [`SealError::TooManyDataKeys`] past [`DATA_KEYS_MAX`], [`SealError::Crypto`] if the system's random
     /// source fails.
-    pub fn rotated(&self) -> Result<Self, SealError> {
+    pub fn with_new_data_key(&self) -> Result<Self, SealError> {
         if self.data_keys.len() >= DATA_KEYS_MAX {
             return Err(SealError::TooManyDataKeys);
         }
         let next = self.current_version().checked_add(1).ok_or(SealError::TooManyDataKeys)?;
         let mut rotated = self.copied();
         rotated.data_keys.insert(next, Key::generate()?);
-        rotated.authority = self.authority.as_ref().map(ClusterAuthority::changed).transpose()?;
         Ok(rotated)
-    }
-
-    /// The same keyring with a first CA for `cluster`, unless it has one.
-    ///
-    /// # Errors
-    /// [`SealError::Authority`] if the random source fails.
-    pub fn with_authority(&self, cluster: &ClusterName) -> Result<Self, SealError> {
-        let authority =
-            self.authority.clone().map_or_else(|| ClusterAuthority::generate(cluster.clone()), Ok)?;
-        Ok(Self { authority: Some(authority), ..self.copied() })
-    }
-
-    /// The same keyring without a CA.
-    pub fn without_authority(&self) -> Self {
-        Self { authority: None, ..self.copied() }
-    }
-
-    /// The cluster's own CA, if it has one.
-    pub fn authority(&self) -> Option<&ClusterAuthority> {
-        self.authority.as_ref()
     }
 
     /// The same keyring with the current data key only. Secrets under older data keys do not open with it.
@@ -189,7 +147,7 @@ impl Keyring {
     }
 
     /// No `Clone`: every copy of the keys should be a deliberate one.
-    fn copied(&self) -> Self {
+    pub(super) fn copied(&self) -> Self {
         Self {
             realm: self.realm,
             fingerprint_key: Key::copied_from(self.fingerprint_key.bytes()),
@@ -199,6 +157,7 @@ impl Keyring {
                 .map(|(version, key)| (*version, Key::copied_from(key.bytes())))
                 .collect(),
             authority: self.authority.clone(),
+            opened_by: self.opened_by.clone(),
         }
     }
 
@@ -218,6 +177,53 @@ impl Keyring {
             .get(&version)
             .ok_or_else(|| SealError::UnknownKeyVersion { version, current: self.current_version() })
     }
+}
+
+/// The content of an age file.
+pub(super) fn open_file(age_file: &[u8], identity: &impl Opener) -> Result<Zeroizing<Vec<u8>>, SealError> {
+    let damaged = |error| match error {
+        age::DecryptError::NoMatchingKeys => SealError::NotARecipient,
+        error => SealError::KeyringDamaged(error),
+    };
+    let decryptor = age::Decryptor::new_buffered(age_file).map_err(damaged)?;
+    let mut reader =
+        decryptor.decrypt(std::iter::once(identity.age_identity())).map_err(|error| match error {
+            // The header is read by now, so only a plugin does I/O.
+            age::DecryptError::Plugin(_) | age::DecryptError::Io(_) => SealError::Plugin {
+                program: "its plugin".to_owned(),
+                reason: error.to_string().trim().to_owned(),
+            },
+            error => damaged(error),
+        })?;
+    // The plaintext is shorter than the file, so with this capacity the buffer never moves, and leaves no
+    // unwiped copy of the keys.
+    let mut plaintext = Zeroizing::new(Vec::with_capacity(age_file.len()));
+    reader.read_to_end(&mut plaintext).map_err(|error| damaged(error.into()))?;
+    Ok(plaintext)
+}
+
+/// An age file with `plaintext` for `recipients`, and the failures of the plugins of those that it leaves out.
+pub(super) fn seal_file(
+    plaintext: &[u8],
+    recipients: &[String],
+) -> Result<(Vec<u8>, Vec<SealError>), SealError> {
+    let mut seen = BTreeSet::new();
+    let distinct = recipients.iter().filter(|text| seen.insert(text.to_ascii_lowercase()));
+    let mut distinct = distinct.map(|text| Recipient::parse(text)).collect::<Result<Vec<_>, _>>()?;
+    if distinct.is_empty() {
+        return Err(SealError::NoRecipients);
+    }
+    // age gives up at the first malformed stanza of its kind. So those of plugins come last.
+    distinct.sort_by_key(|recipient| matches!(recipient, Recipient::Plugin(..)));
+    let encryptor =
+        age::Encryptor::with_recipients(distinct.iter().map(|recipient| recipient as &dyn age::Recipient))
+            .map_err(SealError::Encrypt)?;
+    let io = |error| SealError::Encrypt(age::EncryptError::Io(error));
+    let mut age_file = Vec::new();
+    let mut writer = encryptor.wrap_output(&mut age_file).map_err(io)?;
+    writer.write_all(plaintext).map_err(io)?;
+    writer.finish().map_err(io)?;
+    Ok((age_file, distinct.into_iter().filter_map(Recipient::into_failure).collect()))
 }
 
 impl fmt::Debug for Keyring {

@@ -2,21 +2,22 @@
 //!
 //! | offset | bytes | |
 //! |---|---|---|
-//! | 0 | 1 | format version: 1, or 2 if the cluster has a CA |
+//! | 0 | 1 | format version: 1; 2 if the cluster has a CA; 4 if that has roots or was restored |
 //! | 1 | 16 | realm, a random UUID |
 //! | 17 | 32 | fingerprint key |
 //! | 49 | 4 | number of data keys, *n*: 1 to [`DATA_KEYS_MAX`] |
 //! | 53 | 36 × *n* | per data key, in ascending order of version: version (4, from 1), key (32) |
 //!
 //! In format 1 nothing follows. In format 2 the CAs follow, the oldest first: each is its key (32), the length of its
-//! certificate (2), and the certificate.
+//! certificate (2), and the certificate. In format 4 the length (4) and the bytes of the CA's extension come before them.
+//! There is no format 3.
 //!
 //! The layout does not depend on a serialisation library. So the keys of an old backup can
 //! be read with the offline identity, an age tool and this table, whatever became of the libraries.
 
 use std::collections::BTreeMap;
 
-use strongroom_protocol::tls::ca::{AuthorityKey, CLUSTER_AUTHORITIES_MAX, ClusterAuthority};
+use strongroom_protocol::tls::ca::{AuthorityKey, ClusterAuthority};
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -27,6 +28,8 @@ use super::keyring::{DATA_KEYS_MAX, KEY_BYTES, Key, Keyring};
 pub const KEYRING_FORMAT_VERSION: u8 = 1;
 /// The format version of a keyring with a CA.
 const FORMAT_WITH_AUTHORITY: u8 = 2;
+/// The format version of a keyring whose CA has an extension, from feature level 13 on.
+const FORMAT_WITH_EXTENSION: u8 = 4;
 
 const HEADER_BYTES: usize = 1 + 16 + KEY_BYTES + 4;
 const DATA_KEY_BYTES: usize = 4 + KEY_BYTES;
@@ -35,11 +38,17 @@ impl Keyring {
     pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
         // With the exact size the buffer never moves, and leaves no unwiped copy.
         let authorities = || self.authority.iter().flat_map(ClusterAuthority::keys);
+        let extension = self.authority.as_ref().and_then(ClusterAuthority::extension);
         let size = HEADER_BYTES
+            + extension.as_ref().map_or(0, |extension| 4 + extension.len())
             + DATA_KEY_BYTES * self.data_keys.len()
             + authorities().map(|ca| KEY_BYTES + 2 + ca.certificate.len()).sum::<usize>();
         let mut bytes = Zeroizing::new(Vec::with_capacity(size));
-        bytes.push(if self.authority.is_some() { FORMAT_WITH_AUTHORITY } else { KEYRING_FORMAT_VERSION });
+        bytes.push(match (&self.authority, &extension) {
+            (None, _) => KEYRING_FORMAT_VERSION,
+            (Some(_), None) => FORMAT_WITH_AUTHORITY,
+            (Some(_), Some(_)) => FORMAT_WITH_EXTENSION,
+        });
         bytes.extend_from_slice(self.realm.as_bytes());
         bytes.extend_from_slice(self.fingerprint_key.bytes());
         let count = u32::try_from(self.data_keys.len()).expect("bounded by DATA_KEYS_MAX");
@@ -47,6 +56,11 @@ impl Keyring {
         for (version, key) in &self.data_keys {
             bytes.extend_from_slice(&version.to_be_bytes());
             bytes.extend_from_slice(key.bytes());
+        }
+        if let Some(extension) = &extension {
+            let length = u32::try_from(extension.len()).expect("its roots are bounded");
+            bytes.extend_from_slice(&length.to_be_bytes());
+            bytes.extend_from_slice(extension);
         }
         for AuthorityKey { seed, certificate } in authorities() {
             let length = u16::try_from(certificate.len()).expect("made here, or read with such a length");
@@ -61,7 +75,7 @@ impl Keyring {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, SealError> {
         let mut rest = bytes;
         let [format] = *take(&mut rest)?;
-        if ![KEYRING_FORMAT_VERSION, FORMAT_WITH_AUTHORITY].contains(&format) {
+        if ![KEYRING_FORMAT_VERSION, FORMAT_WITH_AUTHORITY, FORMAT_WITH_EXTENSION].contains(&format) {
             return Err(SealError::KeyringUnknownFormat(format));
         }
         let realm = Uuid::from_bytes(*take(&mut rest)?);
@@ -80,25 +94,35 @@ impl Keyring {
             data_keys.insert(version, Key::copied_from(take(&mut rest)?));
             last = version;
         }
-        let authority = (format == FORMAT_WITH_AUTHORITY).then(|| take_authority(&mut rest)).transpose()?;
+        let authority =
+            (format != KEYRING_FORMAT_VERSION).then(|| take_authority(format, &mut rest)).transpose()?;
         if !rest.is_empty() {
             return Err(SealError::KeyringMalformed("bytes follow the last data key"));
         }
-        Ok(Self { realm, fingerprint_key, data_keys, authority })
+        Ok(Self { realm, fingerprint_key, data_keys, authority, opened_by: None })
     }
 }
 
 /// Reads the CAs, which take all of `rest`.
-fn take_authority(rest: &mut &[u8]) -> Result<ClusterAuthority, SealError> {
+fn take_authority(format: u8, rest: &mut &[u8]) -> Result<ClusterAuthority, SealError> {
+    let mut extension = None;
+    if format == FORMAT_WITH_EXTENSION {
+        let length = u32::from_be_bytes(*take(rest)?) as usize;
+        extension = Some(rest.split_off(..length).ok_or(SealError::KeyringMalformed("it is cut short"))?);
+    }
     // With the full capacity the vector never moves, and leaves no unwiped copy.
-    let mut keys = Vec::with_capacity(CLUSTER_AUTHORITIES_MAX);
+    let mut keys = Vec::with_capacity(rest.len() / (KEY_BYTES + 2));
     while !rest.is_empty() {
         let (seed, length) = (Zeroizing::new(*take(rest)?), u16::from_be_bytes(*take(rest)?));
         let certificate =
             rest.split_off(..usize::from(length)).ok_or(SealError::KeyringMalformed("it is cut short"))?;
         keys.push(AuthorityKey { seed, certificate: certificate.to_vec() });
     }
-    ClusterAuthority::of_keys(keys).ok_or(SealError::KeyringMalformed("its CAs cannot be read"))
+    let authority = match extension {
+        Some(extension) => ClusterAuthority::of_extended(keys, extension),
+        None => ClusterAuthority::of_keys(keys),
+    };
+    authority.ok_or(SealError::KeyringMalformed("its CAs cannot be read"))
 }
 
 /// Splits the next `N` bytes off `rest`.

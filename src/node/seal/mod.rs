@@ -17,6 +17,7 @@
 //! An age file says who can read it, not who wrote it. The keyring in the replicated state is genuine because
 //! only members can propose entries to the log; the guard and TLS ensure that.
 
+mod authority;
 pub mod envelope;
 mod error;
 mod fingerprint;

@@ -15,11 +15,18 @@ use super::plugin;
 pub trait Opener {
     /// The identity, as age takes it.
     fn age_identity(&self) -> &dyn age::Identity;
+
+    /// A copy, with which the keyring opens a root later.
+    fn to_offline(&self) -> OfflineIdentity;
 }
 
 impl Opener for NodeKey {
     fn age_identity(&self) -> &dyn age::Identity {
         self.age()
+    }
+
+    fn to_offline(&self) -> OfflineIdentity {
+        self.clone().into()
     }
 }
 
@@ -78,6 +85,10 @@ impl OfflineIdentity {
 impl Opener for OfflineIdentity {
     fn age_identity(&self) -> &dyn age::Identity {
         &*self.identity
+    }
+
+    fn to_offline(&self) -> OfflineIdentity {
+        self.clone()
     }
 }
 

@@ -10,6 +10,7 @@ use prost::Message as _;
 use strongroom_config::Config;
 use strongroom_domain::ids::{Identity, Role};
 use strongroom_protocol::proto::Credential;
+use strongroom_protocol::tls::ca::is_root_certificate;
 use strongroom_protocol::tls::{CertificateFacts, DeviceKey, Replicated, Tls, TlsError, pem};
 use strongroom_store::directory::DataDir;
 use strongroom_util::private_file;
@@ -41,7 +42,11 @@ pub fn store(config: &Config, credential: &Credential) -> Result<(), ServerError
             .map_err(|source| TlsError::File { path, source })
     };
     let mut directory = credential.directory.clone().unwrap_or_default();
-    directory.authorities.retain(|other| *other != directory.authority);
+    directory.authorities.retain(|other| {
+        *other != directory.authority
+            && !directory.former_authorities.contains(other)
+            && !is_root_certificate(other)
+    });
     if !directory.authorities.is_empty() && !config.tls.ca.exists() {
         write(config.tls.ca.clone(), &pem(&directory.authorities), 0o644)?;
     }
@@ -53,16 +58,20 @@ pub fn stored(config: &Config) -> Option<Credential> {
     Credential::decode(std::fs::read(file(config)).ok()?.as_slice()).ok()
 }
 
-/// Credentials in memory, signed with the CA in the `keyring` of a backup. Nodes that still have that CA accept them.
+/// Credentials in memory, as a node has them that is restored from the `keyring` of a backup. The nodes of related
+/// clusters accept them.
 ///
 /// # Errors
 /// [`ServerError::NoCertificate`] if the keyring has no CA; [`ServerError::Tls`].
 pub fn of_keyring(config: &Config, keyring: &Keyring) -> Result<Tls, ServerError> {
-    let (authority, key) = (keyring.authority().ok_or(ServerError::NoCertificate)?, DeviceKey::generate()?);
+    let authority = keyring.restored_authority(&[])?.ok_or(ServerError::NoCertificate)?;
+    let key = DeviceKey::generate()?;
     let own = authority.issue(own_identity(config), &[], &key.public()?)?;
     let replicated =
         Replicated { own, authority: Some(authority.certificate().to_vec()), ..Replicated::default() };
-    Ok(Tls::issued(tls_paths(config), &key, replicated)?)
+    let tls = Tls::issued(tls_paths(config), &key, replicated)?;
+    tls.update_with_related(|_, related| related.authorities = authority.also_trusted(|_| true))?;
+    Ok(tls.reaching_related())
 }
 
 /// The credentials of the node with this `identity`. Without a stored certificate the node signs one for itself, which the
@@ -111,7 +120,8 @@ pub(super) fn own(config: &Config, identity: &NodeKey) -> Result<OwnCredential, 
     hosts.sort();
     hosts.dedup();
     let file = config.tls.is_from_cluster().then(|| file(config));
-    Ok(OwnCredential { key: identity.tls_key()?.public()?, hosts, file, following: Default::default() })
+    let known = stored(config).and_then(|stored| stored.directory).unwrap_or_default().authorities;
+    Ok(OwnCredential { key: identity.tls_key()?.public()?, hosts, file, following: known.into() })
 }
 
 fn own_identity(config: &Config) -> Identity {

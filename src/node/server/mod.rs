@@ -26,6 +26,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use strongroom_config::{Config, NodeLimits, TrustedProxies};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
+use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterId, Identity, RequestId, Role};
 use strongroom_domain::mutation;
 use strongroom_domain::records::{KeyringRecord, NodeRecord, Source};
@@ -225,6 +226,10 @@ async fn initialize_node(
     let keyring = Keyring::generate()?;
     let keyring =
         if config.tls.is_from_cluster() { keyring.with_authority(&config.cluster)? } else { keyring };
+    // At once, so that the first profile and the first backup have it. A failed plugin fails the next step too.
+    let has_roots = config.upgrade.feature_level() >= FeatureLevel::VERSION_0_3;
+    let offline = Vec::from_iter(has_roots.then(|| offline_recipient.to_ascii_lowercase()));
+    let (keyring, _) = keyring.with_roots(&offline)?;
     let age_file = keyring.seal_to(&[node.recipient(), offline_recipient.clone()])?;
     let (options, at, cluster) = (node.options(), now(), ClusterId(Uuid::new_v4()));
     let initialize = Initialize {

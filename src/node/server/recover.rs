@@ -133,13 +133,22 @@ pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, Se
 
 /// Recovers the cluster from this node's data: see the module for the steps.
 pub async fn recover(config: &Config, order: &RecoveryOrder) -> Result<RecoveredCluster, RecoverError> {
+    Ok(recover_with_warnings(config, order).await?.0)
+}
+
+/// As [`recover`]. Also returns a warning for each offline recipient whose plugin has failed.
+#[doc(hidden)]
+pub async fn recover_with_warnings(
+    config: &Config,
+    order: &RecoveryOrder,
+) -> Result<(RecoveredCluster, Vec<String>), RecoverError> {
     let unread = Box::pin(damaged::repair(config, order)).await?;
     let node = open_existing(config).await?;
     match prepare(&node, config, order).await {
         Ok(note) => {
             let RecoveryNote { previous, cluster, lost, .. } = note;
-            run_alone(node, cluster).await?;
-            Ok(RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread })
+            let warnings = run_alone(node, cluster).await?;
+            Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, warnings))
         }
         Err(error) => {
             // A clean close saves the next start from replaying the log.
@@ -223,7 +232,7 @@ async fn prepare(
 }
 
 /// Runs the node without ports until the new cluster id is committed.
-async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<(), RecoverError> {
+async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<Vec<String>, RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
@@ -238,9 +247,11 @@ async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<(), RecoverE
     let recovered = recovered.await;
     node.stop().await;
     super::release(node).await;
-    recovered?;
+    let left_out = recovered?;
     // The new cluster id is durable: the node may serve again.
-    Ok(DataDir::open_or_create(&data_dir)?.remove_recovery_note()?)
+    DataDir::open_or_create(&data_dir)?.remove_recovery_note()?;
+    let warning = |failure| format!("a recipient opens no new backup until its plugin works: {failure}");
+    Ok(left_out.iter().map(warning).collect())
 }
 
 /// The note of a recovery that has already changed the log.

@@ -86,6 +86,7 @@ pub async fn plan_with(
     };
     let peers = Peers::new(tls.clone(), Arc::default());
     let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
+    plan.objections.extend(contents.signer_objection(keyring, &config.backup_settings().folder));
     let ask = async |member: &NodeRecord| {
         describe(&mut peers.whoever_is_at(&member.peer_address).0, ASK_TIMEOUT).await.ok()
     };

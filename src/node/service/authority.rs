@@ -14,13 +14,15 @@ use strongroom_domain::ids::{DeviceId, RequestId};
 use strongroom_domain::invitations::{
     InvitationAction, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord,
 };
+use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::recipients::OfflineRecipients;
 use strongroom_domain::state::Rows as _;
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,
 };
 use strongroom_protocol::tls::ca::{ClusterAuthority, RequestedKey};
-use strongroom_protocol::tls::{DeviceKey, Replicated, TlsError, fingerprint};
+use strongroom_protocol::tls::{DeviceKey, Related, TlsError, fingerprint};
 use strongroom_util::mutex::lock;
 use strongroom_util::private_file;
 use tokio::time::Instant;
@@ -29,6 +31,7 @@ use uuid::Uuid;
 use super::authz::Caller;
 use super::enrolment::not_issued;
 use super::{Service, ServiceError, now};
+use crate::raft::consensus::AuthorityChange;
 use crate::raft::{NodeError, RotationOrder, on_own_thread};
 use crate::seal::Keyring;
 
@@ -47,8 +50,9 @@ pub struct OwnCredential {
     pub hosts: Vec<String>,
     /// The file for the certificate; `None` if the node uses one of another CA.
     pub file: Option<PathBuf>,
-    /// Held while the keyring is read and followed, so that an older one never comes last.
-    pub following: Mutex<()>,
+    /// The CAs that clients were last given. It is held while the keyring is read and followed, so that an older one
+    /// never comes last.
+    pub following: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Service {
@@ -92,7 +96,7 @@ impl Service {
         let after = after.map(|machine| machine.parse()).transpose()?.as_ref().map(DeviceRecord::row_key);
         self.catch_up().await;
         let keyring = self.node.keyring()?;
-        let (authority, key_version) = (authority_in(&keyring)?, keyring.current_version());
+        let (authority, key_version) = (authority_in(&keyring)?, keyring.authority_version());
         let mut status = AuthorityStatus {
             fingerprint: fingerprint(authority.certificate()),
             first_fingerprint: fingerprint(authority.first_certificate()),
@@ -124,26 +128,36 @@ impl Service {
     }
 
     /// Makes this node's TLS follow its replica: the CA, the keys of the nodes, and its own certificate. It needs no
-    /// quorum. Returns the version of the data key whose CA is in force, if the cluster has a CA.
+    /// quorum. Returns the version of the CA in force, if the cluster has a CA.
     pub(crate) fn follow_authority(&self) -> Result<Option<u32>, ServiceError> {
-        let _one_at_a_time = lock(&self.own.following);
+        let mut given = lock(&self.own.following);
         let view = self.node.view()?;
         let keyring = self.node.keyring_in(&view)?;
         let Some(authority) = keyring.authority() else { return Ok(None) };
-        let mut node_keys = BTreeMap::new();
+        // Whoever has a removed identity may pose to clients, who must trust its backups. But no node hands it keys.
+        let offline = OfflineRecipients::in_use(&view)?;
+        let authorities = authority.also_trusted(|recipient| offline.iter().any(|own| own == recipient));
+        let (mut node_keys, mut related) = (BTreeMap::new(), Related { authorities, ..Related::default() });
         for node in view.rows::<NodeKeyRecord>(&[], None, NODES_MAX)? {
-            node_keys.extend(node.valid_key(&view, now())?.map(|key| (node.id, key)));
+            // A restore forgets the members, and keeps their keys.
+            let is_ours = node.joining.is_some() || lookup::node(&view, node.id)?.is_some();
+            let keys = if is_ours { &mut node_keys } else { &mut related.node_keys };
+            keys.extend(node.valid_key(&view, now())?.map(|key| (node.id, key)));
         }
         drop(view);
+        let also_trusted = authority.also_trusted(|_| true);
+        // A new certificate makes the node write a backup, and that must follow a new root too.
+        let has_new_root = also_trusted.iter().any(|der| !given.contains(der));
         let follow = || -> Result<bool, TlsError> {
             let OwnCredential { key, hosts, file, .. } = &*self.own;
             let before = self.tls.replicated();
-            let is_due = file.is_some() && authority.should_renew(&before.own, hosts);
+            let is_due = file.is_some() && (has_new_root || authority.should_renew(&before.own, hosts));
             let renewed = is_due.then(|| authority.issue(self.tls.identity(), hosts, key)).transpose()?;
             let door = before
                 .door
                 .map_or_else(|| DeviceKey::of_seed(&keyring.door_seed())?.public().map(|key| key.hash), Ok)?;
-            self.tls.update(|replicated: &mut Replicated| {
+            self.tls.update_with_related(|replicated, known| {
+                *known = related;
                 replicated.own = renewed.unwrap_or_else(|| before.own.clone());
                 replicated.authority = Some(authority.certificate().to_vec());
                 replicated.former_authorities = authority.former_certificates();
@@ -155,7 +169,8 @@ impl Service {
         if follow().map_err(not_issued)? {
             tracing::info!(serial = self.tls.serial(), "the certificate of this node is renewed");
         }
-        Ok(Some(keyring.current_version()))
+        *given = also_trusted;
+        Ok(Some(keyring.authority_version()))
     }
 
     /// Follows the cluster's CA for ever, and keeps the certificate in its file for the next start.
@@ -207,8 +222,44 @@ impl Service {
         Ok(())
     }
 
-    /// The members and the CAs, as this node knows them.
+    /// Ends the trust in the nodes from before a restore, if there is any left. They all had the same CA, so one that was
+    /// stolen could pose as any other. Those whose keys the state has are still recognised by them.
+    pub(super) async fn withdraw_inherited(&self, caller: &Caller) -> Result<bool, ServiceError> {
+        let has_inherited = self.has_inherited()?;
+        if has_inherited {
+            let (request, by, source) =
+                (RequestId(Uuid::new_v4()), caller.identity.clone(), caller.source.clone());
+            let resealing = &self.node.maintenance.resealing;
+            resealing
+                .rotate_data_key(RotationOrder { request, by, source }, AuthorityChange::Authority)
+                .await?;
+        }
+        Ok(has_inherited)
+    }
+
+    /// Whether clients still trust the nodes from before a restore.
+    pub(super) fn has_inherited(&self) -> Result<bool, ServiceError> {
+        Ok(self.node.keyring()?.authority().is_some_and(ClusterAuthority::has_inherited))
+    }
+
+    /// What a client is to keep: [`Service::own_directory`], and the way to related clusters. A client replaces its own
+    /// lists by these, so it would otherwise lose the original by calling a drill.
     pub(super) fn directory(&self) -> Result<Directory, ServiceError> {
+        let mut directory = self.own_directory()?;
+        if let Some(authority) = self.node.keyring()?.authority() {
+            directory.authorities.extend(authority.also_trusted(|_| true));
+            for endpoint in authority.inherited_endpoints() {
+                if !directory.endpoints.contains(endpoint) {
+                    directory.endpoints.push(endpoint.clone());
+                }
+            }
+        }
+        Ok(directory)
+    }
+
+    /// The members and the CAs of this cluster alone, as this node knows them. Tokens and enrolment keys need no more,
+    /// because no restore of an earlier backup knows them.
+    pub(super) fn own_directory(&self) -> Result<Directory, ServiceError> {
         self.follow_authority()?;
         let mut members: Vec<_> = self.node.members().into_values().collect();
         members.sort_by_key(|(_, is_voter)| !is_voter);
@@ -227,7 +278,7 @@ impl Service {
         let Some(file) = self.own.file.clone() else { return Ok(()) };
         let directory = Some(self.directory().map_err(|error| error.message().to_owned())?);
         let credential = Credential {
-            certificates: self.tls.certificates(),
+            certificates: self.tls.replicated().own.clone(),
             directory,
             node: self.node_id(),
             ..Credential::default()

@@ -7,10 +7,11 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::lineage::Lineage;
 use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::latest::RotateKeyringRequest;
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
-    ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest,
-    RotateKeyringResponse, StatusRequest, StatusResponse,
+    ClusterOrigin, MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringResponse,
+    StatusRequest, StatusResponse,
 };
 
 use super::authz::Caller;
@@ -18,6 +19,7 @@ use super::remedy::{Concern, Fault, Remedy};
 use super::serving::ResponseStream;
 use super::{Service, ServiceError, health, now, wire};
 use crate::raft::admission::feature_level::{held_back, supported_by};
+use crate::raft::consensus::AuthorityChange;
 use crate::raft::network::peers::{describe, process};
 use crate::raft::types::Member;
 use crate::raft::{NodeError, RotationOrder};
@@ -65,9 +67,14 @@ impl Service {
     ) -> Result<RotateKeyringResponse, ServiceError> {
         self.authorize(caller, Operation::RotateKeyring)?;
         let Caller { identity: by, source, .. } = caller.clone();
+        let ca = match request {
+            RotateKeyringRequest { replaces_roots: true, .. } => AuthorityChange::Roots,
+            RotateKeyringRequest { keeps_authority: true, .. } => AuthorityChange::None,
+            _ => AuthorityChange::Authority,
+        };
         let request = wire::request_id(&request.request_id)?;
         let order = RotationOrder { request, by: by.clone(), source };
-        let key_version = self.node.maintenance.resealing.rotate_data_key(order).await?;
+        let key_version = self.node.maintenance.resealing.rotate_data_key(order, ca).await?;
         tracing::info!(%by, key_version, "the data key is rotated");
         Ok(RotateKeyringResponse { key_version })
     }

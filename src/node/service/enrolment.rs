@@ -49,7 +49,10 @@ impl Service {
         self.change_enrolment(caller, EnrolmentAction::CreateKey { id, scope, devices, days }).await?;
         Ok(CreateEnrolmentKeyResponse {
             key: self.enrolment_key(id)?.map(key_facts),
-            certificate: Some(self.certify(id.holder(caller.identity.cluster.clone()), &key)?),
+            certificate: Some(DeviceCertificate {
+                authorities: self.own_directory()?.authorities,
+                ..self.certify(id.holder(caller.identity.cluster.clone()), &key)?
+            }),
         })
     }
 
@@ -287,7 +290,7 @@ impl Service {
     fn certify(&self, identity: Identity, key: &RequestedKey) -> Result<DeviceCertificate, ServiceError> {
         Ok(DeviceCertificate {
             certificates: self.device_authority()?.issue(identity, key).map_err(not_issued)?,
-            authorities: self.tls.trust().certificates().map(|der| der.to_vec()).collect(),
+            authorities: self.directory()?.authorities,
         })
     }
 

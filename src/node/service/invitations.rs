@@ -57,7 +57,7 @@ impl Service {
             return Err(refused.with_hint("give --learner, or --replace ID"));
         }
         self.change_access(caller, InvitationAction::Invite { id, invitee, hours: request.hours }).await?;
-        let (keyring, mut directory) = (self.node.keyring()?, self.directory()?);
+        let (keyring, mut directory) = (self.node.keyring()?, self.own_directory()?);
         directory.authorities.retain(|other| *other != directory.authority);
         let token = InvitationToken {
             cluster: caller.identity.cluster.to_string(),
@@ -110,14 +110,31 @@ impl Service {
         Ok(RevokeAccessResponse {})
     }
 
-    /// Forgets the key of a node that has left.
+    /// Forgets the key of a node that has left. After a restore it also withdraws the CA that the old nodes have.
     pub async fn revoke_node(
         &self,
         caller: &Caller,
         request: RevokeNodeRequest,
     ) -> Result<RevokeAccessResponse, ServiceError> {
         self.authorize(caller, Operation::ChangeMembership)?;
-        self.change_access(caller, InvitationAction::RevokeNode { id: request.node }).await?;
+        let id = request.node;
+        if self.has_inherited()? {
+            self.fresh(Consistency::Quorum.into()).await?;
+            let is_known = self.node.view()?.row::<NodeKeyRecord>(&number_key(id))?.is_some();
+            // It may have joined the old cluster after the backup.
+            if !is_known && !self.node.is_member(id) && self.withdraw_inherited(caller).await? {
+                return Ok(RevokeAccessResponse {});
+            }
+        }
+        match self.change_access(caller, InvitationAction::RevokeNode { id }).await {
+            Err(error) if self.node.is_member(id) && self.has_inherited()? => {
+                return Err(error.with_hint(
+                    "if you mean a node of the old cluster that has the same id, run `strongroom cert rotate`",
+                ));
+            }
+            revoked => revoked?,
+        }
+        self.withdraw_inherited(caller).await?;
         Ok(RevokeAccessResponse {})
     }
 

@@ -14,6 +14,7 @@ pub(super) mod cluster;
 pub(super) mod devices;
 pub mod index;
 mod params;
+mod roots;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,8 @@ use index::{IndexRecord, LockedIndex};
 use params::{authority_params, date, leaf_params, random_serial};
 pub(super) use params::{cluster_of, generate_key, key_of_seed};
 use rcgen::{CertificateRevocationListParams, Issuer, KeyPair, RevokedCertParams, SerialNumber};
+#[doc(hidden)]
+pub use roots::is_root_certificate;
 use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role};
 use strongroom_domain::secret::Secret;
 

@@ -36,6 +36,12 @@ pub struct CertificateFacts {
 }
 
 impl CertificateFacts {
+    /// The hash of its public key, as the state has it.
+    #[doc(hidden)]
+    pub fn key_hash(&self) -> strongroom_domain::enrolment::PublicKeyHash {
+        super::ca::devices::public_key_hash(&self.public_key)
+    }
+
     /// Reads the facts of a DER certificate.
     ///
     /// # Errors

@@ -72,12 +72,13 @@ impl Tls {
             own,
             certified,
             trust,
+            related: Default::default(),
             own_fault: None,
         };
         let (current, reloading, failure) =
             (ArcSwap::from_pointee(credentials), Mutex::default(), Mutex::default());
         let shared = Arc::new(SharedCredentials { paths, current, reloading, failure });
-        Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT })
+        Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT, reaches_related: false })
     }
 }
 
@@ -119,5 +120,6 @@ pub(super) fn verified(
         expires_at,
         device_key: Some(public_key_hash(&facts.public_key)),
         device: Some(holder),
+        is_related: false,
     })
 }

@@ -13,12 +13,13 @@ use rustls::{InconsistentKeys, SignatureScheme};
 use strongroom_domain::ids::Role;
 use zeroize::Zeroizing;
 
+use super::ca::CLUSTER_AUTHORITIES_MAX;
 use super::certificate::leaf_facts;
 use super::error::{CertificateFault, TlsError};
 use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified};
 use super::verifier::{Expected, PeerVerifier, provider, server_config};
-use super::{HeldKey, Replicated, RevocationFile, TlsPaths, files, pem, unix_now};
+use super::{HeldKey, Related, Replicated, RevocationFile, TlsPaths, files, pem, unix_now};
 
 /// Most certificates in our own chain.
 const CHAIN_MAX: usize = 8;
@@ -44,6 +45,7 @@ pub(super) struct Credentials {
     pub(super) own: Verified,
     pub(super) certified: Arc<CertifiedKey>,
     pub(super) trust: Arc<TrustAnchors>,
+    pub(super) related: Related,
     /// Accepts any client.
     pub(super) clients: Acceptor,
     /// Accepts nodes only.
@@ -137,6 +139,7 @@ impl Credentials {
         paths: &TlsPaths,
         files: &Files,
         replicated: Arc<Replicated>,
+        related: Related,
         previous: Option<&Self>,
     ) -> Result<Self, TlsError> {
         let trust = files.ca.as_ref().map(|pem| TrustAnchors::from_pem(&paths.ca, pem)).transpose()?;
@@ -151,6 +154,7 @@ impl Credentials {
         if let Some(previous) = previous {
             trust = trust.keeping_lists_of(&previous.trust);
         }
+        trust.related = Some(related.trust());
         let trust = Arc::new(trust.with_replicated_lists(&replicated.lists, &certified.cert));
         // An enrolled device has its CA in its chain, and not in the bundle.
         if let [_, issuer] = certified.cert.as_slice() {
@@ -191,6 +195,7 @@ impl Credentials {
             own,
             certified,
             trust,
+            related,
             own_fault,
         })
     }
@@ -202,14 +207,23 @@ impl Credentials {
         signer.and_then(|signer| signer.sign(message)).map_err(TlsError::Sign)
     }
 
+    /// The chain for a signed statement. That has no room for the links to the cluster's older CAs.
     pub(super) fn certificates(&self) -> Vec<Vec<u8>> {
-        self.certified.cert.iter().map(|der| der.to_vec()).collect()
+        let most = if self.files.certificate.is_some() { CHAIN_MAX } else { CLUSTER_AUTHORITIES_MAX };
+        self.certified.cert.iter().take(most).map(|der| der.to_vec()).collect()
     }
 }
 
 fn certified_key(paths: &TlsPaths, files: &Files, replicated: &Replicated) -> Result<CertifiedKey, TlsError> {
-    let chain = files.certificate.clone().unwrap_or_else(|| pem(&replicated.own));
-    let certified = files.certified(paths, &chain)?;
+    let certified = match &files.certificate {
+        Some(chain) => files.certified(paths, chain)?,
+        None => {
+            let (own, links) = replicated.own.split_at(replicated.own.len().min(1));
+            let mut certified = files.certified(paths, &pem(own))?;
+            certified.cert.extend(links.iter().map(|der| der.clone().into()));
+            certified
+        }
+    };
     // Nodes sign receipts, which are verified with this algorithm only.
     let is_node =
         leaf_facts(&certified.cert).is_ok_and(|own| own.identity.is_ok_and(|own| own.role == Role::Node));

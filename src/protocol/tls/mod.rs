@@ -23,6 +23,7 @@ mod hello;
 mod lists;
 mod peer;
 mod preflight;
+mod related;
 mod released;
 mod replicated;
 mod revocation;
@@ -61,6 +62,8 @@ pub use held::HeldKey;
 use hello::HelloObserver;
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
+#[doc(hidden)]
+pub use related::Related;
 pub use released::Signer;
 pub use replicated::Replicated;
 pub use revocation::RevocationList;
@@ -168,6 +171,8 @@ pub enum ExpectedPeer {
 pub struct Tls {
     shared: Arc<SharedCredentials>,
     handshake_timeout: Duration,
+    /// Whether a connection to any node may lead to one of a related cluster.
+    reaches_related: bool,
 }
 
 struct SharedCredentials {
@@ -200,11 +205,11 @@ impl Tls {
     }
 
     fn of_parts(paths: TlsPaths, files: &Files, replicated: Replicated) -> Result<Self, TlsError> {
-        let credentials = Credentials::build(&paths, files, Arc::new(replicated), None)?;
+        let credentials = Credentials::build(&paths, files, Arc::new(replicated), Related::default(), None)?;
         let current = ArcSwap::from_pointee(credentials);
         let (reloading, failure) = (Mutex::default(), Mutex::default());
         let shared = Arc::new(SharedCredentials { paths, current, reloading, failure });
-        Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT })
+        Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT, reaches_related: false })
     }
 
     /// Replaces [`HANDSHAKE_TIMEOUT`] as the deadline for handshakes.
@@ -291,8 +296,8 @@ impl Tls {
     /// Loads `files` if they are valid. The caller holds the lock on reloading.
     fn replace_by(&self, files: &Files) -> Result<(), TlsError> {
         let previous = self.shared.current.load_full();
-        let next =
-            Credentials::build(&self.shared.paths, files, previous.trust.replicated(), Some(&previous));
+        let (replicated, related) = (previous.trust.replicated(), previous.related.clone());
+        let next = Credentials::build(&self.shared.paths, files, replicated, related, Some(&previous));
         self.note_reload(next.as_ref().map(drop));
         self.shared.current.store(Arc::new(next?));
         Ok(())
@@ -366,6 +371,10 @@ impl Tls {
         expected: ExpectedPeer,
     ) -> Result<(client::TlsStream<TcpStream>, PeerCertificate), TlsError> {
         let credentials = self.shared.current.load_full();
+        let expected = match expected {
+            ExpectedPeer::AnyNode if self.reaches_related => Expected::RelatedServer,
+            expected => Expected::Server(expected),
+        };
         let (config, verifier) = connector(&credentials, expected)?;
         // Neither sent nor compared: we identify peers by their SPIFFE ids. But rustls files tickets by this name, so
         // it differs for each address and port.
@@ -408,9 +417,9 @@ impl fmt::Debug for Tls {
 /// The client's side of a handshake with the `expected` node.
 fn connector(
     credentials: &Credentials,
-    expected: ExpectedPeer,
+    expected: Expected,
 ) -> Result<(Arc<ClientConfig>, Arc<PeerVerifier>), TlsError> {
-    let resumes = expected == ExpectedPeer::AnyNode
+    let resumes = expected == Expected::Server(ExpectedPeer::AnyNode)
         && credentials.own.expires_at > unix_now() + RESUMES_UNTIL.as_secs();
     if let Some(resuming) = credentials.resuming.get().filter(|_| resumes) {
         return Ok(resuming.clone());
@@ -424,9 +433,9 @@ fn connector(
     Ok(credentials.resuming.get_or_init(|| (Arc::new(config), verifier)).clone())
 }
 
-fn node_verifier(credentials: &Credentials, expected: ExpectedPeer) -> PeerVerifier {
+fn node_verifier(credentials: &Credentials, expected: Expected) -> PeerVerifier {
     let cluster = credentials.own.identity.cluster.clone();
-    PeerVerifier::new(credentials.trust.clone(), cluster, Expected::Server(expected))
+    PeerVerifier::new(credentials.trust.clone(), cluster, expected)
 }
 
 /// Ends a refused connection. If it were closed with unread bytes, the kernel would send a reset, which may

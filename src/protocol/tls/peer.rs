@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustls::CommonState;
 use rustls::pki_types::CertificateDer;
@@ -43,6 +43,7 @@ struct JudgedChain {
     /// Last valid second of the whole path as last judged, and the generation of credentials that judged it.
     expires_at: AtomicU64,
     generation: AtomicU64,
+    is_related: AtomicBool,
     dismissal: Arc<Notify>,
 }
 
@@ -52,6 +53,13 @@ impl PeerCertificate {
         self.device_key.is_some()
             && self.identity.role == Role::Agent
             && self.identity.name == super::replicated::INVITED_NAME
+    }
+
+    /// Whether it counted only as a node of a related cluster when it was last checked. Its id then says nothing about the
+    /// node with the same id in this cluster.
+    #[doc(hidden)]
+    pub fn is_related(&self) -> bool {
+        self.judged.is_related.load(Ordering::Acquire)
     }
 
     /// The id of its profile, if the cluster issued it to a person or a service.
@@ -71,6 +79,7 @@ impl PeerCertificate {
             verifier,
             expires_at: AtomicU64::new(verified.expires_at),
             generation: AtomicU64::new(generation),
+            is_related: AtomicBool::new(verified.is_related),
             dismissal: Arc::default(),
         };
         Ok(Self {
@@ -114,6 +123,7 @@ impl PeerCertificate {
         let verified = verifier.judge(&judged.chain, now).map_err(TlsError::Peer)?;
         // In this order: a thread that sees the new generation must see its expiry too.
         judged.expires_at.store(verified.expires_at, Ordering::Release);
+        judged.is_related.store(verified.is_related, Ordering::Release);
         judged.generation.store(generation, Ordering::Release);
         Ok(())
     }

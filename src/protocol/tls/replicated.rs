@@ -8,7 +8,7 @@ use strongroom_domain::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
 
 use super::credentials::{Credentials, Files};
-use super::{DeviceKey, Tls, TlsError, TlsPaths};
+use super::{DeviceKey, Related, Tls, TlsError, TlsPaths};
 
 /// The name of a caller who has only a token.
 pub(super) const INVITED_NAME: &str = "invited";
@@ -66,15 +66,30 @@ impl Tls {
     /// # Errors
     /// As [`Tls::load`]; the old credentials stay in use.
     pub fn update(&self, change: impl FnOnce(&mut Replicated)) -> Result<bool, TlsError> {
+        self.update_with_related(|replicated, _| change(replicated))
+    }
+
+    /// As [`Tls::update`], and changes who counts as a node of a related cluster in the same step.
+    #[doc(hidden)]
+    pub fn update_with_related(
+        &self,
+        change: impl FnOnce(&mut Replicated, &mut Related),
+    ) -> Result<bool, TlsError> {
         let _one_at_a_time = lock(&self.shared.reloading);
         let previous = self.shared.current.load_full();
         let mut replicated = Replicated::clone(&previous.trust.replicated());
-        change(&mut replicated);
-        if replicated == *previous.trust.replicated() {
+        let mut related = previous.related.clone();
+        change(&mut replicated, &mut related);
+        if replicated == *previous.trust.replicated() && related == previous.related {
             return Ok(false);
         }
-        let next =
-            Credentials::build(&self.shared.paths, &previous.files, Arc::new(replicated), Some(&previous))?;
+        let next = Credentials::build(
+            &self.shared.paths,
+            &previous.files,
+            Arc::new(replicated),
+            related,
+            Some(&previous),
+        )?;
         self.shared.current.store(Arc::new(next));
         Ok(true)
     }

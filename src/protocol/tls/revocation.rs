@@ -3,8 +3,9 @@
 //! A CA may have several lists, each for a part of its certificates and with its own numbers (RFC 5280,
 //! 5.2.5). Such lists say nothing about each other.
 //!
-//! A delta list has the changes since a base list (RFC 5280, 5.2.4). It counts until a base list is as new. webpki
-//! refuses delta lists, so the entries are read here.
+//! A delta list has the changes since a base list (RFC 5280, 5.2.4). It counts until a base list is as new. A newer
+//! delta list replaces it only if the base list of that one is there: otherwise the revocations between the two base
+//! lists would be lost. webpki refuses delta lists, so the entries are read here.
 
 use std::sync::Arc;
 
@@ -20,6 +21,9 @@ use super::calendar;
 use super::certificate::CertificateFacts;
 use super::lists::{Entry, ListContent};
 use super::signature::{SignatureFault, verify_signed};
+
+/// Most delta lists of one scope that wait for their base lists. Beyond that, the second oldest is dropped.
+const DELTAS_MAX: usize = 64;
 
 /// A revocation list with a valid signature of its issuer.
 pub struct RevocationList {
@@ -106,9 +110,19 @@ impl RevocationList {
         &self.heading
     }
 
-    /// Whether one of the lists replaces the other.
+    /// Whether the lists cover the same certificates, and are of the same kind.
     pub(super) fn has_scope_of(&self, other: &Self) -> bool {
         self.heading.scope == other.heading.scope
+    }
+
+    /// Whether the newer of the two lists has all that the older one says.
+    pub(super) fn competes_with(&self, other: &Self) -> bool {
+        self.has_scope_of(other) && self.content.base == other.content.base
+    }
+
+    /// Whether it has all that `other` says.
+    pub(super) fn replaces(&self, other: &Self) -> bool {
+        self.competes_with(other) && !other.is_newer_than(self)
     }
 
     /// Compares the age with `other`, a list of the same scope.
@@ -119,7 +133,7 @@ impl RevocationList {
     /// Whether the list revokes a serial number. `in_force` are all lists.
     pub(super) fn revokes(&self, serial: &[u8], in_force: &[Arc<Self>]) -> bool {
         let is_released = || {
-            self.partner(in_force).is_some_and(|delta| {
+            self.delta(in_force).is_some_and(|delta| {
                 delta.content.entries.get(serial) == Some(&Entry::Released) && !delta.is_superseded(in_force)
             })
         };
@@ -134,7 +148,7 @@ impl RevocationList {
     /// The warning about a delta list whose base list is missing or too old.
     pub(super) fn gap(&self, in_force: &[Arc<Self>]) -> Option<String> {
         let needed = self.content.base.as_ref()?;
-        let has = self.partner(in_force).and_then(|base| base.number.as_ref());
+        let has = self.partners(in_force).next().and_then(|base| base.number.as_ref());
         has.is_none_or(|has| has < needed).then(|| {
             format!("{} needs the base list number {needed}: add that to the file", self.heading.name)
         })
@@ -147,20 +161,18 @@ impl RevocationList {
 
     /// The delta list among `in_force` that this base list is new enough for.
     pub fn delta<'a>(&self, in_force: &'a [Arc<Self>]) -> Option<&'a Self> {
-        self.partner(in_force).filter(|delta| delta.is_delta() && delta.gap(in_force).is_none())
+        self.partners(in_force).find(|delta| delta.is_delta() && delta.gap(in_force).is_none())
     }
 
-    /// The base list of a delta list, or the delta list of a base list.
-    fn partner<'a>(&self, in_force: &'a [Arc<Self>]) -> Option<&'a Self> {
-        in_force
-            .iter()
-            .map(Arc::as_ref)
-            .find(|other| other.family == self.family && !other.has_scope_of(self))
+    /// The base list of a delta list, or the delta lists of a base list.
+    fn partners<'a>(&self, in_force: &'a [Arc<Self>]) -> impl Iterator<Item = &'a Self> {
+        let lists = in_force.iter().map(Arc::as_ref);
+        lists.filter(|other| other.family == self.family && !other.has_scope_of(self))
     }
 
     /// Whether this is a delta list whose changes are all in the base list.
     fn is_superseded(&self, in_force: &[Arc<Self>]) -> bool {
-        self.content.base.is_some() && self.partner(in_force).is_some_and(|base| !self.is_newer_than(base))
+        self.content.base.is_some() && self.partners(in_force).any(|base| !self.is_newer_than(base))
     }
 
     /// When the list was made (Unix seconds).
@@ -187,6 +199,16 @@ impl RevocationList {
         let place = self.content.place.as_ref().map_or(String::new(), |place| format!(", for {place}"));
         format!("{kind}{number}, of {}{place}", calendar(self.made_at()))
     }
+}
+
+/// Drops each delta list that a newer one has replaced, whose base list is there.
+pub(super) fn drop_outdated_deltas(in_force: &mut Vec<Arc<RevocationList>>) {
+    let all = in_force.clone();
+    in_force.retain(|list| {
+        let newer = || all.iter().filter(|other| other.has_scope_of(list) && other.is_newer_than(list));
+        let is_oldest = !all.iter().any(|other| other.has_scope_of(list) && list.is_newer_than(other));
+        newer().all(|other| other.gap(&all).is_some()) && (is_oldest || newer().count() < DELTAS_MAX)
+    });
 }
 
 /// A number in 32 bytes, big endian. RFC 5280 allows 20.

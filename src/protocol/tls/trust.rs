@@ -26,10 +26,11 @@ use strongroom_domain::ids::{DeviceId, Identity, Role};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::ca::devices::{is_device_authority, public_key_hash};
+use super::ca::is_root_certificate;
 use super::certificate::{CertificateFacts, leaf_facts};
 use super::error::{CertificateFault, TlsError};
 use super::lists::lists_in;
-use super::revocation::{Parsed, Retained, RevocationList, intermediates};
+use super::revocation::{Parsed, Retained, RevocationList, drop_outdated_deltas, intermediates};
 use super::{Replicated, files};
 
 /// Most CAs in a bundle.
@@ -51,6 +52,8 @@ pub struct TrustAnchors {
     /// The CA of enrolled devices, once it is known. All generations of credentials share it.
     devices: Arc<OnceLock<Self>>,
     replicated: Arc<Replicated>,
+    /// Judges the nodes of related clusters.
+    pub(super) related: Option<Arc<Self>>,
 }
 
 /// A CA of the bundle. Its trust anchor is kept apart, because webpki drops the validity of an anchor.
@@ -74,6 +77,8 @@ pub(super) struct Verified {
     pub(super) device_key: Option<PublicKeyHash>,
     /// The id of the device, if that CA or one for agents only issued it.
     pub(super) device: Option<DeviceId>,
+    /// Whether it counts only as a node of a related cluster.
+    pub(super) is_related: bool,
 }
 
 impl Verified {
@@ -89,6 +94,7 @@ impl Verified {
             expires_at: not_after,
             device_key: None,
             device: None,
+            is_related: false,
         })
     }
 }
@@ -165,14 +171,21 @@ impl TrustAnchors {
         }
     }
 
-    /// Adds the cluster's CA and its known keys. A former CA of the cluster does not count, even if the bundle has it.
+    /// Trust in those of `authorities` (DER) that are usable, and in the keys of `replicated`.
+    pub(super) fn of(authorities: &[Vec<u8>], replicated: Replicated) -> Self {
+        let mut trust = Self { replicated: Arc::new(replicated), ..Self::default() };
+        authorities.iter().for_each(|der| drop(trust.add(der.clone().into())));
+        trust
+    }
+
+    /// Adds the cluster's CA and its known keys. A former CA or a root does not count, even if the bundle has it.
     pub(super) fn with_replicated(self, path: &Path, replicated: Arc<Replicated>) -> Result<Self, TlsError> {
         let Some(current) = &replicated.authority else { return Ok(Self { replicated, ..self }) };
         let mut trust = Self { replicated: replicated.clone(), ..Self::default() };
         let others = self.authorities.into_iter().map(|authority| authority.certificate);
         let others =
             others.filter(|der| **der != **current && !replicated.former_authorities.contains(&der.to_vec()));
-        for certificate in others.chain([current.clone().into()]) {
+        for certificate in others.filter(|der| !is_root_certificate(der)).chain([current.clone().into()]) {
             trust.add(certificate).map_err(|what| TlsError::Unusable { path: path.to_owned(), what })?;
         }
         Ok(trust)
@@ -300,6 +313,9 @@ impl TrustAnchors {
                     in_force: list.describe(),
                     in_file: in_file.map(|other| other.describe()),
                 });
+            }
+            // Also if the file has a newer one: that may be a delta list without its base list.
+            if believed && !self.revocation_lists.iter().any(|other| other.replaces(list)) {
                 self.enforce(list.clone());
             }
         }
@@ -331,7 +347,7 @@ impl TrustAnchors {
 
     /// Puts a list in force, unless there is one of the same scope that is as new.
     fn enforce(&mut self, list: Arc<RevocationList>) {
-        match self.revocation_lists.iter_mut().find(|known| known.has_scope_of(&list)) {
+        match self.revocation_lists.iter_mut().find(|known| known.competes_with(&list)) {
             Some(known) if list.is_newer_than(known) => {
                 if known.made_at() > list.made_at() {
                     self.misnumbered = Some(format!(
@@ -345,6 +361,7 @@ impl TrustAnchors {
             Some(_) => {}
             None => self.revocation_lists.push(list),
         }
+        drop_outdated_deltas(&mut self.revocation_lists);
     }
 
     /// The lists in force that a CA signed.

@@ -48,10 +48,12 @@ pub(super) enum Expected {
     Client,
     /// On the web port: any client of our cluster, or somebody without a certificate.
     Visitor,
-    /// A client that is a node of our cluster.
+    /// A client that is a node of our cluster, or of a related one.
     Node,
     /// A server that is a node of our cluster.
     Server(ExpectedPeer),
+    /// A server that is a node of our cluster, or of a related one.
+    RelatedServer,
 }
 
 /// Judges the certificate of the other side.
@@ -117,12 +119,20 @@ impl PeerVerifier {
     pub(super) fn judge(&self, chain: &[CertificateDer<'_>], now: u64) -> Result<Verified, CertificateFault> {
         let purpose = match self.expected {
             Expected::Client | Expected::Node | Expected::Visitor => Purpose::Client,
-            Expected::Server(_) => Purpose::Server,
+            Expected::Server(_) | Expected::RelatedServer => Purpose::Server,
         };
         let verified = match self.trust.verify(chain, purpose, now) {
             Err(fault @ CertificateFault::NoIdentity(_)) if self.expected == Expected::Client => {
                 let Some((computer, expires_at)) = self.computer(chain, now) else { return Err(fault) };
                 computer::verified(chain, computer, &self.cluster, expires_at)?
+            }
+            Err(fault)
+                if fault != CertificateFault::Revoked
+                    && matches!(self.expected, Expected::Node | Expected::RelatedServer) =>
+            {
+                let related =
+                    self.trust.related.as_ref().and_then(|trust| trust.verify(chain, purpose, now).ok());
+                Verified { is_related: true, ..related.ok_or(fault)? }
             }
             verified => verified?,
         };

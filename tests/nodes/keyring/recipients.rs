@@ -234,7 +234,15 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
         assert_eq!(done(&open)["opened"], 2, "after recover-cluster");
     }
 
+    site.test.cluster.start(1).await.expect("started");
+    let cluster = site.until(|_| true).await.cluster;
+    site.test.cluster.kill(1).await.expect("killed");
     site.plugin(None);
+    let again = format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml");
+    let recovered = site.run("operator", &again);
+    let said = String::from_utf8_lossy(&recovered.stderr);
+    assert!(recovered.status.success() && said.contains("until its plugin works: age-plugin-toy"), "{said}");
+
     fs::remove_dir_all(trail::data(&site.test, 1)).expect("removed");
     let restored =
         run(site.command("operator", "backup restore saved --config node-1/node.toml --identity -"), &paper);

@@ -10,10 +10,10 @@ use super::host::{Host, done, text};
 use crate::common::{SOON, failure, one_node, run};
 use crate::nemesis::shim::Shim;
 
-const YEAR_SECONDS: i64 = 366 * 24 * 3_600;
+pub(super) const YEAR_SECONDS: i64 = 366 * 24 * 3_600;
 
 #[track_caller]
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + SOON;
     while !holds() {
         assert!(Instant::now() < deadline, "{what}");

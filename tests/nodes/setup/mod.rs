@@ -7,7 +7,9 @@ mod interrupted;
 mod people;
 mod repeated;
 mod restore;
+mod signers;
 mod tokens;
+mod trust;
 
 use std::fs;
 use std::net::TcpListener;

@@ -166,6 +166,9 @@ impl RestoreReport {
             printer
                 .note("warning: this host has no certificate to ask whether old nodes still run; stop them");
         }
+        if let Some(warning) = keyring.filter(|_| !is_copy).and_then(Keyring::root_warning) {
+            printer.note(&format!("warning: {warning}"));
+        }
         Ok(report)
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterName, NodeId};
 use strongroom_domain::lookup;
 use strongroom_domain::recipients::{OfflineRecipients, RecipientChange};
@@ -13,7 +14,7 @@ use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
 use crate::seal::{Keyring, NodeKey, SealError};
 
-/// The reason to seal the keyring again. If it loses a recipient, it gets a new data key.
+/// The reason to seal the keyring again. If it loses a recipient, it gets a new data key and a new CA.
 #[derive(Debug, Clone)]
 pub(in crate::raft) enum KeyringChange {
     /// A node is admitted.
@@ -23,11 +24,24 @@ pub(in crate::raft) enum KeyringChange {
     /// The offline recipients change.
     Offline(RecipientChange),
     /// A new data key is added and becomes the current one.
-    Rotate,
+    Rotate(AuthorityChange),
     /// All data keys but the current one are dropped.
     DropOldDataKeys,
     /// This cluster gets its first CA.
     Adopt(ClusterName),
+    /// The offline recipients that have no root get one. Every other change tries that too.
+    AddRoots,
+}
+
+/// What a rotation of the data key does to the cluster's own CA.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthorityChange {
+    /// Nothing.
+    None,
+    /// It is replaced.
+    Authority,
+    /// It is replaced, and so are its roots.
+    Roots,
 }
 
 impl Consensus {
@@ -116,9 +130,18 @@ impl Consensus {
                 Arc::new(opened.rotated()?)
             }
             KeyringChange::Adopt(cluster) => Arc::new(opened.with_authority(cluster)?),
-            KeyringChange::Rotate => Arc::new(opened.rotated()?),
+            KeyringChange::Rotate(AuthorityChange::None) => Arc::new(opened.with_new_data_key()?),
+            KeyringChange::Rotate(AuthorityChange::Authority) => Arc::new(opened.rotated()?),
+            KeyringChange::Rotate(AuthorityChange::Roots) => Arc::new(opened.rotated()?.without_roots()),
+            KeyringChange::AddRoots => opened,
             KeyringChange::DropOldDataKeys => Arc::new(opened.without_old_data_keys()),
         };
+        // In the same entry as a new recipient, so that every backup that it opens has its root.
+        let has_roots = self.feature_level()? >= FeatureLevel::VERSION_0_3;
+        let (keyring, failures) = keyring.with_roots(if has_roots { &offline } else { &[] })?;
+        if let (KeyringChange::AddRoots, Some(failure)) = (change, failures.into_iter().next()) {
+            return Err(failure.into());
+        }
         let recipients: Vec<String> = nodes.into_iter().map(|node| node.recipient).chain(offline).collect();
         Ok(KeyringRecord {
             generation: current.generation + 1,

@@ -44,6 +44,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::forwarding::Forwarding;
+pub use self::keyring::AuthorityChange;
 use self::keyring::KeyringCache;
 pub(super) use self::keyring::KeyringChange;
 pub use self::leader::Committed;

@@ -31,13 +31,13 @@ use strongroom_domain::ids::{Identity, KeyId, RequestId};
 use strongroom_domain::invitations::InvitationAction;
 use strongroom_domain::latest::{Command, Source};
 use strongroom_domain::lookup;
-use strongroom_domain::recipients::RecipientChange;
+use strongroom_domain::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::records::{KeyRecord, KeyringRecord, ResealRecord};
 use tokio::time::{Instant, sleep};
 
 use super::index_secrets::index_secrets;
 use super::join_machines::join_machines;
-use crate::raft::consensus::{Consensus, KeyringChange};
+use crate::raft::consensus::{AuthorityChange, Consensus, KeyringChange};
 use crate::raft::error::NodeError;
 use crate::raft::{every, now, on_own_thread, unexpected};
 use crate::seal::{Keyring, Resealed, SealError};
@@ -82,6 +82,8 @@ enum ResealAction {
     Continue(KeyId),
     /// Drop the older data keys, under which nothing is sealed any more.
     DropOldDataKeys,
+    /// Give the offline recipients their roots.
+    AddRoots,
 }
 
 /// Rotates the data key, and seals every stored key again under the newest one.
@@ -122,8 +124,8 @@ impl Resealing {
     /// # Errors
     /// As [`Consensus::propose`]. [`NodeError::Keyring`] if the keyring cannot be opened or has no space for
     /// another data key. [`NodeError::Refused`].
-    pub async fn rotate_data_key(&self, order: RotationOrder) -> Result<u32, NodeError> {
-        match self.replace_keyring(&order, KeyringChange::Rotate, Action::RotateKeyring).await? {
+    pub async fn rotate_data_key(&self, order: RotationOrder, ca: AuthorityChange) -> Result<u32, NodeError> {
+        match self.replace_keyring(&order, KeyringChange::Rotate(ca), Action::RotateKeyring).await? {
             Reply::KeyringRotated { key_version } => Ok(key_version),
             other => Err(unexpected(other)),
         }
@@ -213,6 +215,7 @@ impl Resealing {
                 }
                 ResealAction::Continue(after) => self.run_step(Some(after), 0).await?,
                 ResealAction::DropOldDataKeys => return self.drop_old_data_keys().await,
+                ResealAction::AddRoots => return self.add_roots().await,
             };
             // Another leader was faster, or the data key was rotated. The next tick checks again.
             let Some(pass) = pass else { return Ok(()) };
@@ -229,19 +232,24 @@ impl Resealing {
     fn next_action(&self, may_retry: bool) -> Result<ResealAction, NodeError> {
         let view = self.consensus.view()?;
         let Some(stored) = lookup::keyring(&view)? else { return Ok(ResealAction::Nothing) };
+        let offline = OfflineRecipients::in_use(&view)?;
+        let lacks_root = lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_3
+            && !self.consensus.keyring_in(&view)?.lacking_roots(&offline).is_empty();
+        // Last, because a broken plugin makes it fail again and again.
+        let otherwise = if lacks_root { ResealAction::AddRoots } else { ResealAction::Nothing };
         let pass = lookup::resealing(&view)?.filter(|pass| pass.key_version == stored.current_key_version);
         if pass.as_ref().is_some_and(|pass| pass.dropped)
             || lookup::feature_level(&view)? < FeatureLevel::RESEALING
             || !self.consensus.keyring_in(&view)?.has_old_data_keys()
         {
-            return Ok(ResealAction::Nothing);
+            return Ok(otherwise);
         }
         Ok(match pass {
             None => ResealAction::StartPass,
             Some(ResealRecord { done: false, after: Some(after), .. }) => ResealAction::Continue(after),
             Some(ResealRecord { left: 0, .. }) => ResealAction::DropOldDataKeys,
             Some(_) if may_retry => ResealAction::StartPass,
-            Some(_) => ResealAction::Nothing,
+            Some(_) => otherwise,
         })
     }
 
@@ -282,6 +290,18 @@ impl Resealing {
         match self.consensus.propose(&self.consensus.own_command(action)).await?.reply {
             Reply::Resealed(pass) => Ok(Some(pass)),
             Reply::OldDataKey { .. } | Reply::Refused(Refusal::Conflict(_)) => Ok(None),
+            other => Err(unexpected(other)),
+        }
+    }
+
+    /// Gives the offline recipients their roots, after an upgrade or the restore of an old backup.
+    async fn add_roots(&self) -> Result<(), NodeError> {
+        let Some(_no_change) = self.consensus.background_turn() else { return Ok(()) };
+        let keyring = self.consensus.resealed(KeyringChange::AddRoots).await?;
+        let action = Action::Invitation(InvitationAction::AdoptAuthority(keyring));
+        match self.consensus.propose(&self.consensus.own_command(action)).await?.reply {
+            // Or the keyring was replaced meanwhile.
+            Reply::EnrolmentChanged | Reply::Refused(Refusal::Conflict(_)) => Ok(()),
             other => Err(unexpected(other)),
         }
     }

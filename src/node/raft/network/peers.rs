@@ -147,7 +147,8 @@ impl Peers {
     /// As [`Peers::stranger`], for an address where a node is not expected: failures are not logged. The function
     /// returns the id in the certificate of the node that has answered.
     pub(crate) fn whoever_is_at(&self, address: &str) -> (PeerClient, impl Fn() -> Option<NodeId> + use<>) {
-        let link = Link::new(self.tls.clone(), address, ExpectedPeer::AnyNode, FailureLog::silent());
+        let link =
+            Link::new(self.tls.reaching_related(), address, ExpectedPeer::AnyNode, FailureLog::silent());
         (client(link.clone(), Addressee { cluster: Arc::default(), storage: None }), move || link.node())
     }
 

@@ -23,6 +23,7 @@ use strongroom_domain::ids::{ClusterId, NodeId};
 use strongroom_domain::lookup;
 use strongroom_domain::recipients::OfflineRecipients;
 use strongroom_domain::records::{KeyringRecord, LogPosition};
+use strongroom_domain::state::Rows;
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
@@ -41,7 +42,7 @@ use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
 use super::{on_own_thread, unexpected};
-use crate::seal::NodeKey;
+use crate::seal::{Keyring, NodeKey, SealError};
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -292,8 +293,9 @@ impl Storage {
     pub fn rotated_keyring(&self, key: &NodeKey) -> Result<KeyringRecord, NodeError> {
         let view = self.state_store.view()?;
         let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
-        let keyring = crate::seal::Keyring::open(&record.age_file, key)?;
-        next_keyring(&keyring, &record, [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat())
+        let keyring = Keyring::open(&record.age_file, key)?.rotated()?;
+        let recipients = [vec![key.recipient()], OfflineRecipients::in_use(&view)?].concat();
+        Ok(next_keyring(&keyring, &record, &recipients)?.0)
     }
 }
 
@@ -305,25 +307,33 @@ fn sole_voter(id: NodeId, member: Member) -> Result<Vec<u8>, StoreError> {
     ))
 }
 
-/// Adds a new data key to `keyring` and seals it to `recipients`, as the next generation after `record`.
+/// The keyring of a cluster that begins at `level` from the state in `rows`, whose `keyring` is open. If an offline
+/// identity has opened that, clients trust the new cluster whatever has happened to the old one since.
+pub(crate) fn restored_keyring(
+    keyring: &Keyring,
+    rows: &impl Rows,
+    level: FeatureLevel,
+) -> Result<Keyring, NodeError> {
+    if level < FeatureLevel::VERSION_0_3 {
+        return Ok(keyring.rotated()?);
+    }
+    let (mut members, departed) = (lookup::nodes(rows)?, lookup::departed(rows)?);
+    members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
+    Ok(keyring.restored(&Vec::from_iter(members.into_iter().map(|member| member.api_address)))?)
+}
+
+/// Seals `keyring` to `recipients`, as the next generation after `record`. Returns the failures of plugins too.
 ///
 /// A plugin that fails must not stop a recovery, so its recipient is left out of this generation. It stays a recipient:
 /// the leader seals to it again when it drops the older data keys, and keeps trying until the plugin works.
 pub(crate) fn next_keyring(
-    keyring: &crate::seal::Keyring,
+    keyring: &Keyring,
     record: &KeyringRecord,
-    recipients: Vec<String>,
-) -> Result<KeyringRecord, NodeError> {
-    let rotated = keyring.rotated()?;
-    let (age_file, failures) = rotated.seal_despite_plugins(&recipients)?;
-    for error in failures {
-        tracing::warn!(%error, "an offline recipient is left out of the keyring until its plugin works");
-    }
-    Ok(KeyringRecord {
-        generation: record.generation + 1,
-        current_key_version: rotated.current_version(),
-        age_file,
-    })
+    recipients: &[String],
+) -> Result<(KeyringRecord, Vec<SealError>), NodeError> {
+    let (age_file, failures) = keyring.seal_despite_plugins(recipients)?;
+    let (generation, current_key_version) = (record.generation + 1, keyring.current_version());
+    Ok((KeyringRecord { generation, current_key_version, age_file }, failures))
 }
 
 impl Consensus {
@@ -359,29 +369,33 @@ impl Consensus {
         }
     }
 
-    /// Starts the new history `cluster`. This node must be the only voter. A second call changes nothing.
+    /// Starts the new history `cluster`. This node must be the only voter. A second call changes nothing. Returns the
+    /// failures of the plugins whose recipients the new keyring leaves out.
     ///
     /// # Errors
     /// As [`Consensus::propose`]; [`NodeError::Keyring`] if the keyring is not sealed to this node or has no
     /// space for another data key; [`NodeError::Refused`].
-    pub async fn recover_cluster(&self, cluster: ClusterId) -> Result<(), NodeError> {
+    pub async fn recover_cluster(&self, cluster: ClusterId) -> Result<Vec<SealError>, NodeError> {
         // As high as this node goes: below level 12, the new cluster would not remember the old one.
         let needed = self.options().feature_level.max(FeatureLevel::DEPARTURES);
         if self.feature_level()? < needed {
             feature_level::raise(self, needed).await?;
         }
         if self.cluster()?.ok_or(NodeError::NoCluster)?.id == cluster {
-            return Ok(());
+            return Ok(Vec::new());
         }
-        let (record, offline) = {
+        let (record, offline, restored) = {
             let view = self.view()?;
-            (lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?, OfflineRecipients::in_use(&view)?)
+            let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+            let restored = restored_keyring(&*self.keyring_in(&view)?, &view, needed)?;
+            (record, OfflineRecipients::in_use(&view)?, restored)
         };
-        let keyring = next_keyring(&*self.keyring()?, &record, [vec![self.recipient()], offline].concat())?;
+        let (keyring, left_out) =
+            next_keyring(&restored, &record, &[vec![self.recipient()], offline].concat())?;
         let survivor = self.options().id;
         let action = Action::RecoverCluster(RecoverCluster { cluster, survivor, keyring });
         match self.propose(&self.own_command(action)).await?.reply {
-            Reply::ClusterRecovered => Ok(()),
+            Reply::ClusterRecovered => Ok(left_out),
             other => Err(unexpected(other)),
         }
     }

@@ -1,5 +1,6 @@
 //! Tests of sealing, by topic.
 
+mod authority;
 mod keyring;
 mod node_key;
 mod resealed;

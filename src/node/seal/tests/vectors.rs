@@ -39,6 +39,7 @@ fn vectors(text: &str) -> impl Iterator<Item = (&str, Vec<Vec<u8>>)> {
 fn patterned() -> Keyring {
     Keyring {
         authority: None,
+        opened_by: None,
         realm: uuid::Uuid::from_bytes([0xee; 16]),
         fingerprint_key: Key::copied_from(&[0xaa; 32]),
         data_keys: BTreeMap::from([(1, Key::copied_from(&[0x11; 32])), (2, Key::copied_from(&[0x12; 32]))]),
@@ -57,7 +58,7 @@ fn outcome<T>(result: Result<T, SealError>) -> &'static str {
 }
 
 #[test]
-fn a_keyring_with_a_ca_keeps_its_layout_and_changes_the_ca_with_the_data_key() {
+fn a_keyring_with_a_ca_keeps_its_layout_and_its_former_cas() {
     let first = patterned().with_authority(&"acme".parse().unwrap()).unwrap();
     let ca = first.authority().unwrap().keys().next().unwrap();
     let length = u16::try_from(ca.certificate.len()).unwrap().to_be_bytes();

@@ -10,15 +10,15 @@ use crate::tls::ca::{CLUSTER_AUTHORITIES_MAX, ClusterAuthority, DeviceAuthority}
 
 const DOOR: [u8; 32] = [9; 32];
 
-fn acme() -> ClusterName {
+pub(super) fn acme() -> ClusterName {
     "acme".parse().unwrap()
 }
 
-fn identity(role: Role, name: &str) -> Identity {
+pub(super) fn identity(role: Role, name: &str) -> Identity {
     Identity::new(acme(), role, name).unwrap()
 }
 
-fn key(seed: u8) -> DeviceKey {
+pub(super) fn key(seed: u8) -> DeviceKey {
     DeviceKey::of_seed(&[seed; 32]).unwrap()
 }
 
@@ -40,7 +40,7 @@ fn signed(ca: &ClusterAuthority, role: Role, name: &str, seed: u8) -> Vec<Vec<u8
     ca.issue(identity(role, name), &[], &key(seed).public().unwrap()).unwrap()
 }
 
-fn node(id: u8, ca: &ClusterAuthority) -> Tls {
+pub(super) fn node(id: u8, ca: &ClusterAuthority) -> Tls {
     node_as(signed(ca, Role::Node, &id.to_string(), id), id, ca)
 }
 

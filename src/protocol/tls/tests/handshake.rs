@@ -29,6 +29,7 @@ fn impersonate(tls: Tls, issued: &Issued) -> Tls {
         certified,
         own: current.own.clone(),
         trust: current.trust.clone(),
+        related: current.related.clone(),
         own_fault: None,
         resuming: Default::default(),
         files: current.files.clone(),
@@ -151,7 +152,7 @@ async fn a_client_without_a_certificate_is_refused_and_told_so() {
     let ca = TestCa::new("acme");
     let node = ca.tls(Role::Node, "1");
     let current = node.shared.current.load_full();
-    let trust = Arc::new(node_verifier(&current, ExpectedPeer::AnyNode));
+    let trust = Arc::new(node_verifier(&current, Expected::Server(ExpectedPeer::AnyNode)));
     let config = rustls::ClientConfig::builder_with_provider(verifier::provider().clone())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()

@@ -76,6 +76,32 @@ async fn a_delta_list_counts_until_its_base_list_is_as_new() {
 }
 
 #[tokio::test]
+async fn a_delta_list_without_its_base_list_leaves_the_older_one_in_force() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), CompanyCa::new("Corp CA"));
+    let paths = ca.issue(&dir, "spiffe://acme/node/1", 1, &[&ca], |_| ());
+    let (base, older) = (list(&ca, 2, None, &[(7, COMPROMISED)]), list(&ca, 3, Some(2), &[(8, ON_HOLD)]));
+    let newer = list(&ca, 5, Some(4), &[(9, COMPROMISED)]);
+    let state = async |node: &Tls| (refused(node, &ca).await, node.trust().revocation_gaps().len());
+    write(paths.crl.path().unwrap(), &[base.clone(), older.clone()].concat());
+    let node = Tls::load(paths.clone()).unwrap();
+    write(paths.crl.path().unwrap(), &newer);
+    node.reload().unwrap();
+    assert_eq!(state(&node).await, (vec![7, 8, 9], 1));
+
+    // After a restart, the older lists come from the state.
+    let restarted = Tls::load(paths.clone()).unwrap();
+    restarted.update(|replicated| replicated.lists = vec![older.into(), base.into()]).unwrap();
+    assert_eq!(state(&restarted).await, (vec![7, 8, 9], 1));
+
+    write(paths.crl.path().unwrap(), &[newer, list(&ca, 4, None, &[(7, COMPROMISED)])].concat());
+    for node in [node, restarted] {
+        node.reload().unwrap();
+        assert_eq!(state(&node).await, (vec![7, 9], 0));
+        assert_eq!(node.trust().revocation_lists().len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn a_list_of_the_state_counts_if_it_is_newer_and_a_trusted_ca_has_signed_it() {
     let (dir, ca) = (tempfile::tempdir().unwrap(), CompanyCa::new("Corp CA"));
     let paths = ca.issue(&dir, "spiffe://acme/node/1", 1, &[&ca], |_| ());

@@ -8,6 +8,7 @@ mod handshake;
 mod lists;
 mod reload;
 mod resumption;
+mod roots;
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,0 +1,112 @@
+//! Tells the backup of a member from one that a removed node has made.
+//!
+//! A removed node has the keys of the CAs of its time, so its signature holds under the fingerprint in the safe, with any
+//! name and date. Only what it could not write exposes it: a keyring from after its removal, or another backup that knows
+//! of the removal. The cluster is no help, because a forger chooses the addresses at which it would be asked.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use strongroom_domain::invitations::NodeKeyRecord;
+use strongroom_domain::lineage::{Lineage, may_speak_for_kin};
+use strongroom_domain::rows::number_key;
+use strongroom_domain::state::Rows as _;
+use strongroom_protocol::tls::CertificateFacts;
+use strongroom_protocol::tls::ca::ClusterAuthority;
+use strongroom_util::private_file::directory_of;
+
+use super::{Backup, BackupContents, BackupError};
+use crate::seal::Keyring;
+
+/// Most files of a folder that are looked at.
+const FILES_MAX: usize = 10_000;
+/// Most other backups that are read: the newest of each node.
+const WITNESSES_MAX: usize = 8;
+
+impl BackupContents {
+    /// The reason not to restore this backup, if its signer may have been no member. It asks the backups beside this one
+    /// and those in `folder`. Without the open `keyring`, it finds only a signer that has used its own id. Blocks.
+    pub(crate) fn signer_objection(&self, keyring: Option<&Keyring>, folder: &Path) -> Option<String> {
+        // Version 0.2.0 may sign with the former CA just after a change.
+        let own = self.issuer_in(keyring).filter(|authority| authority.version().is_some());
+        if own.is_some_and(|authority| !authority.leads_here(&self.backup.manifest.certificates, &[])) {
+            return Some(
+                "the backup is forged: it is signed under a CA that its own keyring has withdrawn".to_owned(),
+            );
+        }
+        self.witnesses(folder).into_iter().find_map(|(path, witness)| {
+            // A file that cannot be read knows nothing, and must not stop a restore.
+            let why = self.contradiction(&BackupContents::verify(witness).ok()?, keyring).ok()??;
+            Some(format!(
+                "the backup may be forged: {} says that {why}; restore that one, or move the other backups away if you \
+                 know that this file is genuine",
+                path.display()
+            ))
+        })
+    }
+
+    /// The CA in `keyring`, if this backup is signed under its first one and not under a CA of files.
+    fn issuer_in<'a>(&self, keyring: Option<&'a Keyring>) -> Option<&'a ClusterAuthority> {
+        let carried = self.backup.manifest.certificates.last()?;
+        keyring?.authority().filter(|authority| authority.first_certificate() == carried)
+    }
+
+    /// The other backups that are signed under the same first CA, the newest first.
+    fn witnesses(&self, folder: &Path) -> Vec<(PathBuf, Backup)> {
+        let own = &self.backup.manifest;
+        let folders = [directory_of(self.backup.snapshot.path()), folder];
+        let files = folders.into_iter().filter_map(|folder| folder.read_dir().ok());
+        let mut newest = BTreeMap::new();
+        for path in files.flat_map(|files| files.flatten().take(FILES_MAX)).map(|file| file.path()) {
+            let Ok(Backup { manifest, .. }) = Backup::open(&path, None) else { continue };
+            if manifest != *own
+                && manifest.certificates.last() == own.certificates.last()
+                && manifest.verify_with_carried().is_ok()
+            {
+                let found = (manifest.index, manifest.at, path);
+                let known =
+                    newest.entry((manifest.cluster.0, manifest.node.node_id())).or_insert(found.clone());
+                *known = found.max(known.clone());
+            }
+        }
+        let mut newest: Vec<_> = newest.into_values().collect();
+        newest.sort_by_key(|(_, at, _)| std::cmp::Reverse(*at));
+        let open = |(.., path): (_, _, PathBuf)| Backup::open(&path, None).ok().map(|backup| (path, backup));
+        newest.into_iter().take(WITNESSES_MAX).filter_map(open).collect()
+    }
+
+    /// What `witness` knows against the signer of this backup.
+    fn contradiction(
+        &self,
+        witness: &Self,
+        keyring: Option<&Keyring>,
+    ) -> Result<Option<String>, BackupError> {
+        let manifest = &self.backup.manifest;
+        let (Some(node), Some(own)) = (manifest.node.node_id(), manifest.certificates.first()) else {
+            return Ok(None);
+        };
+        let key = CertificateFacts::parse(own).ok().map(|facts| facts.key_hash());
+        let record: Option<NodeKeyRecord> = witness.rows.row(&number_key(node))?;
+        let is_known = key.is_some() && record.as_ref().is_some_and(|record| record.public_key == key);
+        // Clusters that have parted give the same ids to different nodes.
+        let was_member = Lineage::read(&witness.rows)?.0.iter().any(|earlier| {
+            earlier.fork.cluster == manifest.cluster && earlier.members.iter().any(|(id, _)| *id == node)
+        });
+        if is_known || was_member || witness.cluster.id == manifest.cluster {
+            if record.is_some_and(|record| record.public_key.is_none() && record.joining.is_none()) {
+                return Ok(Some(format!("its signer, node {node}, was revoked")));
+            }
+            if !may_speak_for_kin(&witness.rows, node)? {
+                return Ok(Some(format!("its signer, node {node}, was removed")));
+            }
+        }
+        let Some(issuer) = self.issuer_in(keyring).filter(|_| !is_known) else { return Ok(None) };
+        let theirs = keyring.and_then(|keyring| keyring.open_another(&witness.keyring.age_file));
+        let Some(theirs) = witness.issuer_in(theirs.as_ref()) else { return Ok(None) };
+        // The manifest has no room for the links to old CAs, and the witness may be old.
+        let chain = [manifest.certificates.clone(), issuer.links()?].concat();
+        let is_trusted = theirs.leads_here(&chain, &theirs.also_trusted(|_| true));
+        Ok((!is_trusted)
+            .then(|| format!("its signer has an unknown key for node {node}, and a withdrawn CA")))
+    }
+}

@@ -1,0 +1,71 @@
+//! A removed node has the keys of the CAs of its time, and signs backups with them.
+
+use std::fs;
+use std::path::Path;
+
+use strongroom::backup::{Backup, BackupContents};
+use strongroom::domain::ids::Identity;
+use strongroom::seal::{Keyring, NodeKey};
+use strongroom::signed::{Manifest, Signed};
+use strongroom::tls::{DeviceKey, Replicated, Tls, TlsPaths};
+
+use super::host::{Host, done};
+use super::trust::Site;
+use crate::common::{failure, run};
+
+/// Signs the state of `backup` as `node`, with a new key and the CA in `keyring`.
+fn forge(backup: &Path, keyring: &Keyring, node: u64, out: &Path) {
+    let (genuine, ca) = (Backup::open(backup, None).unwrap(), keyring.authority().unwrap());
+    let node: Identity = format!("spiffe://acme/node/{node}").parse().unwrap();
+    let key = DeviceKey::generate().unwrap();
+    let replicated = Replicated {
+        own: ca.issue(node.clone(), &[], &key.public().unwrap()).unwrap(),
+        authority: Some(ca.certificate().to_vec()),
+        former_authorities: ca.former_certificates(),
+        ..Replicated::default()
+    };
+    let tls = Tls::issued(TlsPaths::profile(out), &key, replicated).unwrap();
+    let manifest =
+        Signed::carrying_ca(Manifest { node, ..genuine.manifest.statement.clone() }, &tls).unwrap();
+    let state = fs::read(backup).unwrap().split_off(genuine.heading().len());
+    fs::write(out, [Backup { manifest, ..genuine }.heading().to_vec(), state].concat()).unwrap();
+}
+
+#[test]
+fn the_backup_of_a_removed_node_does_not_restore_where_anything_knows_of_the_removal() {
+    let mut site = Site::new();
+    let at = |name: &str| site.host.at(name);
+    for folder in ["all", "alone"] {
+        fs::create_dir(at(folder)).unwrap();
+    }
+    site.run("backup create all/by-first");
+    let contents = BackupContents::verify(Backup::open(&at("all/by-first"), None).unwrap()).unwrap();
+    let taken = Keyring::open(&contents.keyring.age_file, &NodeKey::load(&at("offline")).unwrap()).unwrap();
+    let mut second = site.replace(1);
+    site.run("backup create all/by-second");
+    site.run("cert rotate");
+    site.run("backup create all/newest");
+    forge(&at("all/by-first"), &taken, 7, &at("all/other-id"));
+    forge(&at("all/newest"), &taken, 2, &at("alone/newer-state"));
+    second.kill();
+    site.host.kill();
+
+    for (backup, why) in [
+        ("all/by-first", "its signer, node 1, was removed"),
+        ("all/other-id", "an unknown key for node 7"),
+        ("alone/newer-state", "its own keyring has withdrawn"),
+    ] {
+        let (code, error) = failure(&run(site.restore_on(&Host::new(), backup, "offline"), ""));
+        assert!(code == 5 && error.to_string().contains(why), "{backup}: {error}");
+    }
+
+    // A member's backup restores under any CA, also beside that of a cluster which was restored from it.
+    let mut restored = Host::new();
+    done(site.restore_on(&restored, "all/by-second", "offline"));
+    restored.start();
+    done(restored.command(&format!("backup create {} --timeout 60", site.host.at("all/restored").display())));
+    restored.kill();
+    for backup in ["all/restored", "all/newest"] {
+        done(site.restore_on(&Host::new(), backup, "offline"));
+    }
+}
