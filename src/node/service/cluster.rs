@@ -7,12 +7,12 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::latest::{
-    self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, RoundTrip,
+    self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, RotateKeyringRequest, RoundTrip,
 };
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
-    MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringRequest, RotateKeyringResponse,
-    StatusRequest, StatusResponse,
+    MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringResponse, StatusRequest,
+    StatusResponse,
 };
 
 use super::authz::Caller;
@@ -21,6 +21,7 @@ use super::serving::ResponseStream;
 use super::{Service, ServiceError, health, now, places, wire};
 use crate::raft::RotationOrder;
 use crate::raft::admission::feature_level::{held_back, supported_by};
+use crate::raft::consensus::AuthorityChange;
 use crate::raft::network::peers::{describe, process};
 use crate::raft::types::Member;
 
@@ -94,9 +95,14 @@ impl Service {
     ) -> Result<RotateKeyringResponse, ServiceError> {
         self.authorize(caller, Operation::RotateKeyring)?;
         let Caller { identity: by, source, .. } = caller.clone();
+        let ca = match request {
+            RotateKeyringRequest { replaces_roots: true, .. } => AuthorityChange::Roots,
+            RotateKeyringRequest { keeps_authority: true, .. } => AuthorityChange::None,
+            _ => AuthorityChange::Authority,
+        };
         let request = wire::request_id(&request.request_id)?;
         let order = RotationOrder { request, by: by.clone(), source };
-        let key_version = self.node.maintenance.resealing.rotate_data_key(order).await?;
+        let key_version = self.node.maintenance.resealing.rotate_data_key(order, ca).await?;
         tracing::info!(%by, key_version, "the data key is rotated");
         Ok(RotateKeyringResponse { key_version })
     }

@@ -9,7 +9,9 @@ mod moves;
 mod people;
 mod repeated;
 mod restore;
+mod signers;
 mod tokens;
+mod trust;
 
 use std::fs;
 use std::net::TcpListener;
