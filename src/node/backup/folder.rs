@@ -1,7 +1,8 @@
-//! The backups that a node keeps: `acme-1f0c52d7-node1-000042-20300131T120000Z.backup`.
+//! The backups that a node keeps: `20300131T120000Z-acme-1f0c52d7-node1-000042.backup`.
 //!
 //! A file gets its name only when it is on the disk and verified, and the newest one is never removed. So the
-//! folder always holds a finished backup. The number in the name orders the files, whatever the clock did.
+//! folder always holds a finished backup. The time in the name orders a listing for people. The number decides
+//! which files are removed, whatever the clock did.
 //! Files of other nodes, and of the cluster before a restore, are left alone.
 
 use std::fs::{self, DirBuilder, File};
@@ -67,7 +68,7 @@ impl BackupFolder {
         let (folder, older) = (&self.settings.folder, self.list()?);
         let number = older.last().map_or(1, |last| last.number.saturating_add(1));
         let time = at.to_string().replace(['-', ':'], "");
-        let path = folder.join(format!("{}{number:06}-{time:.15}Z{EXTENSION}", self.prefix));
+        let path = folder.join(format!("{time:.15}Z-{}{number:06}{EXTENSION}", self.prefix));
         self.name(file, &path)?;
         older.iter().rev().skip(self.settings.keep as usize - 1).try_for_each(KeptBackup::remove)?;
         Ok(path)
@@ -144,8 +145,13 @@ impl BackupFolder {
 
     /// `None` for any other file, such as a copy that somebody has named to keep it.
     fn number_in(&self, name: &str) -> Option<u64> {
-        let (number, time) = name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?.split_once('-')?;
-        number.parse().ok().filter(|_| time.len() == "20300131T120000Z".len())
+        let name = name.strip_suffix(EXTENSION)?;
+        let time_first =
+            name.split_once('-').and_then(|(time, rest)| Some((rest.strip_prefix(&self.prefix)?, time)));
+        // Up to release 0.2.0, the time came last.
+        let (number, time) = time_first.or_else(|| name.strip_prefix(&self.prefix)?.split_once('-'))?;
+        let is_time = time.len() == "20300131T120000Z".len() && time.ends_with('Z');
+        number.parse().ok().filter(|_| is_time)
     }
 }
 
@@ -189,6 +195,9 @@ mod tests {
             "acme-99999999-node1-000001-20300131T120000Z.backup",
             "acme-1f0c52d7-node1-000001-20300131T120000Z before upgrade.backup",
             "acme-1f0c52d7-node1-000001-20300131T120000Z.backup.shown",
+            "20300131T120000Z-acme-1f0c52d7-node11-000001.backup",
+            "20300131T120000Z-acme-1f0c52d7-node1-000001.ahead.backup",
+            "kept-acme-1f0c52d7-node1-000001.backup",
         ];
         for name in others.iter().chain(&[".acme-1f0c52d7-node1-unfinished"]) {
             fs::write(dir.path().join(name), "").unwrap();
@@ -196,9 +205,24 @@ mod tests {
         let folder = folder(dir.path(), 2, None);
         assert_eq!([9, 8, 7].map(|day| add(&folder, 10, day).unwrap()), [vec![1], vec![1, 2], vec![2, 3]]);
         assert!(
-            folder.newest().unwrap().unwrap().ends_with("acme-1f0c52d7-node1-000003-19700108T000000Z.backup")
+            folder.newest().unwrap().unwrap().ends_with("19700108T000000Z-acme-1f0c52d7-node1-000003.backup")
         );
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), others.len() + 2);
+    }
+
+    #[test]
+    fn files_with_the_names_of_older_releases_are_counted_and_removed_first() {
+        let dir = tempfile::tempdir().unwrap();
+        for number in [41, 42] {
+            fs::write(
+                dir.path().join(format!("acme-1f0c52d7-node1-0000{number}-20300131T120000Z.backup")),
+                "",
+            )
+            .unwrap();
+        }
+        let folder = folder(dir.path(), 2, None);
+        assert_eq!([1, 2].map(|day| add(&folder, 10, day).unwrap()), [vec![42, 43], vec![43, 44]]);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
     }
 
     #[test]
