@@ -19,7 +19,9 @@
 //! <data>/promises       the watermark: how far the log went (see `watermark`)
 //! <data>/doubt.json     the log came back shorter than that, and has not caught up (see `watermark`)
 //! <data>/quarantine.json  why the node has taken itself out of service (see `quarantine`)
-//! <data>/recovery.json  an unfinished `recover-cluster` (see `recovery`)
+//! <data>/recovery.json  an unfinished restore from this data (see `recovery`)
+//! <data>/spare-identity.json  the node's identity, sealed to the offline recipients
+//! <data>/before-restore-N/  the data that a restore has replaced (see `aside`)
 //! ```
 
 mod damaged;
@@ -356,8 +358,9 @@ fn read_identity(path: &Path) -> Result<Option<StorageIdentity>, StoreError> {
 /// A directory without an identity must be new. With a new identity for an existing log, a voter would come
 /// back under another name, or the loss of the old identity would go unnoticed.
 fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
-    if path.join(super::staging::STAGE).exists() {
-        let reason = "holds an unfinished restore: run `backup restore` again".to_owned();
+    if path.join(super::staging::STAGE).exists() || super::aside::is_unfinished(path) {
+        let reason =
+            "holds an unfinished restore: run `strongroom restore` again, with the same source".to_owned();
         return Err(StoreError::Directory { path: path.to_owned(), reason });
     }
     let entries = fs::read_dir(path).map_err(StoreError::io("listing", path))?;

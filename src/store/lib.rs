@@ -91,10 +91,13 @@
 //! | [`replaced`] | old states with keys that their replacement lacks |
 //! | [`cut_off`] | the keys of entries that Raft has removed from the log |
 //! | [`remains`] | reading whatever is left on a damaged disk |
-//! | [`recovery`] | an unfinished `recover-cluster` on this node's data |
+//! | [`recovery`] | an unfinished restore from this node's own data |
+//! | `aside` | moves a node's data out of the way of a restore |
 //! | [`staging`] | filling an empty data directory from a backup |
 
 pub mod applied;
+#[doc(hidden)]
+pub mod aside;
 pub mod block;
 pub mod census;
 pub mod compaction;

@@ -1,4 +1,4 @@
-//! The note of an unfinished `recover-cluster`.
+//! The note of an unfinished restore from this node's own data.
 //!
 //! A recovery takes two steps: the log gets a membership of this node alone, and then the command that begins
 //! the new history. Between them, the data says that this node is a quorum of the *old* cluster, and it must

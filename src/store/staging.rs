@@ -14,6 +14,7 @@ use rustix::fs::{AtFlags, CWD, Dir, Gid, Mode, OFlags, Uid, chownat, openat};
 use rustix::io::Errno;
 use rustix::path::Arg;
 
+use super::aside::is_aside;
 use super::directory::{DataDir, IDENTITY_FILE, LOCK_FILE, holds_data};
 use super::files::{create_dir, entries, lock_file, sync_dir, unless_gone};
 use super::{StoreError, removal};
@@ -36,15 +37,17 @@ impl Staging {
         path.join(STAGE).exists() && !holds_data(path)
     }
 
-    /// Checks that `path` is missing or empty, apart from the entries `kept` and the remains of an earlier attempt.
-    /// Changes nothing.
+    /// Checks that `path` is missing or empty, apart from the entries `kept`, data that was moved aside, and the remains
+    /// of an earlier attempt. Changes nothing.
     ///
     /// # Errors
     /// [`StoreError::Directory`] if it holds anything else; [`StoreError::Io`].
     pub fn check(path: &Path, kept: &[&Path]) -> Result<(), StoreError> {
         let was_begun = Self::is_unfinished(path);
         let is_ours = |name: &str| {
-            [LOCK_FILE, STAGE, "lost+found"].contains(&name) || (was_begun && MOVED.contains(&name))
+            [LOCK_FILE, STAGE, "lost+found"].contains(&name)
+                || is_aside(name)
+                || (was_begun && MOVED.contains(&name))
         };
         let others =
             entries(path, |name| !is_ours(name)).or_else(|error| unless_gone(error).map(|()| Vec::new()));
@@ -178,7 +181,9 @@ mod tests {
             for name in &MOVED[..moved] {
                 fs::rename(path.join(STAGE).join(name), path.join(name)).unwrap();
             }
-            assert!(DataDir::inspect(path).unwrap_err().to_string().contains("run `backup restore` again"));
+            assert!(
+                DataDir::inspect(path).unwrap_err().to_string().contains("run `strongroom restore` again")
+            );
             let staging = filled(path);
             assert!(matches!(Staging::begin(path, &[]), Err(StoreError::Locked(_))));
             staging.finish(&[]).unwrap();

@@ -433,7 +433,7 @@ test("the cluster names the command for each warning, and the last node still sh
   await shows("Node 3 is down. Keys stay available.", "systemctl start strongroom", "strongroom member replace 3");
   await inspect(page, "cluster");
   await cluster.kill(2);
-  await shows("There is no majority", "recover-cluster --dry-run");
+  await shows("There is no majority", "strongroom restore --dry-run");
   assert.equal(await consistency(), "local");
   for (const [path, text] of [
     ["/computers", "60 in all"],

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `file` | the format: makes a backup, and checks that one is whole and signed |
 //! | `contents` | checks the state in a backup, and reads it |
+//! | `disk` | takes the disk of a stopped node as a backup |
 //! | `restore` | makes the data directory of a new cluster from it |
 //! | `drill` | restores one for practice, and compares it with the running cluster |
 //! | `folder` | the files that a node keeps, and their bounds |
@@ -14,6 +15,7 @@
 //! | `schedule` | decides when |
 
 mod contents;
+mod disk;
 mod drill;
 mod file;
 mod folder;
@@ -30,6 +32,8 @@ use strongroom_protocol::tls::TlsError;
 use strongroom_store::StoreError;
 
 pub use self::contents::BackupContents;
+#[doc(hidden)]
+pub use self::disk::DiskState;
 pub use self::file::Backup;
 pub use self::keeper::{BackupKeeper, FREEZE_MAX};
 pub(crate) use self::restore::restore_as;

@@ -1,11 +1,28 @@
-//! The node's identity: from its file or from `identity.command`.
+//! The node's identity: from its file or from `identity.command`, and its spare copy.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use strongroom_config::{Config, IdentityFile};
+use strongroom_domain::lookup;
+use strongroom_domain::recipients::OfflineRecipients;
+use strongroom_store::directory::DataDir;
+use strongroom_util::error::chain;
 
 use super::ServerError;
-use crate::seal::{NodeKey, SealError};
+use crate::raft::{Node, NodeError, on_own_thread};
+use crate::seal::{NodeKey, SealError, SpareIdentity};
+
+/// What to do about a node that does not get its identity.
+#[doc(hidden)]
+pub const UNSEAL_ADVICE: &str =
+    "bring it back, or run `strongroom restore --identity -` on this host with the offline identity";
+
+const SPARE_FILE: &str = "spare-identity.json";
+/// How often a node looks for a change of the offline recipients.
+const SPARE_CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The pause after a full disk or a failing plugin.
+const SPARE_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// The types of file systems that live in memory, from statfs(2): tmpfs and ramfs. systemd and Kubernetes
 /// pass secrets in them.
@@ -60,4 +77,58 @@ pub fn plain_file(config: &Config) -> Option<PathBuf> {
     };
     let beside_data = IdentityFile::found_in(&config.data_dir).filter(|path| path.exists());
     beside_data.or_else(|| is_on_disk(node_key).then(|| node_key.clone())).filter(|_| !accept_plain_file)
+}
+
+/// The spare copy of the node's identity; `None` if it is missing or unreadable.
+#[doc(hidden)]
+pub fn spare(data_dir: &Path) -> Option<SpareIdentity> {
+    DataDir::read_file(&data_dir.join(SPARE_FILE)).ok().flatten()
+}
+
+/// Keeps the spare copy sealed to the current offline recipients, for ever.
+pub(super) async fn keep_spare(node: Node, data_dir: PathBuf) {
+    let mut sealed_to = Vec::new();
+    loop {
+        // A fault of the replica is reported elsewhere.
+        if let Ok(Some(offline)) = spare_recipients(&node)
+            && offline != sealed_to
+        {
+            let (key, data_dir, wanted) =
+                (node.keyring_cache().key().clone(), data_dir.clone(), offline.clone());
+            match on_own_thread(move || write_spare(&data_dir, &key, &wanted)).await {
+                Ok(()) => sealed_to = offline,
+                Err(error) => {
+                    tracing::warn!(
+                        error = chain(&error),
+                        "the spare copy of this node's identity is not current"
+                    );
+                    tokio::time::sleep(SPARE_RETRY_AFTER).await;
+                }
+            }
+        }
+        tokio::time::sleep(SPARE_CHECK_EVERY).await;
+    }
+}
+
+/// `None` unless the cluster knows this node by its identity. A wrong identity must not replace the copy of the right
+/// one, and an offline identity that stands in for the node's must not be copied at all.
+fn spare_recipients(node: &Node) -> Result<Option<Vec<String>>, NodeError> {
+    let view = node.view()?;
+    let is_own = lookup::node(&view, node.options().id)?.is_some_and(|own| own.recipient == node.recipient());
+    Ok(is_own.then(|| OfflineRecipients::in_use(&view)).transpose()?)
+}
+
+fn write_spare(data_dir: &Path, key: &NodeKey, offline: &[String]) -> Result<(), NodeError> {
+    // A plugin that fails today must not spoil a copy that it has sealed before.
+    if spare(data_dir).is_some_and(|old| old.recipient == key.recipient() && old.sealed_to == offline) {
+        return Ok(());
+    }
+    let spare = SpareIdentity::seal(key, offline)?;
+    // Also if a recipient is left out: the old copy may be sealed to one that was removed.
+    DataDir::write_file(&data_dir.join(SPARE_FILE), &spare)?;
+    if spare.sealed_to == offline {
+        return Ok(());
+    }
+    let (program, reason) = ("the plugin of an offline recipient".to_owned(), "it has failed".to_owned());
+    Err(SealError::Plugin { program, reason }.into())
 }

@@ -17,6 +17,7 @@ use strongroom_store::directory::{DataDir, Inspection, Owner};
 use strongroom_store::is_of_the_disk;
 use strongroom_util::error::chain;
 
+use super::identity::UNSEAL_ADVICE;
 use super::{ServerError, tls_paths};
 use crate::notify::Notifier;
 use crate::seal::{NodeKey, SealError};
@@ -245,14 +246,16 @@ impl Findings {
             Err(SealError::Io { source, .. }) if is_of_the_disk(&source) => {
                 return self.warn(FIELD, format!("{}: {source}", path.display()));
             }
+            Err(error @ SealError::NodeKeyMalformedFile { .. }) if has_run => {
+                return self.refuse(FIELD, format!("{error}; {UNSEAL_ADVICE}"));
+            }
             Err(error) => return self.refuse(FIELD, chain(&error)),
         }
         if has_run {
             // The node would draw a new identity, and the keyring is not sealed to that.
             let why = "is missing, and the data directory holds a log: without the identity the node had, it cannot \
-                       open a single key; if it is sealed, give the settings of the service; otherwise bring it back, or \
-                       remove the node and add it under a new id";
-            return self.refuse(FIELD, format!("{} {why}", path.display()));
+                       open a single key; if it is sealed, give the settings of the service; otherwise";
+            return self.refuse(FIELD, format!("{} {why} {UNSEAL_ADVICE}", path.display()));
         }
         match path.parent().map(here_if_empty) {
             Some(above) if above != config.data_dir => self.must_be_writable(FIELD, above),

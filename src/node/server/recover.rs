@@ -1,4 +1,4 @@
-//! `recover-cluster`: starts a new cluster from the data of one node, after a quorum is lost for good.
+//! A restore in place: starts a new cluster from the data of this node, after a quorum is lost for good.
 //!
 //! It works on a stopped node and opens no port. The steps, and the result of a crash after each:
 //!
@@ -38,7 +38,7 @@ use crate::raft::{Node, NodeError, StopReason};
 pub struct RecoveryOrder {
     /// The objections that the operator overrides.
     pub allowed: Allowed,
-    /// The id of the cluster that is to end, as a confirmation.
+    /// The id of the cluster that the data belongs to, as a confirmation.
     pub confirmed: Option<ClusterId>,
 }
 
@@ -81,7 +81,7 @@ pub enum RecoverError {
     #[error("no new history is begun: {}", .0.objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Refused(Box<RecoveryPlan>),
     /// A recovery cannot be undone, and the operator has not confirmed the cluster id. Nothing was changed.
-    #[error("nothing was changed: ending the history of cluster {cluster} has to be confirmed with its id")]
+    #[error("nothing was changed: a new cluster in place of {cluster} has to be confirmed with that id")]
     Unconfirmed { plan: Box<RecoveryPlan>, cluster: ClusterId },
 }
 

@@ -1,4 +1,4 @@
-//! `backup restore`: begins a new cluster from a backup, in the empty data directory of its first node.
+//! Begins a new cluster from a backup, in the empty data directory of its first node.
 //!
 //! It opens no port. A crash leaves a directory in which no node starts, and the command can be repeated: see
 //! [`staging`](strongroom_store::staging).

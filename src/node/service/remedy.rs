@@ -121,7 +121,12 @@ impl Remedy {
             Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
             Self::Log(node) => vec![at(node, "read why", LOG)],
             Self::NodeKey(node) => {
-                vec![stop_at(node, "put its identity back, and restart it", RESTART), replace(node)]
+                let unseal = at(
+                    node,
+                    "give it its identity back, with the offline identity",
+                    "strongroom restore --identity -",
+                );
+                vec![unseal, replace(node)]
             }
             Self::PlainIdentity => vec![
                 step(
@@ -142,7 +147,7 @@ impl Remedy {
             ],
             Self::Quorum => vec![step(
                 "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
-                "strongroom recover-cluster --dry-run",
+                "strongroom restore --dry-run",
             )],
             Self::Receiver => vec![
                 step(

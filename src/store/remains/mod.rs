@@ -12,11 +12,13 @@
 //! | `states` | whole databases and snapshots |
 //! | `fragments` | single rows of those that are not whole |
 //! | `sectors` | reading past errors of the disk |
-//! | `repair` | a new log for `recover-cluster`: the only part that writes |
+//! | `snapshot` | the state as a snapshot, for a restore on another disk |
+//! | `repair` | a new log for a restore in place: the only part that writes to the disk |
 
 mod fragments;
 mod repair;
 pub(super) mod sectors;
+mod snapshot;
 mod states;
 
 use std::path::Path;

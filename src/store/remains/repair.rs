@@ -1,4 +1,4 @@
-//! Makes a damaged data directory one that can be opened, for `recover-cluster`.
+//! Makes a damaged data directory one that can be opened, for a restore in place.
 //!
 //! The steps, and the result of a crash after each:
 //!

@@ -149,6 +149,11 @@ impl KeyringCache {
         self.key.recipient()
     }
 
+    /// This node's key.
+    pub(crate) fn key(&self) -> &NodeKey {
+        &self.key
+    }
+
     /// Empties the cache, for example because its keyring came from a wrong state.
     pub fn forget(&self) {
         *self.opened.lock().unwrap_or_else(PoisonError::into_inner) = None;

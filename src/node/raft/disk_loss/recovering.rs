@@ -17,7 +17,7 @@
 //! that asked, so an answer to an earlier process is never used.
 //!
 //! If the others cannot elect a leader without this node, nothing is written until one more of them returns.
-//! If none ever does, `recover-cluster` helps. A node also stops recovering if a later start finds the
+//! If none ever does, `strongroom restore` helps. A node also stops recovering if a later start finds the
 //! complete log, for example because a missing disk is mounted again, and the node has followed no leader in
 //! between.
 //!

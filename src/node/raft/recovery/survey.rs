@@ -275,7 +275,7 @@ impl fmt::Display for Objection {
             ),
             Self::NoState => f.write_str(
                 "no whole state is left on this node: recover on another survivor, or restore a backup; keep this \
-                 disk, because `strongroom salvage` and `strongroom keyring open` still read keys from it",
+                 disk, because `strongroom salvage` and `strongroom key show` still read keys from it",
             ),
             Self::Learner { voter: Some(voter) } => {
                 write!(f, "this node is a learner, and node {voter}, a voter, survives: recover there")

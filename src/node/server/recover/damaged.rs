@@ -1,4 +1,4 @@
-//! `recover-cluster` on a node that cannot start: its log is damaged, or its identity.
+//! A restore in place on a node that cannot start: its log is damaged, or its identity.
 
 use strongroom_config::Config;
 use strongroom_store::StoreError;
