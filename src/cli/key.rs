@@ -1,15 +1,21 @@
-//! `strongroom key`: corrections of one key. None of them deletes a secret.
+//! `strongroom key`: corrections of one key, none of which deletes a secret. `host/` has `key show`.
 
 use clap::{Args, Subcommand};
 use strongroom_domain::ids::MachineId;
 use strongroom_domain::lookup::KeyIdPrefix;
 use strongroom_protocol::proto::ChangeKeyRequest;
 
+use super::host::HostKeyCommand;
 use super::machine::text::print;
 use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
+    /// Put a disputed, withdrawn or salvaged key back into use.
+    ///
+    /// It gets the id that it came with. The key that had this id is withdrawn.
+    #[command(alias = "restore")]
+    Accept(KeyArgs),
     /// Move a key to another machine. The users of that machine can then get it.
     Move {
         #[command(flatten)]
@@ -18,10 +24,8 @@ pub(super) enum KeyCommand {
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         to: MachineId,
     },
-    /// Put a disputed, withdrawn or salvaged key back into use.
-    ///
-    /// It gets the id that it came with. The key that had this id is withdrawn.
-    Restore(KeyArgs),
+    #[command(flatten)]
+    Host(HostKeyCommand),
     /// Take a wrong key out of use. Only the advanced help desk still gets it.
     Withdraw {
         #[command(flatten)]
@@ -44,8 +48,9 @@ pub(super) struct KeyArgs {
 impl KeyCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let (KeyArgs { key_id, dry_run }, change, machine, reason) = match self {
+            Self::Accept(key) => (key, "restore", String::new(), None),
+            Self::Host(host) => return host.run(global, printer).await,
             Self::Move { key, to } => (key, "move", to.into(), None),
-            Self::Restore(key) => (key, "restore", String::new(), None),
             Self::Withdraw { key, reason } => (key, "withdraw", String::new(), reason),
         };
         let (key_id, change, reason) =

@@ -119,7 +119,7 @@ enum RootCommand {
     /// Import keys, machines or people; verify or undo an import.
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Move, withdraw or restore a recovery key.
+    /// Correct a recovery key, or show one from a backup or a disk.
     #[command(subcommand)]
     Key(key::KeyCommand),
     /// Manage the cluster's data key and its offline recipients.
@@ -206,6 +206,9 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         }
         outcome
     };
+    if matches!(command, RootCommand::Status) {
+        host::warn_if_sealed(printer);
+    }
     match command {
         RootCommand::Access(access) => wait(Box::pin(access.run(&global, printer))),
         RootCommand::Agent(agent) => wait(Box::pin(agent.run(&global, printer))),
@@ -257,12 +260,13 @@ fn command() -> clap::Command {
             _ => offline(command),
         }),
         "completions" | "demo" | "dev" | "health" | "init" | "install" | "join" | "man" | "receipt"
-        | "recover-cluster" | "server" | "setup" | "uninstall" => offline(subcommand),
+        | "recover-cluster" | "restore" | "server" | "setup" | "uninstall" => offline(subcommand),
         "compliance" => subcommand.mut_subcommand("schema", offline),
         "backup" => subcommand.mut_subcommands(|command| match command.get_name() {
             "hook" | "restore" | "show" | "verify" => offline(command),
             _ => command,
         }),
+        "key" if cfg!(unix) => subcommand.mut_subcommand("show", offline),
         "keyring" if cfg!(unix) => {
             subcommand.mut_subcommand("open", offline).mut_subcommand("reseal-identity", offline)
         }
@@ -272,8 +276,8 @@ fn command() -> clap::Command {
 
 /// A command that takes no endpoints.
 fn offline(command: clap::Command) -> clap::Command {
-    let has_profile = matches!(command.get_name(), "setup" | "verify");
-    let waits = matches!(command.get_name(), "hook" | "join" | "setup");
+    let has_profile = matches!(command.get_name(), "restore" | "setup" | "verify");
+    let waits = matches!(command.get_name(), "hook" | "join" | "restore" | "setup");
     let prints_text_only = matches!(command.get_name(), "completions" | "dev" | "man" | "schema");
     command
         .mut_args(|argument| match argument.get_id().as_str() {

@@ -197,7 +197,7 @@ fn is_package(recovered: &RecoveredKey) -> bool {
     recovered.details.kind == SecretKind::BitlockerPackage.as_str()
 }
 
-/// Prints the secret, unless it is a key package that was written to a file. Apart from `keyring open`, no
+/// Prints the secret, unless it is a key package that was written to a file. Apart from `key show`, no
 /// other code prints secrets.
 fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -> Result<(), Failure> {
     let secret = recovered.secret.expose_text().ok_or_else(|| {

@@ -98,6 +98,7 @@ fn an_older_name_means_the_same_as_the_new_one() {
         ("recover-cluster NAME", "--plan", "--dry-run"),
         ("policy set F NAME", "--check", "--dry-run"),
         ("compliance policy set F NAME", "--check", "--dry-run"),
+        ("key NAME 3f1c0d52", "restore", "accept"),
         ("server NAME", "--check", "--dry-run"),
         (&format!("NAME {id} --reason x"), "recover", "reveal"),
         (&format!("bench NAME --key-id {id}"), "recover", "reveal"),
@@ -114,6 +115,7 @@ fn the_commands_for_a_node_use_the_installed_configuration_by_default() {
         "init --offline-recipient age1x",
         "recover-cluster --dry-run",
         "backup restore F",
+        "restore",
         "backup hook freeze",
     ] {
         let parsed = |flag| format!("{:?}", parse(&format!("{line} {flag}")).unwrap());

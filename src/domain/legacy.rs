@@ -103,6 +103,8 @@ pub const APPROVAL_BY_ID: LegacyRule = before(FeatureLevel::VERSION_0_2);
 pub const CREDENTIAL_IN_ADDRESS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, only the text of a denial is answered and stored.
 pub const DENIALS_AS_TEXT: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, a refusal calls the command `key accept` by its older name.
+pub(crate) const KEY_RESTORE: LegacyRule = before(FeatureLevel::VERSION_0_3);
 
 /// Whether `policy` requires a second person for the keys of `machine`, under [`APPROVAL_BY_ID`].
 pub fn needs_approval<R: Rows>(

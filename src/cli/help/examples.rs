@@ -23,10 +23,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "man > strongroom.1",
         ],
     ),
-    (
-        Other("root on the host, except with --dir"),
-        &["setup --cluster acme", "setup --restore acme.backup", "join TOKEN"],
-    ),
+    (Other("root on the host, except with --dir"), &["setup --cluster acme", "join TOKEN"]),
     (Other("a token from `access invite`"), &["login TOKEN"]),
     // Help desk.
     (RoleFor(Find), &["find 3f1c0d52", "find --machine PC-0142", r"find --user 'CORP\ada'", "portal"]),
@@ -69,7 +66,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "machine purge PC-0142 --dry-run",
             "key move 3f1c0d52 --to PC-0977",
             "key withdraw 3f1c0d52 --reason 'typing error'",
-            "key restore 3f1c0d52",
+            "key accept 3f1c0d52",
             r"person forget 'CORP\ada' --dry-run",
         ],
     ),
@@ -193,10 +190,15 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     ),
     // Disaster recovery.
     (
+        Other("root on the host, except with --dir. A SOURCE also needs an offline identity"),
+        &["restore --dry-run", "restore /var/backups/strongroom", "restore /mnt/old", "restore --identity -"],
+    ),
+    (
         Other("no role, only an offline identity"),
         &[
-            "backup show acme.backup --machine PC-0142 --identity -",
-            "keyring open --data /mnt/old --machine PC-0142 --identity -",
+            "key show /var/backups/strongroom --machine PC-0142",
+            "key show /mnt/old --key-id 3f1c0d52 --reason 'locked out'",
+            "key show acme.backup --identity offline.txt",
         ],
     ),
     (
@@ -207,9 +209,6 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (
         Other("root on the node's host"),
         &[
-            "recover-cluster --dry-run",
-            "recover-cluster --apply --confirm CLUSTER_ID",
-            "backup restore acme.backup --dry-run",
             "backup hook freeze",
             "cert adopt > cluster-ca.crt",
             "keyring reseal-identity --dry-run",

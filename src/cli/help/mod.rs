@@ -21,7 +21,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Auditors", &["audit", "report", "receipt"]),
     ("Devices and imports", &["agent", "escrow", "rotation", "import"]),
     ("Operators", &["status", "health", "member", "backup", "keyring", "cert", "notify"]),
-    ("Disaster recovery", &["recover-cluster", "salvage"]),
+    ("Disaster recovery", &["restore", "salvage"]),
     ("Other commands", &["server", "init", "install", "uninstall", "bench", "completions", "man"]),
 ];
 

@@ -81,5 +81,16 @@ fn the_help_offers_no_older_name_and_no_flag_without_effect() {
         let text = help(&format!("strongroom {path} --help"));
         assert!(!text.contains("--plan") && !text.contains("--check"), "{text}");
     }
+    for (parent, older) in [
+        ("", "recover-cluster"),
+        ("setup", "--restore"),
+        ("backup", "  restore"),
+        ("backup", "  show"),
+        ("key", "  restore"),
+        ("keyring", "  open  "),
+    ] {
+        let text = help(&format!("strongroom {parent} --help"));
+        assert!(!text.contains(older), "{text}");
+    }
     assert!(!help("strongroom member transfer --help").contains("--any-voter-count"));
 }

@@ -14,6 +14,7 @@ pub(super) const INSTALLED_CONFIG: &str = "node.toml";
 #[derive(Debug, Subcommand)]
 pub(super) enum HostCommand {}
 
+pub(super) type HostKeyCommand = HostCommand;
 pub(super) type HostKeyringCommand = HostCommand;
 
 impl HostCommand {
@@ -27,3 +28,6 @@ pub(super) fn node_client(_config: PathBuf, _global: &Global) -> Result<Client, 
     Err(Failure::new(Exit::Invalid, "no node runs on Windows")
         .with_hint("run this as root on the host of a node"))
 }
+
+/// No node runs here that could lack its identity.
+pub(super) fn warn_if_sealed(_printer: Printer) {}

@@ -3,7 +3,9 @@
 use strongroom_local_cluster::LocalClusterError;
 use strongroom_node::backup::BackupError;
 use strongroom_node::raft::NodeError;
+use strongroom_node::seal::SealError;
 use strongroom_node::server::ServerError;
+use strongroom_node::server::identity::UNSEAL_ADVICE;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;
 
@@ -73,7 +75,9 @@ impl From<ServerError> for Failure {
             | ServerError::Seal(_)
             | ServerError::Store(_) => Exit::Failed,
         };
-        Self::new(exit, chain(&error))
+        let is_sealed = matches!(error, ServerError::Seal(SealError::IdentityCommand { .. }));
+        let hint = is_sealed.then(|| format!("if the node has lost its identity, {UNSEAL_ADVICE}"));
+        Self { hint, ..Self::new(exit, chain(&error)) }
     }
 }
 

@@ -3,12 +3,15 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::json;
 use strongroom_config::ADMIN_PORT;
 
+use super::node_config::INSTALLED_CONFIG;
+use super::unseal::why_down;
 use crate::cli::{Exit, Failure, Printer};
 
 /// Longest time of one request.
@@ -26,6 +29,9 @@ pub(in crate::cli) struct HealthCommand {
     /// Keep asking for this many seconds until the node is ready.
     #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=3_600))]
     wait: u64,
+    /// The node's configuration. If no node answers, it serves to find out whether the identity is the reason.
+    #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
+    config: PathBuf,
 }
 
 impl HealthCommand {
@@ -41,7 +47,10 @@ impl HealthCommand {
             };
             if Instant::now() >= deadline {
                 let message = format!("the node at {} is not ready: {reasons}", self.admin);
-                return Err(Failure::new(Exit::Unavailable, message));
+                return Err(Failure {
+                    hint: why_down(&self.config),
+                    ..Failure::new(Exit::Unavailable, message)
+                });
             }
             std::thread::sleep(POLL);
         }
@@ -49,7 +58,7 @@ impl HealthCommand {
 }
 
 /// The reasons why the node is not ready; empty if it is.
-fn ask(admin: SocketAddr) -> io::Result<Vec<String>> {
+pub(super) fn ask(admin: SocketAddr) -> io::Result<Vec<String>> {
     let mut stream = TcpStream::connect_timeout(&admin, ASK_TIMEOUT)?;
     stream.set_read_timeout(Some(ASK_TIMEOUT))?;
     stream.set_write_timeout(Some(ASK_TIMEOUT))?;

@@ -13,27 +13,33 @@ mod health;
 mod identity;
 mod init;
 mod install;
+mod key_show;
 mod keyring;
 mod node_config;
 mod recover_cluster;
+mod restore;
 mod salvage;
 mod sample;
 mod server;
 mod service_user;
 mod setup;
+mod source;
 mod terminal;
 mod tpm;
+mod unseal;
 
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 
+pub(super) use self::key_show::HostKeyCommand;
 pub(super) use self::keyring::HostKeyringCommand;
 pub(super) use self::node_config::{INSTALLED_CONFIG, node_client};
+pub(super) use self::unseal::warn_if_sealed;
 use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum HostCommand {
-    /// Make, verify, read and restore backups.
+    /// Make and verify backups.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Measure a cluster under load.
@@ -54,9 +60,10 @@ pub(super) enum HostCommand {
     /// The token comes from `setup` or `member invite`.
     Join(setup::JoinCommand),
     RecoverCluster(recover_cluster::RecoverClusterCommand),
+    Restore(restore::RestoreCommand),
     Salvage(salvage::SalvageCommand),
     Server(server::ServerCommand),
-    /// Create a cluster on this host, or restore one from a backup.
+    /// Create a cluster on this host.
     Setup(setup::SetupCommand),
     /// Remove the program; keep configuration, data and backups.
     Uninstall(install::UninstallCommand),
@@ -74,6 +81,7 @@ impl HostCommand {
             Self::Install(install) => Box::pin(install.run(printer)),
             Self::Join(join) => Box::pin(join.run(global, printer)),
             Self::RecoverCluster(recover) => Box::pin(recover.run(printer)),
+            Self::Restore(restore) => Box::pin(restore.run(global, printer)),
             Self::Salvage(salvage) => Box::pin(salvage.run(global, printer)),
             Self::Server(server) => Box::pin(server.run(printer)),
             Self::Setup(setup) => Box::pin(setup.run(global, printer)),

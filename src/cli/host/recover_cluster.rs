@@ -1,5 +1,4 @@
-//! `strongroom recover-cluster`: starts a new cluster from one surviving node, after the quorum is lost for
-//! good.
+//! The survey of a restore from the node's own data, and the older command `recover-cluster`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +20,9 @@ use super::server::stop_signals;
 use crate::cli::output::{cell, table};
 use crate::cli::{Exit, Failure, Printer};
 
-/// Start a new cluster from one node, if the quorum is lost.
-///
-/// Use it only if the missing nodes cannot come back. First run --dry-run on the host of each surviving node. It shows
-/// which node has most of the log, and what may be lost. Then stop that node, and run --apply on its host. The
-/// other nodes can never join the new cluster under their old ids.
+/// An older form of `strongroom restore`, for the data of this node. It neither stops nor starts the node.
 #[derive(Debug, Args)]
+#[command(hide = true)]
 #[command(group = ArgGroup::new("mode").args(["dry_run", "apply"]).required(true))]
 pub(in crate::cli) struct RecoverClusterCommand {
     /// Show the survivors, the one with most of the log, and what may be lost. The node may be running. If it
@@ -34,37 +30,56 @@ pub(in crate::cli) struct RecoverClusterCommand {
     /// member changes. If its log is damaged, it is only read.
     #[arg(long, alias = "plan")]
     dry_run: bool,
-    /// Start the new cluster; the node must be stopped. Cannot be undone.
+    /// Start the new cluster; the node must be stopped.
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
     node: NodeConfig,
-    /// The id of the cluster that ends, as --dry-run shows it.
+    /// The id of the node's cluster, as --dry-run shows it.
     #[arg(long, value_name = "CLUSTER_ID", requires = "apply")]
     confirm: Option<Uuid>,
-    /// Proceed although this survivor has more of the log: its additional entries are lost. May be repeated.
+    #[command(flatten)]
+    risks: Risks,
+}
+
+/// The risks that the operator accepts in a restore from the node's own data.
+#[derive(Debug, Args)]
+pub(super) struct Risks {
+    /// Use this node's data although the survivor NODE has more of the log: its additional entries are lost. May be repeated.
     /// With the id of this node: proceed although its log is damaged, and lose the entries behind the damage.
     #[arg(long, value_name = "NODE")]
     allow_losing_entries_of: Vec<NodeId>,
-    /// Proceed although this node is a learner: only if no voter survives.
+    /// Use this node's data although it is a learner: only if no voter survives.
     #[arg(long)]
     from_learner: bool,
 }
 
+impl Risks {
+    pub(super) fn allowed(&self) -> Allowed {
+        let losing_entries_of = self.allow_losing_entries_of.iter().copied().collect();
+        Allowed { losing_entries_of, from_learner: self.from_learner }
+    }
+}
+
+/// Loads the configuration of a node whose data is about to be opened, and may be damaged.
+pub(super) fn load_to_recover(
+    node: &NodeConfig,
+    printer: Printer,
+) -> Result<(Config, Option<Handover>), Failure> {
+    match node.load_unchecked() {
+        // The checks of a start would refuse this directory.
+        Ok(config) if recover::lacks_identity(&config) => {
+            let handover = Handover::prepare(&config.data_dir, printer);
+            Ok((config, handover))
+        }
+        _ => node.load_to_write(printer),
+    }
+}
+
 impl RecoverClusterCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let (config, _handover) = match self.node.load_unchecked() {
-            // The checks of a start would refuse this directory.
-            Ok(config) if recover::lacks_identity(&config) => {
-                let handover = Handover::prepare(&config.data_dir, printer);
-                (config, handover)
-            }
-            _ => self.node.load_to_write(printer)?,
-        };
-        let allowed = Allowed {
-            losing_entries_of: self.allow_losing_entries_of.iter().copied().collect(),
-            from_learner: self.from_learner,
-        };
+        let (config, _handover) = load_to_recover(&self.node, printer)?;
+        let allowed = self.risks.allowed();
         if self.dry_run {
             // The first Ctrl-C is ignored: the trial is short, and its files are handed over only after it has closed them.
             let stop = stop_signals()?.now;
@@ -77,7 +92,7 @@ impl RecoverClusterCommand {
             Ok(recovered) => self.done(&recovered, &config, printer),
             Err(RecoverError::Server(error)) => Err(failure_of(error)),
             Err(error @ RecoverError::Refused(_)) => Err(Failure::new(Exit::Conflict, error.to_string())
-                .with_hint("`strongroom recover-cluster --dry-run` shows what was found")),
+                .with_hint("`strongroom restore --dry-run` shows what was found")),
             Err(RecoverError::Unconfirmed { plan, cluster }) => {
                 self.show(&plan, printer)?;
                 let message = match self.confirm {
@@ -111,7 +126,7 @@ impl RecoverClusterCommand {
         printer.result(&document, || {
             let steps = next.iter().zip(1..).map(|(step, n)| format!("  {n}. {step}"));
             format!(
-                "cluster {previous} has ended; node {survivor} goes on as cluster {cluster}\nnext:\n{}",
+                "node {survivor} of cluster {previous} goes on as cluster {cluster}\nnext:\n{}",
                 steps.collect::<Vec<_>>().join("\n")
             )
         })
@@ -133,14 +148,14 @@ impl RecoverClusterCommand {
     }
 }
 
-fn failure_of(error: ServerError) -> Failure {
+pub(super) fn failure_of(error: ServerError) -> Failure {
     match error {
         ServerError::Store(StoreError::Locked(_)) => {
             Failure::from(error).with_hint("stop the node on this machine first")
         }
         ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error).with_hint(
             "recover on another survivor, or restore a backup; keep this disk, because `strongroom salvage` and \
-             `strongroom keyring open` still read keys from it",
+             `strongroom key show` still read keys from it",
         ),
         error => error.into(),
     }
@@ -148,8 +163,8 @@ fn failure_of(error: ServerError) -> Failure {
 
 /// The findings for output. Scripts rely on the names.
 #[derive(Serialize)]
-struct PlanReport<'a> {
-    cluster: Option<ClusterId>,
+pub(super) struct PlanReport<'a> {
+    pub(super) cluster: Option<ClusterId>,
     node: NodeId,
     running: bool,
     /// The new cluster, if it was begun and is not complete.
@@ -162,7 +177,7 @@ struct PlanReport<'a> {
     most: NodeId,
     may_lose_after: Option<u64>,
     /// What may be lost if this node starts the new cluster.
-    loss: String,
+    pub(super) loss: String,
     /// The entries that are kept although no survivor knows whether they are committed.
     kept_uncertain: Option<String>,
     objections: Vec<String>,
@@ -190,7 +205,7 @@ struct MemberReport<'a> {
 }
 
 impl<'a> PlanReport<'a> {
-    fn of(plan: &'a RecoveryPlan) -> Self {
+    pub(super) fn of(plan: &'a RecoveryPlan) -> Self {
         let RecoveryPlan { survey, objections, begun, unread } = plan;
         let (survivors, voters) = (survey.survivors(), survey.voters());
         let left = survivors.keys().filter(|id| voters.contains(id)).count();
@@ -238,11 +253,22 @@ impl<'a> PlanReport<'a> {
     }
 
     fn text(&self) -> String {
-        if let (Some(begun), Some(previous)) = (self.begun, self.cluster) {
-            return format!(
-                "a new cluster, {begun}, was begun on this node and is not complete\nnext: run the same command with \
-                 --apply and --confirm {previous}"
-            );
+        let verdict = match (self.begun.and(self.cluster), self.objections.is_empty()) {
+            (Some(previous), _) => {
+                format!("next: run the same command with --apply and --confirm {previous}")
+            }
+            (None, true) => "nothing speaks against --apply on this node".to_owned(),
+            (None, false) => {
+                format!("--apply on this node would be refused:\n  - {}", self.objections.join("\n  - "))
+            }
+        };
+        format!("{}\n{verdict}", self.findings())
+    }
+
+    /// The survivors and what may be lost, for a person.
+    pub(super) fn findings(&self) -> String {
+        if let Some(begun) = self.begun {
+            return format!("a new cluster, {begun}, was begun on this node and is not complete");
         }
         let cluster = self.cluster.map_or_else(|| "no cluster".to_owned(), |id| format!("cluster {id}"));
         let mut lines = vec![
@@ -256,12 +282,6 @@ impl<'a> PlanReport<'a> {
             "nodes that do not answer count as lost for ever: if one of them can come back, start it instead"
                 .to_owned(),
         );
-        if self.objections.is_empty() {
-            lines.push("nothing speaks against --apply on this node".to_owned());
-        } else {
-            lines.push("--apply on this node would be refused:".to_owned());
-            lines.extend(self.objections.iter().map(|objection| format!("  - {objection}")));
-        }
         lines.join("\n")
     }
 }

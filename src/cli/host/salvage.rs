@@ -18,7 +18,7 @@ use crate::cli::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
 const NEEDS_UPGRADE: &str = "below feature level 12 the cluster cannot withhold this key from later users of its \
-                             machine: finish the upgrade, and run this again; until then `keyring open` shows the key";
+                             machine: finish the upgrade, and run this again; until then `key show` shows the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
     "start old nodes whose disks are whole; stop each when `status` says that it has handed over";
@@ -243,7 +243,7 @@ impl SalvageReport {
             text.push_str("\n\na key gets a new id if the cluster has another secret under its own");
         }
         if self.lacking.iter().any(|key| key.state == KeyState::Disputed) {
-            text.push_str("\n\nno user gets a disputed key until an officer runs `strongroom key restore`");
+            text.push_str("\n\nno user gets a disputed key until an officer runs `strongroom key accept`");
         }
         if self.applied {
             let kept = kept(self.lacking.iter());

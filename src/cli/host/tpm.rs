@@ -79,7 +79,7 @@ pub(super) fn reseal(path: &Path, is_dry_run: bool) -> Result<Sealing, Failure> 
     }
     let identity = open(path).map_err(|error| {
         Failure::failed(format!("the TPM does not open {shown}: {error}")).with_hint(
-            "do not restart the node; see \"The TPM does not open the identity\" in the manual's identity.md",
+            "do not restart the node; run `strongroom restore --identity -` on this host with the offline identity",
         )
     })?;
     if is_current {
@@ -146,7 +146,7 @@ fn open(path: &Path) -> io::Result<NodeKey> {
 }
 
 /// Replaces the file at `path` by `sealed`. A link, the owner and the mode stay.
-fn replace(path: &Path, sealed: &[u8]) -> io::Result<()> {
+pub(super) fn replace(path: &Path, sealed: &[u8]) -> io::Result<()> {
     let (path, old) = (path.canonicalize()?, path.metadata()?);
     let mut new = private_file::temporary_file(private_file::directory_of(&path), 0o600)?;
     new.write_all(sealed)?;

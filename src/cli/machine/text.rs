@@ -94,7 +94,7 @@ fn advice(machine: &str, key: &KeyFacts) -> Option<String> {
             "" => "is invalid, says its source".to_owned(),
             other => format!("contradicts key {other:.8}"),
         };
-        Some(format!("key {id} {what}. If it is right or wrong, run\n  strongroom key restore|withdraw {id}"))
+        Some(format!("key {id} {what}. If it is right or wrong, run\n  strongroom key accept|withdraw {id}"))
     } else if let Some(other) = key.shared_with.first() {
         Some(format!(
             "the secret of key {id} is also stored for {}. Run one of\n  \

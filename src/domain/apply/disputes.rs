@@ -19,6 +19,7 @@ use crate::access::MachineAccess;
 use crate::command::{Escrow, Escrowed, Refusal, Reply};
 use crate::filing::{KeyPlace, Renaming, RowNotes};
 use crate::ids::{KeyId, MachineId, RequestId, Role, VolumeId};
+use crate::legacy;
 use crate::lookup;
 use crate::records::{AuditEvent, KeyRecord, KeyState};
 use crate::rotation::{first_keys_of, recent_keys_of};
@@ -423,7 +424,8 @@ pub(super) fn refuse<S: State>(
     };
     let command = match kept {
         _ if is_elsewhere => format!("key move {id} --to {}", escrow.machine),
-        Some(kept) => format!("key restore {}", kept.key_id),
+        Some(kept) if legacy::KEY_RESTORE.holds(context.state)? => format!("key restore {}", kept.key_id),
+        Some(kept) => format!("key accept {}", kept.key_id),
         None => format!("key withdraw {id}"),
     };
     let or = if offer.import.is_some() && !offer.notes.overrules {

@@ -163,3 +163,23 @@ async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
     test.cluster.form().await.expect("formed");
     assert_all_readable(&test, 1, &kept).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_certificate_files_is_restored_from_the_backups_in_its_data_directory() {
+    let mut test = cluster_of(1, "").await;
+    let kept = escrow(&test, &[1], 1, 3).await;
+    done(&test, "backup hook freeze --config node-1/node.toml --timeout 120");
+    let restore =
+        "restore node-1/data/backups --config node-1/node.toml --identity offline-identity.txt --yes";
+    refused(&test, restore, 5, "stop it first");
+    test.cluster.kill(1).await.expect("killed");
+    let restored = done(&test, restore);
+    assert!(
+        restored["next"].to_string().contains("member add") && restored["join_token"] == "",
+        "{restored}"
+    );
+    let data = trail::data(&test, 1);
+    assert!(data.join("before-restore-1/log").exists() && data.join("backups").exists());
+    test.cluster.form().await.expect("formed");
+    assert_all_readable(&test, 1, &kept).await;
+}

@@ -1,6 +1,6 @@
 //! A node's identity: both names of its file, `identity.command`, and the warning about an unencrypted file.
 
-mod recipes;
+pub mod recipes;
 mod tpm;
 
 use std::fs;

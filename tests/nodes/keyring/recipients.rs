@@ -251,3 +251,24 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     done(&site.recipient("ann", "remove", TOY));
     site.until(|status| !lacks(status)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_spare_copy_of_an_identity_follows_the_recipients_and_no_wrong_identity_replaces_it() {
+    let mut site = Site::new().await;
+    let (data, (second, recipient)) = (trail::data(&site.test, 1), Site::identity());
+    let first = NodeKey::load(&site.test.cluster.layout().offline_identity()).expect("read");
+    site.add(&recipient);
+    done(&site.recipient("ann", "remove", &first.recipient()));
+    let spare = || strongroom::server::identity::spare(&data);
+    site.until(|_| spare().is_some_and(|spare| spare.sealed_to == [recipient.clone()])).await;
+    assert!(spare().expect("written").open(&first).is_err());
+
+    let (file, own) = (data.join("identity.key"), fs::read(data.join("identity.key")).expect("read"));
+    site.test.cluster.kill(1).await.expect("killed");
+    fs::write(&file, Site::identity().0).expect("written");
+    site.test.cluster.start(1).await.expect("started");
+    site.until(|status| status.warnings.iter().any(|told| told.contains("can open no key"))).await;
+    site.test.cluster.kill(1).await.expect("killed");
+    done(&run(site.command("operator", "restore --config node-1/node.toml --identity -"), &second));
+    assert_eq!(fs::read(&file).expect("read"), own);
+}

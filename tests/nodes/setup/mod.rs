@@ -8,6 +8,8 @@ mod people;
 mod repeated;
 mod restore;
 mod tokens;
+mod unseal;
+mod worst_day;
 
 use std::fs;
 use std::net::TcpListener;

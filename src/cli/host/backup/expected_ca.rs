@@ -29,6 +29,15 @@ pub(in crate::cli) struct ExpectedCa {
 }
 
 impl ExpectedCa {
+    /// Whether a flag names the CA, so that nobody is asked.
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        self.ca.is_some() || self.fingerprint.is_some()
+    }
+
+    pub(in crate::cli) fn fingerprint(&self) -> Option<&str> {
+        self.fingerprint.as_deref()
+    }
+
     /// Opens a backup that is signed under the CA of the flags, or else under that of the profile.
     pub(super) fn open(&self, path: &Path, global: &Global) -> Result<Backup, Failure> {
         let Some(expected) = &self.fingerprint else {

@@ -1,11 +1,10 @@
-//! `strongroom backup`: makes, checks, reads and restores backups.
+//! `strongroom backup`: makes and checks backups.
 
 mod create;
 mod drill;
 mod expected_ca;
 mod hook;
 mod restore;
-mod show;
 mod verify;
 
 use clap::Subcommand;
@@ -21,6 +20,7 @@ use strongroom_protocol::signed::{Manifest, Signed};
 pub(super) use self::expected_ca::ExpectedCa;
 pub(super) use self::restore::{RestoreReport, warn_of_plugins};
 use super::identity::{load_identity, wrong_identity};
+use super::key_show::ShowBackupCommand;
 use crate::cli::output::age;
 use crate::cli::{Failure, Global, Printer};
 
@@ -28,7 +28,7 @@ use crate::cli::{Failure, Global, Printer};
 pub(in crate::cli) enum BackupCommand {
     Create(create::CreateBackupCommand),
     Verify(verify::VerifyBackupCommand),
-    Show(show::ShowBackupCommand),
+    Show(ShowBackupCommand),
     Restore(restore::RestoreCommand),
     /// Have a node restore its newest backup for practice.
     ///

@@ -1,4 +1,4 @@
-//! `strongroom backup restore`: shows what a restore brings back and what it loses, and does it.
+//! What a restore brings back and what it loses, and the older command `backup restore`.
 
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -21,12 +21,9 @@ use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 /// Most machines that the text names.
 const NAMED_MAX: usize = 10;
 
-/// Start a new cluster from a backup, in an empty data directory. On a new host, use `setup --restore`.
-///
-/// Run it on one machine only, with the configuration of its node. It prints how to add the other nodes. Nodes of
-/// the old cluster stop serving when they meet the new one. If it is interrupted, run it again. If the node's CA has
-/// not signed the backup, it shows the fingerprint of the CA in the backup, and asks before it goes on.
+/// An older form of `strongroom restore`, for a backup and an empty data directory. It starts no node.
 #[derive(Debug, Args)]
+#[command(hide = true)]
 pub(in crate::cli) struct RestoreCommand {
     /// The backup.
     #[arg(value_name = "FILE")]
@@ -54,7 +51,7 @@ pub(in crate::cli) struct RestoreReport {
     data_dir: String,
     #[serde(flatten)]
     plan: RestorePlan,
-    lost: Vec<String>,
+    pub(in crate::cli) lost: Vec<String>,
     /// The new cluster; `None` in a plan.
     cluster: Option<ClusterId>,
     next: Vec<String>,
@@ -150,7 +147,7 @@ pub(in crate::cli) fn warn_of_plugins(
 
 impl RestoreReport {
     /// Makes the plan, and shows it to a person. Changes nothing.
-    pub(in crate::cli) async fn show(
+    async fn show(
         config: &Config,
         contents: &BackupContents,
         is_copy: bool,
@@ -170,14 +167,14 @@ impl RestoreReport {
     }
 
     /// Fails if anything forbids the restore.
-    pub(in crate::cli) fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), Failure> {
         match self.plan.objections.join("; ") {
             none if none.is_empty() => Ok(()),
             objections => Err(Failure::new(Exit::Conflict, format!("nothing was changed: {objections}"))),
         }
     }
 
-    fn new(config: &Config, contents: &BackupContents, plan: RestorePlan) -> Self {
+    pub(in crate::cli) fn new(config: &Config, contents: &BackupContents, plan: RestorePlan) -> Self {
         let backup = BackupReport::of(contents);
         let mut lost = vec![
             format!(
@@ -206,19 +203,23 @@ impl RestoreReport {
             plan.survivors.iter().max_by_key(|old| old.entries_ahead)
         {
             lost.push(format!(
-                "Node {node} of the old cluster STILL RUNS (entries after the backup: {entries_ahead}). `recover-cluster` \
-                 there loses none of them."
+                "Node {node} of the old cluster STILL RUNS (entries after the backup: {entries_ahead}). If its quorum is \
+                 lost, `strongroom restore` on its host loses none of them."
             ));
         }
         let data_dir = config.data_dir.display().to_string();
         Self { backup, node: config.node_id, data_dir, plan, lost, cluster: None, next: Vec::new() }
     }
 
-    fn plan_text(&self) -> String {
+    pub(in crate::cli) fn facts(&self) -> Vec<(&'static str, String)> {
         let mut pairs = self.backup.facts();
         pairs.push(("becomes", format!("a new cluster of node {} alone\nin {}", self.node, self.data_dir)));
+        pairs
+    }
+
+    fn plan_text(&self) -> String {
         let lost: Vec<_> = self.lost.iter().map(|lost| wrapped("  - ", lost)).collect();
-        format!("{}\n\nlost:\n{}", facts(&pairs), lost.join("\n"))
+        format!("{}\n\nlost:\n{}", facts(&self.facts()), lost.join("\n"))
     }
 
     fn result_text(&self) -> String {

@@ -1,17 +1,16 @@
 //! The commands of `strongroom keyring` that read age keys, with the code of the node.
 
-mod open;
 mod recipient;
 mod reseal_identity;
 
 use clap::Subcommand;
 
-pub(super) use self::open::show_keys;
+use super::key_show::OpenCommand;
 use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum HostKeyringCommand {
-    Open(open::OpenCommand),
+    Open(OpenCommand),
     /// Add, remove or list the offline recipients, whose identities open backups and disks.
     #[command(subcommand)]
     Recipient(recipient::RecipientCommand),
@@ -21,7 +20,7 @@ pub(in crate::cli) enum HostKeyringCommand {
 impl HostKeyringCommand {
     pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         match self {
-            Self::Open(open) => open.run(printer).await,
+            Self::Open(open) => open.run(printer),
             Self::Recipient(recipient) => recipient.run(global, printer).await,
             Self::ResealIdentity(reseal) => reseal.run(printer),
         }

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use strongroom_config::Config;
 use strongroom_domain::ids::{ClusterName, NodeId};
+use strongroom_store::aside;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::discard;
 use strongroom_util::error::chain;
@@ -155,14 +156,14 @@ impl Host {
     }
 
     /// Files of another node that a new one would use. It would trust those CAs without their revocation lists.
-    fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
+    pub(super) fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let sealing = systemd::sealing_files().filter(|_| self.is_service);
         sealing.chain([self.dir.join("tls/ca.crt")]).filter(|path| path.exists())
     }
 
     /// The work of a run that was interrupted.
     pub(super) fn unfinished(&self) -> Result<Option<Work>, Failure> {
-        DataDir::read_file(&self.dir.join(NOTE_FILE)).map_err(|error| Failure::failed(chain(&error)))
+        unfinished_in(&self.dir)
     }
 
     /// Notes that `work` has made its administrator.
@@ -317,6 +318,11 @@ impl Host {
         self.made = None;
     }
 
+    /// Ends a trial run, which has made at most the folder of the configuration.
+    pub(super) fn leave(self) {
+        self.made.iter().flatten().rev().for_each(|made| drop(made.undo()));
+    }
+
     /// Ends the run. After a failure it removes what it has made, or else says how to go on.
     pub(super) fn end<T>(self, outcome: Result<T, Failure>) -> Result<T, Failure> {
         let note = self.dir.join(NOTE_FILE);
@@ -378,6 +384,11 @@ impl Made {
     }
 }
 
+/// The work of an interrupted run, in the folder of the configuration.
+pub(super) fn unfinished_in(dir: &Path) -> Result<Option<Work>, Failure> {
+    DataDir::read_file(&dir.join(NOTE_FILE)).map_err(|error| Failure::failed(chain(&error)))
+}
+
 /// Makes the missing folders of `path`, and returns them, the outermost first.
 fn create_folder(path: &Path, mode: u32) -> io::Result<Vec<Made>> {
     let mut missing: Vec<_> = path.ancestors().take_while(|folder| !folder.exists()).collect();
@@ -392,13 +403,17 @@ fn create_folder(path: &Path, mode: u32) -> io::Result<Vec<Made>> {
     Ok(missing.into_iter().rev().map(|folder| Made::Folder(folder.to_owned())).collect())
 }
 
-/// The entries of a folder that may be missing, or the root of a file system.
+/// The entries of a folder that may be missing, or the root of a file system. Data that a restore has moved aside
+/// is not among them, so it is never in the way and never removed.
 fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let all = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         all => all?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?,
     };
-    Ok(all.into_iter().filter(|path| !path.ends_with(LOST_AND_FOUND)).collect())
+    let aside = aside::folders(folder);
+    // Moving data aside leaves the lock behind.
+    let is_left = |path: &PathBuf| aside.contains(path) || (!aside.is_empty() && path.ends_with("lock"));
+    Ok(all.into_iter().filter(|path| !path.ends_with(LOST_AND_FOUND) && !is_left(path)).collect())
 }
 
 pub(super) fn conflict(message: String) -> Failure {

@@ -1,17 +1,18 @@
 //! `strongroom setup` and `strongroom join`: from an installed program to a running node.
 //!
 //! Both can be killed at any point and repeated: `host` has the states. `settings` finds the addresses, and
-//! `systemd` knows the service. `setup` makes the data here or in `restore`, and ends with `welcome`.
+//! `systemd` knows the service. `setup` makes the data here, and ends with `welcome`. `restore` does the same
+//! from a backup.
 
 mod host;
 mod join;
 mod offline;
 mod restore;
 mod settings;
-mod systemd;
+pub(super) mod systemd;
 mod welcome;
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use strongroom_config::Config;
 use strongroom_domain::ids::{ClusterName, NodeId};
 use strongroom_node::server::{self, ServerError};
@@ -20,19 +21,20 @@ use self::host::{Host, Purpose, Work, conflict};
 pub(super) use self::join::JoinCommand;
 use self::offline::OfflineFlags;
 use self::restore::RestoreFlags;
-use self::settings::HostFlags;
+pub(super) use self::restore::{is_restoring, restore};
+pub(super) use self::settings::HostFlags;
 pub(super) use self::systemd::{DATA_DIR, has_systemd};
 use self::welcome::{Administrator, Origin};
+pub(super) use self::welcome::{invite_nodes, while_running};
 use crate::cli::{Failure, Global, Printer};
 
 const FIRST_NODE: NodeId = 1;
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("source").args(["cluster", "restore"]).required(true).multiple(true))]
 pub(in crate::cli) struct SetupCommand {
     /// The name of the new cluster, such as acme. If this host is a node of it already, a token is made only
     /// while the cluster has fewer than three nodes.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", required_unless_present = "restore")]
     cluster: Option<ClusterName>,
     /// The name of the administrator. By default the user behind sudo, or else admin.
     #[arg(long, value_name = "NAME")]
@@ -47,6 +49,9 @@ pub(in crate::cli) struct SetupCommand {
 
 impl SetupCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        if let Some(file) = &self.backup.restore {
+            return Box::pin(self.restore(file, global, printer)).await;
+        }
         let mut host = Host::open(self.host.dir.as_deref())?;
         let outcome = Box::pin(self.set_up(&mut host, global, printer)).await;
         host.end(outcome)
@@ -54,23 +59,13 @@ impl SetupCommand {
 
     async fn set_up(&self, host: &mut Host, global: &Global, printer: Printer) -> Result<(), Failure> {
         let administrator = Administrator::new(self.admin.as_deref(), host, global)?;
-        // Otherwise later commands of the administrator would go to the copy.
-        if self.backup.copy && host.unfinished()?.is_none() {
-            administrator.check_no_profile()?;
-        }
-        let (config, origin) = match (&self.backup.restore, &self.cluster) {
-            (Some(file), _) => {
-                let origin = if self.backup.copy { Origin::Copied } else { Origin::Restored };
-                (Box::pin(self.restore(file, host, global, printer)).await?, origin)
+        let cluster = self.cluster.as_ref().expect("clap requires it without --restore");
+        let (config, origin) = match host.existing()? {
+            Some(config) => (self.repeat(cluster, config, host, printer)?, Origin::Existing),
+            None => {
+                administrator.check_no_profile()?;
+                (Box::pin(self.create(cluster, host)).await?, Origin::Created)
             }
-            (None, Some(cluster)) => match host.existing()? {
-                Some(config) => (self.repeat(cluster, config, host, printer)?, Origin::Existing),
-                None => {
-                    administrator.check_no_profile()?;
-                    (Box::pin(self.create(cluster, host)).await?, Origin::Created)
-                }
-            },
-            (None, None) => unreachable!("clap requires one of the two"),
         };
         let welcome = Box::pin(welcome::prepare(host, &config, &administrator, origin, global)).await?;
         let written = self.offline.offline_identity_out.as_deref();

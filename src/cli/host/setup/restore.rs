@@ -1,33 +1,35 @@
-//! `strongroom setup --restore`: `backup restore` on a host that has nothing yet.
+//! A restore on a host that has no configuration yet, and its older name `setup --restore`.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_config::Config;
-use strongroom_node::backup::BackupContents;
-use strongroom_node::server::restore;
+use strongroom_node::server::ServerError;
+use strongroom_node::server::restore::unused_id;
+use strongroom_store::aside;
 use strongroom_store::directory::holds_data;
+use strongroom_util::private_file::directory_of;
 
-use super::host::{Host, Purpose, Work, conflict};
-use super::{SetupCommand, is_taken};
-use crate::cli::host::backup::{ExpectedCa, RestoreReport, open_keyring, warn_of_plugins};
-use crate::cli::host::identity::load_identity;
-use crate::cli::output::line;
-use crate::cli::{Failure, Global, OutputFormat, Printer};
+use super::host::{Host, Purpose, Work, conflict, unfinished_in};
+use super::welcome::{self, Administrator, Origin, while_running};
+use super::{HostFlags, SetupCommand, is_taken};
+use crate::cli::host::backup::ExpectedCa;
+use crate::cli::host::restore::{Access, Order, Outcome, Safe, State};
+use crate::cli::host::unseal::rename_as_old;
+use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "Restore")]
-#[command(mut_arg("ca", |ca| ca.requires("restore")), mut_arg("fingerprint", |it| it.requires("restore")))]
+#[command(mut_arg("ca", |ca| ca.requires("restore").hide(true)))]
+#[command(mut_arg("fingerprint", |it| it.requires("restore").hide(true)))]
 pub(super) struct RestoreFlags {
-    /// Begin from this backup, after all hosts are lost. This ends the old cluster for good.
-    #[arg(long, value_name = "BACKUP")]
+    /// An older form of `strongroom restore`, which does not ask and moves nothing aside.
+    #[arg(long, hide = true, value_name = "BACKUP")]
     pub(super) restore: Option<PathBuf>,
     /// The file of an offline identity. Without it, or with -, it is typed or piped in.
-    #[arg(long, value_name = "FILE", requires = "restore")]
+    #[arg(long, hide = true, value_name = "FILE", requires = "restore")]
     identity: Option<PathBuf>,
-    /// Make a copy, for a test or for old audit records: the cluster of the backup goes on.
-    #[arg(long, requires = "restore")]
-    pub(super) copy: bool,
+    /// Make a copy that is not related to the original.
+    #[arg(long, hide = true, requires = "restore")]
+    copy: bool,
     #[command(flatten)]
     expected_ca: ExpectedCa,
 }
@@ -36,46 +38,143 @@ impl SetupCommand {
     pub(super) async fn restore(
         &self,
         file: &Path,
-        host: &mut Host,
         global: &Global,
         printer: Printer,
-    ) -> Result<Config, Failure> {
+    ) -> Result<(), Failure> {
         let RestoreFlags { identity, copy, expected_ca, .. } = &self.backup;
-        let contents = BackupContents::verify(expected_ca.open_or_ask(file, None, global, printer)?)?;
-        let cluster = &contents.cluster.name;
+        let order = Order {
+            identity: Safe::new(identity.as_deref()),
+            expected_ca,
+            is_copy: *copy,
+            is_dry_run: false,
+            is_confirmed: true,
+            may_move_aside: false,
+            global,
+            printer,
+        };
+        let state = State::open(file, None, &order)?;
+        let cluster = &state.contents.cluster.name;
         if let Some(given) = self.cluster.as_ref().filter(|given| *given != cluster) {
             return Err(conflict(format!("the backup is of cluster {cluster}, not of {given}")));
         }
-        let purpose = Purpose::Restore { digest: contents.backup.manifest.digest.clone(), is_copy: *copy };
-        if let Some(config) = host.existing()? {
-            // Success on any other node would pretend that it has the keys of the backup.
-            let is_resumed = host.unfinished()?.is_some_and(|work| work.purpose == purpose);
-            return if is_resumed { Ok(config) } else { Err(is_taken(&config, host)) };
-        }
-        let (addresses, id) = (self.host.addresses()?, restore::unused_id(&contents)?);
-        let work = Work::new(cluster.clone(), addresses.api(), purpose);
-        host.check_free(Some(&work))?;
-        // A restore makes all the data or none, so an interrupted run may have finished it.
-        if !holds_data(&host.data_dir()) {
-            let keyring =
-                open_keyring(&contents, &load_identity(identity.as_deref().unwrap_or(Path::new("-")))?)?;
-            if keyring.authority().is_none() {
-                printer.note(
-                    "warning: the backup is of a cluster with a CA of your own. Its devices and profiles will not trust the new \
-                     one, and need new enrolment keys and invitations. To keep them, use `strongroom backup restore`.",
-                );
-            }
-            host.begin(&work, !self.host.no_tpm)?;
-            let config = host.draft(cluster, id, &addresses)?.config;
-            RestoreReport::show(&config, &contents, *copy, Some(&keyring), printer).await?.check()?;
-            warn_of_plugins(&contents, Some(&keyring), printer);
-            restore::restore_as(&config, &contents, &keyring, *copy).await?;
-            if printer.format() == OutputFormat::Table {
-                line("")?;
-            }
-        }
-        // It holds keys, and old nodes hand over more as soon as it runs.
-        host.keep();
-        host.commit(host.draft(cluster, id, &addresses)?)
+        Box::pin(restore(&state, &self.host, self.admin.as_deref(), &order)).await?.print(printer)
     }
+}
+
+/// Whether the configuration at `path` was written by an interrupted restore of `state`.
+pub(in crate::cli::host) fn is_restoring(path: &Path, state: &State, is_copy: bool) -> bool {
+    unfinished_in(directory_of(path))
+        .is_ok_and(|work| work.is_some_and(|work| work.purpose == purpose(state, is_copy)))
+}
+
+/// Makes this host the first node of a new cluster with `state`.
+pub(in crate::cli::host) async fn restore(
+    state: &State,
+    flags: &HostFlags,
+    admin: Option<&str>,
+    order: &Order<'_>,
+) -> Result<Outcome, Failure> {
+    let mut host = Host::open(flags.dir.as_deref())?;
+    let outcome = Box::pin(set_up(&mut host, state, flags, admin, order)).await;
+    if order.is_dry_run {
+        host.leave();
+        return outcome;
+    }
+    host.end(outcome)
+}
+
+async fn set_up(
+    host: &mut Host,
+    state: &State,
+    flags: &HostFlags,
+    admin: Option<&str>,
+    order: &Order<'_>,
+) -> Result<Outcome, Failure> {
+    let administrator = Administrator::new(admin, host, order.global)?;
+    // Otherwise later commands of the administrator would go to the copy.
+    if order.is_copy && host.unfinished()?.is_none() {
+        administrator.check_no_profile()?;
+    }
+    let (file, cluster) = (host.config_path(), &state.contents.cluster.name);
+    let (config, mut outcome) = match host.existing()? {
+        // Success on any other node would pretend that it has the keys of the backup.
+        Some(config) if !is_restoring(&file, state, order.is_copy) => return Err(is_taken(&config, host)),
+        Some(config) => {
+            let outcome = state.outcome(&config, &file, order);
+            (config, outcome)
+        }
+        None => {
+            let (addresses, id) = (flags.addresses()?, unused_id(&state.contents)?);
+            let work = Work::new(cluster.clone(), addresses.api(), purpose(state, order.is_copy));
+            let is_free = if order.may_move_aside { host.check_free(Some(&work)).is_ok() } else { true };
+            if is_free {
+                host.check_free(Some(&work))?;
+            }
+            let draft = host.draft(cluster, id, &addresses)?.config;
+            let mut outcome = state.outcome(&draft, &file, order);
+            // A restore makes all the data or none, so an interrupted run may have finished it.
+            if !is_free || !holds_data(&host.data_dir()) {
+                outcome = Box::pin(state.plan(&draft, &file, order)).await?;
+                outcome.moved_aside =
+                    (!is_free && host.has_data()?).then(|| aside::next_folder(&host.data_dir()));
+                state.warn(&draft, order);
+                if !outcome.show_and_confirm(order)? {
+                    return Ok(outcome);
+                }
+                if !is_free {
+                    clear(host, &mut outcome, order.printer)?;
+                }
+                host.begin(&work, !flags.no_tpm)?;
+                let config = host.draft(cluster, id, &addresses)?.config;
+                outcome.cluster = Some(Box::pin(state.fill(&config, order)).await?);
+            } else if order.is_dry_run {
+                return Ok(outcome);
+            }
+            // It holds keys, and old nodes hand over more as soon as it runs.
+            host.keep();
+            (host.commit(host.draft(cluster, id, &addresses)?)?, outcome)
+        }
+    };
+    if order.is_dry_run {
+        return Ok(outcome);
+    }
+    outcome.sealed_to_tpm = host.is_sealed();
+    let is_service = host.is_service;
+    if is_service {
+        host.start_service()?;
+    }
+    let greet = async {
+        if outcome.wait_until_serving(&config, order.global).await? {
+            let welcome = welcome::ask(host, &config, &administrator, Origin::Created, order.global).await?;
+            outcome.cluster = Some(welcome.cluster);
+            outcome.access = Access {
+                ca_fingerprint: welcome.ca_fingerprint,
+                join_token: welcome.join_token,
+                join_token_expires_at: welcome.join_token_expires_at,
+                admin: welcome.admin,
+                profile: welcome.profile,
+                sign_in_link: welcome.sign_in_link,
+            };
+        }
+        Ok(())
+    };
+    while_running(&config, is_service, Box::pin(greet)).await?;
+    Ok(outcome)
+}
+
+/// Moves the data and the files of an earlier node aside.
+fn clear(host: &mut Host, outcome: &mut Outcome, printer: Printer) -> Result<(), Failure> {
+    // From here on, a failure must not say that nothing was changed.
+    host.keep();
+    if host.has_data()? {
+        let folder = aside::move_aside(&host.data_dir(), &[]).map_err(ServerError::from)?;
+        printer.note(&format!("the old data is now in {}", folder.display()));
+        outcome.note_moved_aside(folder, &host.data_dir());
+    }
+    let renamed = host.leftovers().try_for_each(|path| rename_as_old(&path));
+    renamed.map_err(|error| Failure::failed(format!("moving the files of the old node aside: {error}")))
+}
+
+fn purpose(state: &State, is_copy: bool) -> Purpose {
+    Purpose::Restore { digest: state.contents.backup.manifest.digest.clone(), is_copy }
 }

@@ -15,11 +15,11 @@ const NAME_MAX_BYTES: usize = 253;
 
 /// Where the node lives, and how others reach it.
 #[derive(Debug, Args)]
-pub(super) struct HostFlags {
+pub(in crate::cli) struct HostFlags {
     /// Keep everything below this directory, and use neither systemd nor the TPM. `strongroom server --config
     /// DIR/node.toml` then runs the node.
     #[arg(long, value_name = "DIR")]
-    pub(super) dir: Option<PathBuf>,
+    pub(in crate::cli) dir: Option<PathBuf>,
     /// The name or IP address at which others reach this host. By default its full name if that resolves, or else
     /// its first address.
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
@@ -30,7 +30,7 @@ pub(super) struct HostFlags {
     base_port: Option<u16>,
     /// Keep the node's identity in a plain file, even if the host has a TPM.
     #[arg(long)]
-    pub(super) no_tpm: bool,
+    pub(in crate::cli) no_tpm: bool,
 }
 
 /// The addresses of a new node.
@@ -66,7 +66,7 @@ impl HostFlags {
     }
 
     /// Checks that the flags do not contradict the node that exists.
-    pub(super) fn check_same(&self, config: &Config, how_to_clear: &str) -> Result<(), Failure> {
+    pub(in crate::cli) fn check_same(&self, config: &Config, how_to_clear: &str) -> Result<(), Failure> {
         let api = &config.advertise.api;
         let (host, port) = api.rsplit_once(':').unwrap_or_default();
         if self.address.as_ref().is_some_and(|given| !given.eq_ignore_ascii_case(host))

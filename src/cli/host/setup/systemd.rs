@@ -27,7 +27,7 @@ pub(in crate::cli) fn has_systemd() -> bool {
 }
 
 /// Checks that this process can set up the service.
-pub(super) fn check_usable() -> Result<(), Failure> {
+pub(in crate::cli) fn check_usable() -> Result<(), Failure> {
     let refused = |what: &str, hint: &str| {
         Failure::new(Exit::Invalid, what)
             .with_hint(format!("{hint}, or give --dir DIR to run the node yourself"))
@@ -46,7 +46,7 @@ pub(super) fn check_usable() -> Result<(), Failure> {
 }
 
 /// The files of an identity that is sealed to the TPM.
-pub(super) fn sealing_files() -> impl Iterator<Item = PathBuf> {
+pub(in crate::cli) fn sealing_files() -> impl Iterator<Item = PathBuf> {
     [SEALED_IDENTITY.into(), Path::new(DROP_INS).join(SEALED_DROP_IN)].into_iter()
 }
 
@@ -76,16 +76,21 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
 }
 
 /// Gives the data that root has made to the user of the service.
-pub(super) fn give_data_to_service() -> Result<(), Failure> {
+pub(in crate::cli) fn give_data_to_service() -> Result<(), Failure> {
     // The slash leads through a link in place of the directory. No other link is followed.
     let given = tool::run(tool::command("chown").args(["-R", "strongroom:", &format!("{DATA_DIR}/")]));
     given.map(drop).map_err(|error| Failure::failed(error.to_string()))
 }
 
-pub(super) fn start() -> Result<(), Failure> {
+pub(in crate::cli) fn start() -> Result<(), Failure> {
     systemctl(&["daemon-reload"])?;
     let started = systemctl(&["enable", "--now", UNIT]);
     started.map(drop).map_err(|failure| failure.with_hint("`journalctl -u strongroom` has the reason"))
+}
+
+/// Stops the service until it is started again, or the host boots.
+pub(in crate::cli) fn halt() -> Result<(), Failure> {
+    systemctl(&["stop", UNIT]).map(drop)
 }
 
 pub(super) fn stop() -> Result<(), Failure> {

@@ -37,8 +37,6 @@ const READY_POLL: Duration = Duration::from_millis(100);
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Origin {
     Created,
-    Restored,
-    Copied,
     Existing,
 }
 
@@ -52,22 +50,22 @@ pub(super) struct Administrator {
 #[derive(Serialize)]
 pub(super) struct Welcome {
     origin: Origin,
-    cluster: String,
+    pub(super) cluster: String,
     cluster_name: String,
     node: NodeId,
     address: String,
     config: PathBuf,
     sealed_to_tpm: bool,
     /// Of the cluster's first CA, which every backup carries.
-    ca_fingerprint: String,
+    pub(super) ca_fingerprint: String,
     /// Empty if no token was made, and so is its expiry.
-    join_token: String,
-    join_token_expires_at: String,
+    pub(super) join_token: String,
+    pub(super) join_token_expires_at: String,
     /// Empty if the cluster accepts no profile at that place.
-    admin: String,
-    profile: PathBuf,
+    pub(super) admin: String,
+    pub(super) profile: PathBuf,
     /// `None` if the configuration has no sign-in links, or no token was made.
-    sign_in_link: Option<String>,
+    pub(super) sign_in_link: Option<String>,
     #[serde(skip)]
     missing_nodes: u32,
     /// The id of the token's invitation, if it waits for a second person.
@@ -128,7 +126,7 @@ impl Administrator {
     }
 }
 
-/// Has the node run, and asks it for everything. Without systemd, a node that did not run before is stopped again.
+/// Has the node run, and asks it for everything.
 pub(super) async fn prepare(
     host: &mut Host,
     config: &Config,
@@ -139,21 +137,30 @@ pub(super) async fn prepare(
     if host.is_service {
         host.start_service()?;
     }
-    if host.is_service || TcpStream::connect(local_api(config)).await.is_ok() {
-        return ask(host, config, administrator, origin, global).await;
-    }
-    let (server, stop) = (Server::start(config).await?, StopSignals::default());
-    let asking = async {
-        let _stops = stop.gently.clone().drop_guard();
-        ask(host, config, administrator, origin, global).await
-    };
-    let (served, welcome) = tokio::join!(Box::pin(server.run(stop.clone())), Box::pin(asking));
-    // The failure of the node explains that of a request.
-    served?;
-    welcome
+    while_running(config, host.is_service, Box::pin(ask(host, config, administrator, origin, global))).await
 }
 
-async fn ask(
+/// Does `work` while the node runs. Without systemd, a node that did not run before is started and stopped again.
+pub(in crate::cli) async fn while_running<T>(
+    config: &Config,
+    is_service: bool,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    if is_service || TcpStream::connect(local_api(config)).await.is_ok() {
+        return work.await;
+    }
+    let (server, stop) = (Box::pin(Server::start(config)).await?, StopSignals::default());
+    let working = async {
+        let _stops = stop.gently.clone().drop_guard();
+        work.await
+    };
+    let (served, done) = tokio::join!(Box::pin(server.run(stop.clone())), Box::pin(working));
+    // The failure of the node explains that of a request.
+    served?;
+    done
+}
+
+pub(super) async fn ask(
     host: &mut Host,
     config: &Config,
     administrator: &Administrator,
@@ -220,7 +227,10 @@ async fn ask(
     })
 }
 
-async fn invite_nodes(inviter: &Client, nodes: u32) -> Result<(Invitation, Token), ClientError> {
+pub(in crate::cli) async fn invite_nodes(
+    inviter: &Client,
+    nodes: u32,
+) -> Result<(Invitation, Token), ClientError> {
     inviter.invite(InviteRequest { nodes, hours: INVITATION_HOURS, ..InviteRequest::default() }).await
 }
 
@@ -252,8 +262,6 @@ impl Welcome {
             self;
         let origin = match self.origin {
             Origin::Created => "new",
-            Origin::Restored => "restored",
-            Origin::Copied => "a copy",
             Origin::Existing => "unchanged",
         };
         let holder = if admin.is_empty() { "none that the cluster accepts" } else { admin };
@@ -278,12 +286,10 @@ impl Welcome {
             format!("Keep the fingerprint of the CA with the offline identity: a restore needs both.{file}");
         let dir = if host.is_service { "" } else { " --dir DIR" };
         let minutes = LINK_LIFETIME_MS / 60_000;
-        let is_copy = self.origin == Origin::Copied;
         let steps = [
-            Some((if is_copy { AFTER_A_COPY.to_owned() } else { safe }, None)),
+            Some((safe, None)),
             (!host.is_service)
                 .then(|| ("Start the node, unless it runs:".to_owned(), Some(host.start_command()))),
-            (self.origin == Origin::Restored).then(|| (AFTER_A_RESTORE.to_owned(), None)),
             admin.is_empty().then(|| {
                 let roles = ADMINISTRATOR_ROLES.map(Role::as_str).join(",");
                 let config = shell_word(&self.config);
@@ -296,16 +302,15 @@ impl Welcome {
                     Some(format!("strongroom access approve {id}")),
                 )
             }),
-            (!is_copy).then(|| {
-                if join_token.is_empty() {
-                    let why = if self.missing_nodes == 0 {
-                        "The cluster is complete"
-                    } else {
-                        "There is no operator's profile here"
-                    };
-                    let text = format!("{why}, so no token was made. To add a node, an operator runs:");
-                    return (text, Some("strongroom member invite".to_owned()));
-                }
+            Some(if join_token.is_empty() {
+                let why = if self.missing_nodes == 0 {
+                    "The cluster is complete"
+                } else {
+                    "There is no operator's profile here"
+                };
+                let text = format!("{why}, so no token was made. To add a node, an operator runs:");
+                (text, Some("strongroom member invite".to_owned()))
+            } else {
                 let hosts = if self.missing_nodes == 1 { "one more host" } else { "two more hosts" };
                 let text =
                     format!("Run this on {hosts}, before {join_token_expires_at}. Guard it like a password.");
@@ -330,8 +335,3 @@ impl Welcome {
 
 const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and so leads to every key. Before you store real \
     keys, invite two administrators and revoke it: see \"Hardening\" in the manual's SECURITY.md.";
-const AFTER_A_COPY: &str = "This copy has a CA of its own. Keep the original's fingerprint in your safe, and point no \
-    device here. The copy has every key of the backup, so wipe this disk when you are done.";
-const AFTER_A_RESTORE: &str = "Repeat the revocations, and the changes of policy and recipients, that were made since \
-    the backup. Run `strongroom salvage --apply` on every old disk before you wipe it. Point devices and profiles at \
-    the new hosts, unless those have the old names.";

@@ -51,7 +51,7 @@ fn any_other_conflict_is_refused_and_kept_aside_up_to_a_bound() {
     for secret in 10..10 + DISPUTED_MAX as u128 {
         let why = refusal(fleet.send(&laptop, 1, secret, None));
         assert!(
-            why.contains(&format!("`strongroom key restore {}`", fleet.id_of(secret, KeyState::Disputed))),
+            why.contains(&format!("`strongroom key accept {}`", fleet.id_of(secret, KeyState::Disputed))),
             "{why}"
         );
     }

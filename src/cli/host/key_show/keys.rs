@@ -1,98 +1,121 @@
-//! `strongroom keyring open`: opens the data directory of a node with the offline identity alone.
+//! The keys of a backup or a disk, opened with an offline identity alone.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
 use serde_json::{Value, json};
-use strongroom_domain::ids::{KeyId, MachineId};
-use strongroom_domain::lookup::{FoundKey, FoundKeys, KeyIdPrefix, Query};
-use strongroom_domain::records::{KeyRecord, KeyState};
-use strongroom_node::seal::SealError;
-use strongroom_node::server::offline::{OfflineDisk, OpenedKey};
+use strongroom_domain::ids::KeyId;
+use strongroom_domain::lookup::{self, FoundKey, FoundKeys, Query};
+use strongroom_domain::records::{ClusterRecord, KeyRecord, KeyState, LogPosition};
+use strongroom_node::backup::{Backup, BackupContents};
+use strongroom_node::raft::NodeError;
+use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
+use strongroom_node::server::ServerError;
+use strongroom_node::server::offline::{OfflineDisk, OpenedKey, open_key};
 
-use crate::cli::host::disk::{Disk, KEEP_DISK, check_all_read, warn_of_unread};
+use crate::cli::host::backup::open_keyring;
+use crate::cli::host::disk::{KEEP_DISK, check_all_read, warn_of_unread};
+use crate::cli::host::identity::wrong_identity;
 use crate::cli::output::{facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 
 /// Most keys that an error names.
 const NAMED_MAX: usize = 20;
+/// Keys of a backup that are read at once.
+const PAGE_KEYS: usize = 512;
 
-/// Read keys from a node's disk, without a cluster. For a backup, use `backup show`.
-///
-/// Use it when nothing else is left, or to check beforehand that it would work. The node must be stopped; a copy of
-/// its data directory works as well. The directory may be damaged, and is not changed. Without more flags, every
-/// key is opened and none is shown. Nothing is audited: the holder of the offline identity is trusted.
-#[derive(Debug, Args)]
-pub(in crate::cli) struct OpenCommand {
-    #[command(flatten)]
-    disk: Disk,
-    /// Show the keys whose id begins with these digits, with their secrets.
-    #[arg(long, value_name = "PREFIX", conflicts_with = "export")]
-    key_id: Option<KeyIdPrefix>,
-    /// Show the keys of this machine, with their secrets.
-    #[arg(long, value_name = "ID", conflicts_with = "export", value_parser = MachineId::called)]
-    machine: Option<MachineId>,
-    /// Write every key with its secret to this new file, a JSON document a line.
-    #[arg(long, value_name = "FILE")]
-    export: Option<PathBuf>,
+pub(super) enum Keys {
+    Backup(Box<(BackupContents, Keyring)>),
+    Disk(Box<OfflineDisk>),
 }
 
-impl OpenCommand {
-    pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
-        let copy = self.disk.open()?;
-        warn_of_unread(&copy, printer);
-        if self.key_id.is_some() || self.machine.is_some() {
-            self.show(&copy, printer.format())
-        } else {
-            self.all(&copy, printer)
-        }
+impl Keys {
+    pub(super) fn of_backup(backup: Backup, identity: &OfflineIdentity) -> Result<Self, Failure> {
+        let contents = BackupContents::verify(backup)?;
+        let keyring = open_keyring(&contents, identity)?;
+        Ok(Self::Backup(Box::new((contents, keyring))))
     }
 
-    /// Prints the requested keys with their secrets.
-    fn show(&self, copy: &OfflineDisk, format: OutputFormat) -> Result<(), Failure> {
-        let query =
-            Query { key_id_prefix: self.key_id.clone(), machine: self.machine.clone(), ..Query::default() };
-        let found = copy.find(&query)?;
-        if found.keys.is_empty() {
-            check_all_read(copy)?;
-            return Err(Failure::new(Exit::NotFound, "no such key is kept here"));
-        }
-        show_keys(&found, &|key| copy.open_key(key), format)
+    pub(super) fn of_disk(
+        path: &Path,
+        identity: &OfflineIdentity,
+        printer: Printer,
+    ) -> Result<Self, Failure> {
+        let disk = OfflineDisk::open(path, identity.clone()).map_err(|error| match error {
+            ServerError::Seal(error) => wrong_identity(error),
+            error => error.into(),
+        })?;
+        warn_of_unread(&disk, printer);
+        Ok(Self::Disk(Box::new(disk)))
     }
 
-    /// Opens every key, and exports them if requested.
-    fn all(&self, copy: &OfflineDisk, printer: Printer) -> Result<(), Failure> {
-        let mut export = self.export.as_deref().map(Export::create).transpose()?;
-        let (mut opened, mut disputed, mut refused) = (0_u64, 0_u64, Vec::new());
-        for page in copy.pages() {
-            for key in &page? {
-                match copy.open_key(key) {
-                    Ok(found) => {
-                        opened += 1;
-                        disputed += u64::from(key.state == KeyState::Disputed);
-                        if let Some(export) = &mut export {
-                            export.write(&document(key, &found)?)?;
-                        }
-                    }
-                    Err(_) => refused.push(key.id),
-                }
+    /// Finds at least one key.
+    pub(super) fn find(&self, query: &Query) -> Result<FoundKeys, Failure> {
+        let (found, none) = match self {
+            Self::Backup(backup) => {
+                (lookup::find(&backup.0.rows, query).map_err(NodeError::from)?, "the backup has no such key")
             }
+            Self::Disk(disk) => (disk.find(query)?, "no such key is kept here"),
+        };
+        if found.keys.is_empty() {
+            self.check_all_read()?;
+            return Err(Failure::new(Exit::NotFound, none));
         }
+        Ok(found)
+    }
+
+    pub(super) fn cluster(&self) -> Option<&ClusterRecord> {
+        match self {
+            Self::Backup(backup) => Some(&backup.0.cluster),
+            Self::Disk(disk) => disk.cluster(),
+        }
+    }
+
+    pub(super) fn position(&self) -> LogPosition {
+        match self {
+            Self::Backup(backup) => backup.0.backup.snapshot.position().unwrap_or_default(),
+            Self::Disk(disk) => disk.position(),
+        }
+    }
+
+    /// The state that the keys are of, for a person.
+    pub(super) fn as_of(&self) -> String {
+        match self {
+            Self::Backup(backup) => backup.0.backup.manifest.at.to_string(),
+            Self::Disk(disk) => format!("entry {}", disk.position().index),
+        }
+    }
+
+    /// Opens every key, and writes them to `export` if there is one. Shows only their number.
+    pub(super) fn open_all(&self, mut export: Option<Export<'_>>, printer: Printer) -> Result<(), Failure> {
+        let (mut opened, mut disputed, mut refused) = (0_u64, 0_u64, Vec::new());
+        self.for_each(&mut |key| {
+            let Ok(found) = self.open(key) else {
+                refused.push(key.id);
+                return Ok(());
+            };
+            opened += 1;
+            disputed += u64::from(key.state == KeyState::Disputed);
+            export.as_mut().map_or(Ok(()), |export| export.write(&document(key, &found)?))
+        })?;
         export.map(Export::finish).transpose()?;
-        let (cluster, position) = (copy.cluster(), copy.position());
+        let (cluster, position) = (self.cluster(), self.position());
+        let (key_version, unread) = match self {
+            Self::Backup(backup) => (backup.1.current_version(), &[][..]),
+            Self::Disk(disk) => (disk.key_version(), disk.unread()),
+        };
         let report = json!({
             "cluster": cluster.map(|cluster| cluster.id),
             "cluster_name": cluster.map(|cluster| &cluster.name),
             "term": position.term,
             "index": position.index,
-            "key_version": copy.key_version(),
+            "key_version": key_version,
             "opened": opened,
             "disputed": disputed,
             "not_opened": refused,
-            "unread": copy.unread(),
+            "unread": unread,
         });
         let doubts = if disputed > 0 { format!(", {disputed} of them disputed") } else { String::new() };
         printer.result(&report, || {
@@ -104,28 +127,54 @@ impl OpenCommand {
                     }),
                 ),
                 ("up to", format!("entry {} of term {}", position.index, position.term)),
-                ("data key", copy.key_version().to_string()),
+                ("data key", key_version.to_string()),
                 ("opened", format!("{opened} keys{doubts}")),
             ])
         })?;
         if refused.is_empty() {
-            return check_all_read(copy);
+            return self.check_all_read();
         }
         let named: Vec<String> = refused.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         let message = format!("{} keys cannot be opened, among them {}", refused.len(), named.join(", "));
         Err(Failure::failed(message).with_hint(KEEP_DISK))
     }
+
+    fn for_each(&self, visit: &mut dyn FnMut(&KeyRecord) -> Result<(), Failure>) -> Result<(), Failure> {
+        let rows = match self {
+            Self::Backup(backup) => &backup.0.rows,
+            Self::Disk(disk) => {
+                return disk.pages().try_for_each(|page| page?.iter().try_for_each(&mut *visit));
+            }
+        };
+        let mut after = None;
+        loop {
+            let page = lookup::keys_after(rows, after, PAGE_KEYS).map_err(NodeError::from)?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after = Some(last.id);
+            page.iter().try_for_each(&mut *visit)?;
+        }
+    }
+
+    fn open(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
+        match self {
+            Self::Backup(backup) => open_key(&backup.1, key),
+            Self::Disk(disk) => disk.open_key(key),
+        }
+    }
+
+    fn check_all_read(&self) -> Result<(), Failure> {
+        match self {
+            Self::Backup(_) => Ok(()),
+            Self::Disk(disk) => check_all_read(disk),
+        }
+    }
 }
 
 /// Prints keys with their secrets.
-pub(in crate::cli) fn show_keys(
-    found: &FoundKeys,
-    open: &dyn Fn(&KeyRecord) -> Result<OpenedKey, SealError>,
-    format: OutputFormat,
-) -> Result<(), Failure> {
+pub(super) fn show_keys(keys: &Keys, found: &FoundKeys, format: OutputFormat) -> Result<(), Failure> {
     let mut documents = Vec::new();
     for FoundKey { key, .. } in &found.keys {
-        let opened = open(key).map_err(|error| {
+        let opened = keys.open(key).map_err(|error| {
             Failure::failed(format!("key {}: {}", key.id, strongroom_util::error::chain(&error)))
         })?;
         match format {
@@ -176,7 +225,7 @@ fn text(secret: &strongroom_domain::secret::Secret, key: KeyId) -> Result<&str, 
 }
 
 /// A file of secrets that is being written. An unfinished one is removed.
-struct Export<'a> {
+pub(super) struct Export<'a> {
     file: BufWriter<File>,
     path: &'a Path,
     is_whole: bool,
@@ -184,7 +233,7 @@ struct Export<'a> {
 
 impl<'a> Export<'a> {
     /// Creates a new file that only its owner can read.
-    fn create(path: &'a Path) -> Result<Self, Failure> {
+    pub(super) fn create(path: &'a Path) -> Result<Self, Failure> {
         let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let file = created
             .map_err(|error| Failure::new(Exit::Invalid, format!("export: {}: {error}", path.display())))?;

@@ -1,0 +1,212 @@
+//! `strongroom key show`: keys out of a backup or a disk, on record in a file beside it.
+
+mod keys;
+mod older;
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use strongroom_domain::ids::MachineId;
+use strongroom_domain::lookup::{FoundKeys, KeyIdPrefix, Query};
+use strongroom_domain::secrets::check_is_none;
+use strongroom_node::backup::Backup;
+use strongroom_node::raft::now;
+use strongroom_node::seal::OfflineIdentity;
+
+use self::keys::{Export, Keys, show_keys};
+pub(super) use self::older::{OpenCommand, ShowBackupCommand};
+use super::identity::load_identity;
+use super::source::Source;
+use crate::cli::{Exit, Failure, Global, Printer};
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum HostKeyCommand {
+    Show(ShowCommand),
+}
+
+/// Show keys out of a backup or a node's disk, without a cluster.
+///
+/// With --machine or --key-id, it shows the keys of one machine. Without them, it tests that every key opens, and shows
+/// none. A disk may be damaged or read-only, and no node may be using it.
+///
+/// Before it shows or exports a key, it appends a line to SOURCE.shown that says who saw what. If it cannot write there,
+/// it uses the current directory. The cluster does not learn of the reveal, so rotate the key afterwards.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ShowCommand {
+    /// A backup, a folder of backups, or the data directory of a node.
+    source: PathBuf,
+    #[command(flatten)]
+    wanted: Wanted,
+    /// Write every key with its secret to this new file, a JSON document a line.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["machine", "key_id"])]
+    export: Option<PathBuf>,
+    #[command(flatten)]
+    record: RecordFlags,
+    /// Also check the signature of a backup, with this certificate of the CA.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+}
+
+/// Which keys, and what opens them.
+#[derive(Debug, Args)]
+struct Wanted {
+    /// Show the keys of this machine.
+    #[arg(long, value_name = "ID", value_parser = MachineId::called)]
+    machine: Option<MachineId>,
+    /// Show the key whose id begins with these digits, as the locked screen shows them.
+    #[arg(long, value_name = "PREFIX")]
+    key_id: Option<KeyIdPrefix>,
+    /// The file of an offline identity. Without it, or with -, it is typed or piped in.
+    #[arg(long, value_name = "FILE", default_value = "-", hide_default_value = true)]
+    identity: PathBuf,
+}
+
+#[derive(Debug, Args)]
+struct RecordFlags {
+    /// The reason, for the record.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Another file for the record.
+    #[arg(long, value_name = "FILE")]
+    record: Option<PathBuf>,
+}
+
+impl HostKeyCommand {
+    pub(in crate::cli) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let Self::Show(show) = self;
+        let source = Source::find(&show.source, &|path| show.open(path, global), printer)?;
+        let beside = beside(source.path());
+        let here = beside.file_name().map(PathBuf::from);
+        show.show(&source, &[beside].into_iter().chain(here).collect::<Vec<_>>(), global, printer)
+    }
+}
+
+impl ShowCommand {
+    /// The record goes to --record, or else to the first of the `places` that takes it.
+    fn show(
+        &self,
+        source: &Source,
+        places: &[PathBuf],
+        global: &Global,
+        printer: Printer,
+    ) -> Result<(), Failure> {
+        check_is_none("reason", self.record.reason.as_deref().unwrap_or_default())?;
+        let load = || load_identity(&self.wanted.identity);
+        let (keys, identity) = match source {
+            Source::Backup(path) => {
+                let (backup, identity) = (self.open(path, global)?, load()?);
+                (Keys::of_backup(backup, &identity)?, identity)
+            }
+            Source::Disk(_) if self.ca.is_some() => {
+                return Err(Failure::new(Exit::Invalid, "ca: a disk has no signature to check"));
+            }
+            Source::Disk(path) => {
+                let identity = load()?;
+                (Keys::of_disk(path, &identity, printer)?, identity)
+            }
+        };
+        let record = |shown| self.record.write(places, &keys, &identity, shown, printer);
+        let Some(query) = self.wanted.query() else {
+            let export = self.export.as_deref().map(Export::create).transpose()?;
+            if export.is_some() {
+                record(json!("all"))?;
+            }
+            return keys.open_all(export, printer);
+        };
+        let found = keys.find(&query)?;
+        check_one_machine(&found)?;
+        let shown =
+            found.keys.iter().map(|found| json!({ "key_id": found.key.id, "machine": found.key.machine }));
+        record(shown.collect())?;
+        show_keys(&keys, &found, printer.format())
+    }
+
+    fn open(&self, path: &Path, global: &Global) -> Result<Backup, Failure> {
+        let trust = self.ca.is_some().then(|| global.trust(self.ca.clone())).transpose()?;
+        Ok(Backup::open(path, trust.as_ref())?)
+    }
+}
+
+impl Wanted {
+    /// `None` if no key is to be shown.
+    fn query(&self) -> Option<Query> {
+        let (key_id_prefix, machine) = (self.key_id.clone(), self.machine.clone());
+        (key_id_prefix.is_some() || machine.is_some()).then(|| Query {
+            key_id_prefix,
+            machine,
+            ..Query::default()
+        })
+    }
+}
+
+impl RecordFlags {
+    fn write(
+        &self,
+        places: &[PathBuf],
+        keys: &Keys,
+        identity: &OfflineIdentity,
+        shown: Value,
+        printer: Printer,
+    ) -> Result<(), Failure> {
+        let user = ["SUDO_USER", "USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok());
+        let record = json!({
+            "time": now().to_string(),
+            "user": user,
+            "user_id": rustix::process::getuid().as_raw(),
+            "identity": identity.name(),
+            "reason": self.reason,
+            "cluster": keys.cluster().map(|cluster| cluster.id),
+            "index": keys.position().index,
+            "keys": shown,
+        });
+        let mut faults = Vec::new();
+        for place in self.record.as_ref().map_or(places, std::slice::from_ref) {
+            match append(place, &format!("{record}\n")) {
+                Ok(()) => {
+                    printer.note(&format!("as of {}; on record in {}", keys.as_of(), place.display()));
+                    return Ok(());
+                }
+                Err(error) => faults.push(format!("{}: {error}", place.display())),
+            }
+        }
+        Err(Failure::failed(format!("no key is shown without a record: {}", faults.join("; ")))
+            .with_hint("name another file with --record"))
+    }
+}
+
+/// The file for the record of a source. It is never inside a data directory.
+fn beside(source: &Path) -> PathBuf {
+    let resolved = source.canonicalize().ok().filter(|path| path.is_dir());
+    let mut beside = resolved.unwrap_or_else(|| source.to_owned()).into_os_string();
+    beside.push(".shown");
+    beside.into()
+}
+
+/// A short name or id may fit several machines, and the keys of the others are nobody's business.
+fn check_one_machine(found: &FoundKeys) -> Result<(), Failure> {
+    let mut machines: Vec<_> = found.keys.iter().map(|found| found.key.machine.as_str()).collect();
+    machines.sort_unstable();
+    machines.dedup();
+    match machines[..] {
+        [] => Err(Failure::new(Exit::NotFound, "the backup has no such key")),
+        [_] => Ok(()),
+        _ => Err(Failure::new(Exit::Invalid, format!("several machines fit: {}", machines.join(", ")))
+            .with_hint("give the whole name with --machine, or more digits with --key-id")),
+    }
+}
+
+/// Durable when this returns. It appends to nothing but a record: a slip could name the backup or the identity.
+fn append(path: &Path, line: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
+    let mut first = *b"{";
+    if !file.metadata()?.is_file() || (file.read(&mut first)? > 0 && first != *b"{") {
+        return Err(io::Error::other("it is not a file of records"));
+    }
+    file.write_all(line.as_bytes())?;
+    file.sync_all()?;
+    path.canonicalize()?.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}

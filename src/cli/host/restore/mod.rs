@@ -1,0 +1,205 @@
+//! `strongroom restore`: brings a node back from whatever is left, and takes the way that loses least.
+//!
+//! | source | this host | way | file |
+//! |---|---|---|---|
+//! | the node's own data | the node does not get its identity | the same node gets it back | `own_data` |
+//! | the node's own data | any other | a new cluster, in place | `own_data` |
+//! | a backup, or another disk | has a configuration | the old data moves aside; a new cluster | `configured` |
+//! | the same | has none | a new node, as `setup` makes it; a new cluster | `setup::restore` |
+//!
+//! `state` reads a backup or a disk for the last two. `outcome` starts the node, and prints the result.
+
+mod configured;
+mod outcome;
+mod own_data;
+mod state;
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use strongroom_node::seal::OfflineIdentity;
+use strongroom_node::server::ServerError;
+use strongroom_store::aside;
+use strongroom_store::staging::Staging;
+
+use self::configured::Configured;
+pub(super) use self::outcome::{Access, Outcome};
+pub(super) use self::state::State;
+use super::backup::ExpectedCa;
+use super::identity::load_identity;
+use super::node_config::{INSTALLED_CONFIG, NodeConfig};
+use super::recover_cluster::Risks;
+use super::setup::{self, DATA_DIR, HostFlags};
+use super::source::is_disk;
+use super::terminal::Terminal;
+use crate::cli::{Exit, Failure, Global, Printer};
+
+/// Bring the cluster back from a backup or a disk.
+///
+/// Run it on one host, if a majority of the nodes cannot come back. It shows what is lost, asks, and makes this host
+/// the first node of a new cluster. It then prints the command for the other hosts. Under systemd, it stops and starts
+/// the service. Data that is in the way is moved aside. If it is interrupted, run it again.
+///
+/// While the original cluster serves, the new node pauses. So a drill is this command on a spare host.
+///
+/// If the node on this host does not get its identity, for example from the TPM, give no SOURCE. The offline identity
+/// then brings back the same node, and nothing is lost.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct RestoreCommand {
+    /// A backup, a folder of backups, or the data directory of a node. By default the data of this host's node.
+    source: Option<PathBuf>,
+    /// Show what comes back and what is lost, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before the restore begins.
+    #[arg(long)]
+    yes: bool,
+    /// The file of an offline identity. With -, or if it is needed and not given, it is typed or piped in.
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
+    #[command(flatten)]
+    expected_ca: ExpectedCa,
+    /// Make a copy that is not related to the original.
+    #[arg(long, hide = true, requires = "source")]
+    copy: bool,
+    #[command(flatten)]
+    risks: Risks,
+    #[command(flatten)]
+    node: NodeConfig,
+    #[command(flatten)]
+    host: HostFlags,
+    /// On a new host: the name of the administrator. By default the user behind sudo, or else admin.
+    #[arg(long, value_name = "NAME")]
+    admin: Option<String>,
+}
+
+/// What the operator has asked for, by `restore` or by `setup --restore`.
+pub(super) struct Order<'a> {
+    pub(super) identity: Safe<'a>,
+    pub(super) expected_ca: &'a ExpectedCa,
+    pub(super) is_copy: bool,
+    pub(super) is_dry_run: bool,
+    pub(super) is_confirmed: bool,
+    pub(super) may_move_aside: bool,
+    pub(super) global: &'a Global,
+    pub(super) printer: Printer,
+}
+
+/// The offline identity. It is asked for when it is first needed, and is never written anywhere.
+pub(super) struct Safe<'a> {
+    path: Option<&'a Path>,
+    loaded: OnceCell<OfflineIdentity>,
+}
+
+impl RestoreCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let Self { source, dry_run, yes, identity, expected_ca, copy, risks, mut node, host, admin } = self;
+        let order = Order {
+            identity: Safe::new(identity.as_deref()),
+            expected_ca: &expected_ca,
+            is_copy: copy,
+            is_dry_run: dry_run,
+            is_confirmed: yes,
+            may_move_aside: true,
+            global,
+            printer,
+        };
+        let is_named = node.config != Path::new(INSTALLED_CONFIG);
+        match &host.dir {
+            Some(_) if is_named => {
+                return Err(Failure::new(Exit::Invalid, "give --config or --dir, not both"));
+            }
+            Some(dir) => node.config = dir.join("node.toml"),
+            None => {}
+        }
+        let has_node = is_named || node.config.symlink_metadata().is_ok();
+        let configured = has_node.then(|| Configured::load(node, &host)).transpose()?;
+        let data_dir = match (&configured, &host.dir) {
+            (Some(node), _) => node.config.data_dir.clone(),
+            (None, dir) => dir.as_ref().map_or(DATA_DIR.into(), |dir| dir.join("data")),
+        };
+        let is_own = |path: &PathBuf| {
+            path.canonicalize().is_ok_and(|path| data_dir.canonicalize().is_ok_and(|own| own == path))
+        };
+        let other = source.filter(|path| !is_own(path));
+        let uses_own_data = other.is_none();
+        let source = other.map_or_else(|| own_data(&data_dir, configured.as_ref(), dry_run), Ok)?;
+        if let Some(node) = configured.as_ref().filter(|_| source == data_dir && !copy)
+            && let Some(outcome) = Box::pin(own_data::restore(node, &risks, &order)).await?
+        {
+            return outcome.print(printer);
+        }
+        let state = State::open(&source, configured.as_ref().map(|node| &node.config), &order)?;
+        let outcome = match configured.filter(|node| !setup::is_restoring(&node.file.config, &state, copy)) {
+            Some(node) => Box::pin(node.restore(&state, uses_own_data, &order)).await?,
+            None => Box::pin(setup::restore(&state, &host, admin.as_deref(), &order)).await?,
+        };
+        outcome.print(printer)
+    }
+}
+
+impl Order<'_> {
+    /// Has a person confirm the plan that was shown.
+    pub(super) fn confirm(&self) -> Result<(), Failure> {
+        if self.is_confirmed {
+            return Ok(());
+        }
+        let question = "\nBegin a new cluster on this host? Type yes: ";
+        match Terminal::open().and_then(|terminal| terminal.ask(question).ok()) {
+            Some(answer) if answer.eq_ignore_ascii_case("yes") => Ok(()),
+            _ => Err(Failure::new(Exit::Invalid, "the restore is not confirmed; nothing was changed")
+                .with_hint("type yes at a terminal, or give --yes")),
+        }
+    }
+
+    /// The offline identity. A trial run does without it, unless it is given.
+    fn identity_unless_trial(&self) -> Result<Option<&OfflineIdentity>, Failure> {
+        if self.is_dry_run { self.identity.if_given() } else { self.identity.load().map(Some) }
+    }
+}
+
+impl<'a> Safe<'a> {
+    pub(super) fn new(path: Option<&'a Path>) -> Self {
+        Self { path, loaded: OnceCell::new() }
+    }
+
+    fn load(&self) -> Result<&OfflineIdentity, Failure> {
+        if let Some(identity) = self.loaded.get() {
+            return Ok(identity);
+        }
+        let identity =
+            load_identity(self.path.unwrap_or(Path::new("-"))).map_err(|failure| match self.path {
+                None => failure
+                    .with_hint("give the offline identity with --identity FILE, or type it at a terminal"),
+                Some(_) => failure,
+            })?;
+        Ok(self.loaded.get_or_init(|| identity))
+    }
+
+    fn if_given(&self) -> Result<Option<&OfflineIdentity>, Failure> {
+        self.path.map(|_| self.load()).transpose()
+    }
+}
+
+/// The data of this host's node. An interrupted restore may have moved it aside.
+fn own_data(data_dir: &Path, node: Option<&Configured>, is_dry_run: bool) -> Result<PathBuf, Failure> {
+    let shown = data_dir.display();
+    if aside::is_unfinished(data_dir) {
+        if is_dry_run {
+            return Err(Failure::new(Exit::Conflict, format!("{shown} holds an interrupted restore"))
+                .with_hint("run that command again"));
+        }
+        return match node {
+            Some(node) => node.move_aside(),
+            None => Ok(aside::move_aside(data_dir, &[]).map_err(ServerError::from)?),
+        };
+    }
+    if is_disk(data_dir) && !Staging::is_unfinished(data_dir) {
+        return Ok(data_dir.to_owned());
+    }
+    aside::folders(data_dir).into_iter().rfind(|folder| is_disk(folder)).ok_or_else(|| {
+        Failure::new(Exit::Invalid, format!("source: {shown} holds no data of a node"))
+            .with_hint("name a backup, a folder of backups, or the data directory of an old node")
+    })
+}

@@ -1,0 +1,161 @@
+//! The state that a restore begins from: that of a backup, or of a disk.
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use strongroom_config::{Config, IdentityFile};
+use strongroom_domain::lookup;
+use strongroom_node::backup::{Backup, BackupContents, BackupError, DiskState};
+use strongroom_node::seal::Keyring;
+use strongroom_node::server::restore;
+use strongroom_protocol::tls::fingerprint;
+use strongroom_store::aside;
+use tempfile::TempDir;
+
+use super::{Order, Outcome};
+use crate::cli::host::backup::{RestoreReport, open_keyring, warn_of_plugins};
+use crate::cli::host::source::Source;
+use crate::cli::output::{facts, wrapped};
+use crate::cli::{Exit, Failure};
+
+pub(in crate::cli::host) struct State {
+    pub(in crate::cli::host) contents: BackupContents,
+    path: PathBuf,
+    /// The folder that holds the state of a disk; `None` for a backup.
+    scratch: Option<TempDir>,
+    keyring: OnceCell<Keyring>,
+}
+
+impl State {
+    /// Reads and checks the source. A backup must be signed under the CA of the order or of the `node`.
+    pub(in crate::cli::host) fn open(
+        source: &Path,
+        node: Option<&Config>,
+        order: &Order<'_>,
+    ) -> Result<Self, Failure> {
+        let Order { expected_ca, global, printer, .. } = *order;
+        let open = |path: &Path| {
+            if expected_ca.is_given() {
+                return expected_ca.open_or_ask(path, None, global, printer);
+            }
+            // A person is asked about the CA once, for the chosen file.
+            let backup = Backup::open(path, None)?;
+            backup.manifest.verify_with_carried().map_err(BackupError::from)?;
+            Ok(backup)
+        };
+        let (contents, path, scratch) = match Source::find(source, &open, printer)? {
+            Source::Backup(path) => {
+                let own_ca =
+                    node.map(|node| &node.tls).filter(|tls| !tls.is_from_cluster() || tls.ca.exists());
+                let backup =
+                    expected_ca.open_or_ask(&path, own_ca.map(|tls| tls.ca.as_path()), global, printer)?;
+                (BackupContents::verify(backup)?, path, None)
+            }
+            Source::Disk(path) => {
+                let DiskState { contents, doubts, scratch } = DiskState::read(&path)?;
+                doubts.iter().for_each(|doubt| printer.note(&format!("warning: {doubt}")));
+                (contents, path, Some(scratch))
+            }
+        };
+        Ok(Self { contents, path, scratch, keyring: OnceCell::new() })
+    }
+
+    /// The outcome of a restore on the node with `config`, as far as it is known without a plan.
+    pub(in crate::cli::host) fn outcome(&self, config: &Config, file: &Path, order: &Order<'_>) -> Outcome {
+        let mut outcome =
+            Outcome::new(if order.is_copy { "copied" } else { "restored" }, config, file, order);
+        outcome.source.clone_from(&self.path);
+        outcome.to_salvage.extend(self.scratch.is_some().then(|| self.path.clone()));
+        outcome
+    }
+
+    /// Finds out what is lost and what forbids the restore, as if the data directory were empty. Changes nothing.
+    pub(in crate::cli::host) async fn plan(
+        &self,
+        config: &Config,
+        file: &Path,
+        order: &Order<'_>,
+    ) -> Result<Outcome, Failure> {
+        let keyring = self.keyring(order)?;
+        // The place is on the same disk, and has no data. The plan needs no identity, and the node may lack its own.
+        let data_dir = aside::next_folder(&config.data_dir);
+        let identity =
+            IdentityFile { node_key: data_dir.join("none"), command: Vec::new(), ..config.identity.clone() };
+        let empty = Config { data_dir, identity, ..config.clone() };
+        let plan = restore::plan_with(&empty, &self.contents, order.is_copy, keyring).await?;
+
+        let rows = &self.contents.rows;
+        let members = lookup::nodes(rows).and_then(|members| Ok((members, lookup::departed(rows)?)));
+        let (mut members, departed) = members.map_err(BackupError::from)?;
+        members.retain(|member| departed.iter().all(|gone| gone.id != member.id));
+        let mut outcome = self.outcome(config, file, order);
+        outcome.members = members.len();
+        outcome.still_running = plan.survivors.iter().map(|old| old.node).collect();
+        members.retain(|one| {
+            !outcome.still_running.contains(&one.id) && one.peer_address != config.advertise.peer
+        });
+        outcome.not_reached = members.into_iter().map(|member| (member.id, member.peer_address)).collect();
+        outcome.objections.clone_from(&plan.objections);
+        let report = RestoreReport::new(config, &self.contents, plan);
+        let mut pairs = report.facts();
+        if self.scratch.is_some() {
+            pairs.retain(|(name, _)| *name != "made");
+            pairs.insert(0, ("disk", format!("{}\nno signature protects it", self.path.display())));
+        } else {
+            pairs.insert(0, ("backup", self.path.display().to_string()));
+        }
+        let lost: Vec<_> = report.lost.iter().map(|lost| wrapped("  - ", lost)).collect();
+        outcome.plan = format!("{}\n\nlost:\n{}", facts(&pairs), lost.join("\n"));
+        outcome.lost = report.lost;
+        Ok(outcome)
+    }
+
+    /// Warns of what the new node cannot do.
+    pub(in crate::cli::host) fn warn(&self, config: &Config, order: &Order<'_>) {
+        let keyring = self.keyring.get();
+        if config.tls.is_from_cluster() && keyring.is_some_and(|keyring| keyring.authority().is_none()) {
+            order.printer.note(
+                "warning: the backup is of a cluster with a CA of your own. Its devices and profiles will not trust the new \
+                 one, and need new enrolment keys and invitations. To keep them, run `strongroom restore` on a host that \
+                 has a configuration and a certificate.",
+            );
+        }
+        warn_of_plugins(&self.contents, keyring, order.printer);
+    }
+
+    /// Fills the empty data directory, and returns the id of the new cluster.
+    pub(in crate::cli::host) async fn fill(
+        &self,
+        config: &Config,
+        order: &Order<'_>,
+    ) -> Result<String, Failure> {
+        let keyring = self.keyring(order)?.expect("only a trial run does without the identity");
+        Ok(restore::restore_as(config, &self.contents, keyring, order.is_copy).await?.to_string())
+    }
+
+    fn keyring(&self, order: &Order<'_>) -> Result<Option<&Keyring>, Failure> {
+        if let Some(keyring) = self.keyring.get() {
+            return Ok(Some(keyring));
+        }
+        let Some(identity) = order.identity_unless_trial()? else { return Ok(None) };
+        let keyring = open_keyring(&self.contents, identity)?;
+        if self.scratch.is_some() && order.expected_ca.is_given() {
+            check_ca_of_disk(&keyring, order.expected_ca.fingerprint())?;
+        }
+        Ok(Some(self.keyring.get_or_init(|| keyring)))
+    }
+}
+
+/// This tells the disk of another cluster. It does not tell a disk that somebody has changed.
+fn check_ca_of_disk(keyring: &Keyring, expected: Option<&str>) -> Result<(), Failure> {
+    let Some((authority, expected)) = keyring.authority().zip(expected) else {
+        return Err(Failure::new(Exit::Invalid, "a disk has no signature to check")
+            .with_hint("leave out --ca and --fingerprint"));
+    };
+    match fingerprint(authority.first_certificate()) {
+        found if found == expected => Ok(()),
+        found => Err(Failure::failed(format!(
+            "the disk is of the CA with the fingerprint {found}, not the given one"
+        ))),
+    }
+}
