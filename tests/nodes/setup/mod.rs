@@ -12,6 +12,8 @@ mod restore;
 mod signers;
 mod tokens;
 mod trust;
+mod unseal;
+mod worst_day;
 
 use std::fs;
 use std::net::TcpListener;
