@@ -206,7 +206,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         }
         outcome
     };
-    if matches!(command, RootCommand::Status) {
+    if matches!(command, RootCommand::Status(_)) {
         host::warn_if_sealed(printer);
     }
     match command {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use strongroom_domain::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::latest::RoundTrip;
+use strongroom_protocol::proto::latest::{RoundTrip, WarningStep};
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::global::AsNode;
@@ -18,9 +18,8 @@ const DIGEST_SHOWN: usize = 12;
 const DATE_LENGTH: usize = 10;
 
 pub(super) async fn run(how: &AsNode, global: &Global, printer: Printer) -> Result<(), Failure> {
-    let (status, round_trips) =
-        how.ask(global, async |client| client.status_with_round_trips().await).await?;
-    let report = StatusReport::of(&status).with(&round_trips);
+    let (status, added) = how.ask(global, async |client| client.status_with_additions().await).await?;
+    let report = StatusReport { steps: &added.steps, ..StatusReport::of(&status).with(&added.round_trips) };
     printer.result(&report, || report.text())
 }
 
@@ -36,6 +35,8 @@ struct StatusReport<'a> {
     failure_tolerance: Option<usize>,
     health: Option<&'a str>,
     warnings: &'a [String],
+    /// What to do about them.
+    steps: &'a [WarningStep],
     advice: Vec<String>,
     feature_level: Option<u32>,
     keyring: Option<&'a KeyringStatus>,
@@ -117,6 +118,7 @@ impl<'a> StatusReport<'a> {
                 .filter(|_| status.health != "no-quorum"),
             health: known(&status.health),
             warnings: &status.warnings,
+            steps: &[],
             advice: Vec::from_iter(NodeStatus::advice(&status.nodes)),
             feature_level: (status.feature_level > 0).then_some(status.feature_level),
             keyring: status.keyring.as_ref(),
@@ -131,6 +133,15 @@ impl<'a> StatusReport<'a> {
             node.round_trips_ms = own.map(|trip| (trip.to, trip.ms)).collect();
         }
         self
+    }
+
+    /// A warning, and below it the commands that it does not name itself.
+    fn with_steps(&self, warning: &str) -> String {
+        let steps =
+            self.steps.iter().filter(|step| step.warning == warning && !warning.contains(&step.command));
+        steps.fold(wrapped("warning: ", warning), |text, WarningStep { advice, command, .. }| {
+            format!("{text}\n{}\n           {command}", wrapped("         ", advice))
+        })
     }
 
     fn text(&self) -> String {
@@ -155,7 +166,7 @@ impl<'a> StatusReport<'a> {
         let backup = self.backup.map_or("no verified backup".to_owned(), |backup| {
             format!("last verified backup {} ago, at node {}", age(backup.age_ms), backup.node)
         });
-        let warnings = self.warnings.iter().map(|warning| wrapped("warning: ", warning));
+        let warnings = self.warnings.iter().map(|warning| self.with_steps(warning));
         let advice = self.advice.iter().map(|advice| wrapped("advice: ", advice));
         let warnings: String = warnings.chain(advice).map(|text| format!("\n{text}")).collect();
         format!(

@@ -274,14 +274,14 @@ impl Client {
     /// The cluster as the answering node sees it. A node that belongs to no cluster is used only if no other
     /// one answers.
     pub async fn status(&self) -> Result<proto::StatusResponse, ClientError> {
-        Ok(self.status_with_round_trips().await?.0)
+        Ok(self.status_with_additions().await?.0)
     }
 
-    /// As [`Client::status`], with the round trips between the nodes.
+    /// As [`Client::status`], with the round trips between the nodes and the steps for each warning.
     #[doc(hidden)]
-    pub async fn status_with_round_trips(
+    pub async fn status_with_additions(
         &self,
-    ) -> Result<(proto::StatusResponse, Vec<proto::latest::RoundTrip>), ClientError> {
+    ) -> Result<(proto::StatusResponse, proto::latest::StatusAdditions), ClientError> {
         let outsider = Mutex::new(None);
         let has_others = self.pool.endpoints() > 1;
         let ask = |channel, budget: Budget| {
@@ -301,9 +301,9 @@ impl Client {
         match (answer, outsider) {
             (Err(ClientError::Unavailable { .. }), Some(outsider)) => Ok(outsider.split()),
             (Ok(status), _) => {
-                let (mut status, round_trips) = status.split();
+                let (mut status, additions) = status.split();
                 self.pool.clusters.warn(&mut status);
-                Ok((status, round_trips))
+                Ok((status, additions))
             }
             (Err(error), _) => Err(error),
         }

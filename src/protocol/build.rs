@@ -112,6 +112,7 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("StepChange", &[("key_id", TEXT_OR_NULL), ("machine", TEXT_OR_NULL)]),
     ("VerifiedKey", &[("remark", TEXT_OR_NULL)]),
     ("VerifyKeysResponse", &[]),
+    ("WarningStep", &[]),
 ];
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
 const API_MESSAGES: &[&str] = &[

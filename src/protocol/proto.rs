@@ -7,8 +7,8 @@ pub mod json;
 mod notes;
 mod origin;
 mod refusal;
-mod round_trips;
 mod status;
+mod status_additions;
 
 use std::fmt;
 
@@ -22,6 +22,7 @@ tonic::include_proto!("strongroom.v1");
 /// The whole protocol, with what releases after 0.2.0 have added. `build_forms.rs` says how it is generated.
 #[doc(hidden)]
 pub mod latest {
+    pub use super::status_additions::StatusAdditions;
     pub use super::*;
 
     include!(concat!(env!("OUT_DIR"), "/latest/strongroom.v1.rs"));

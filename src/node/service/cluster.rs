@@ -7,16 +7,16 @@ use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::latest::{
-    self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, RotateKeyringRequest, RoundTrip,
+    self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, OriginRequest, RotateKeyringRequest,
+    RoundTrip, StatusAdditions, WarningStep,
 };
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
-    MemberProgress, MembershipChange, NodeStatus, OriginRequest, RotateKeyringResponse, StatusRequest,
-    StatusResponse,
+    MemberProgress, MembershipChange, NodeStatus, RotateKeyringResponse, StatusRequest, StatusResponse,
 };
 
 use super::authz::Caller;
-use super::remedy::{Concern, Remedy};
+use super::remedy::{Concern, Remedy, RemedyStep};
 use super::serving::ResponseStream;
 use super::{Service, ServiceError, health, now, places, wire};
 use crate::raft::RotationOrder;
@@ -36,17 +36,26 @@ impl Service {
         caller: &Caller,
         _request: StatusRequest,
     ) -> Result<StatusResponse, ServiceError> {
-        Ok(self.status_with_round_trips(caller).await?.split().0)
+        Ok(self.status_with_additions(caller).await?.split().0)
     }
 
-    /// As [`Service::status`], with the round trips between the nodes.
-    pub(crate) async fn status_with_round_trips(
+    /// As [`Service::status`], with the round trips between the nodes and the steps for each warning.
+    pub(crate) async fn status_with_additions(
         &self,
         caller: &Caller,
     ) -> Result<latest::StatusResponse, ServiceError> {
-        let (status, _, round_trips) = self.whole_status(caller).await?;
+        let (status, concerns, round_trips) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
-            return Ok(latest::StatusResponse::joined(&status, round_trips));
+            let steps = concerns.into_iter().flat_map(|Concern { warning, steps }| {
+                let step = move |RemedyStep { advice, command }| WarningStep {
+                    warning: warning.clone(),
+                    advice,
+                    command,
+                };
+                steps.into_iter().map(step)
+            });
+            let additions = StatusAdditions { round_trips, steps: steps.collect() };
+            return Ok(latest::StatusResponse::joined(&status, additions));
         }
         let endpoint = |node: &NodeStatus| NodeStatus {
             id: node.id,
@@ -57,7 +66,7 @@ impl Service {
         let (leader, nodes) = (status.leader, status.nodes.iter().map(endpoint).collect());
         Ok(latest::StatusResponse::joined(
             &StatusResponse { leader, nodes, ..without_nodes(status) },
-            Vec::new(),
+            StatusAdditions::default(),
         ))
     }
 
@@ -81,9 +90,12 @@ impl Service {
     pub async fn origin(
         &self,
         caller: &Caller,
-        _request: OriginRequest,
+        request: OriginRequest,
     ) -> Result<ClusterOrigin, ServiceError> {
         self.authorize(caller, Operation::Status)?;
+        if !request.knows_pauses {
+            self.node.check_is_not_paused()?;
+        }
         Ok(self.node.standing()?.map(Into::into).unwrap_or_default())
     }
 

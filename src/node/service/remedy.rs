@@ -86,7 +86,9 @@ impl Remedy {
         let stop_at = |node, advice, command| {
             step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
         };
-        let salvage = || step("Then bring back what only the stopped node has", SALVAGE);
+        let salvage = || {
+            step("Then copy its data directory to a host of the cluster that stays, and there run", SALVAGE)
+        };
         let replace = |node| match uses_cluster_ca {
             true => step(
                 "If that does not help, invite a new host, and run the printed command there",

@@ -1,0 +1,30 @@
+//! The status with and without what the released message lacks.
+
+use prost::Message as _;
+
+use super::StatusResponse;
+use super::latest::{self, RoundTrip, WarningStep};
+
+/// The fields that the status has gained since 0.2.0.
+#[derive(Debug, Clone, Default)]
+pub struct StatusAdditions {
+    pub round_trips: Vec<RoundTrip>,
+    pub steps: Vec<WarningStep>,
+}
+
+impl latest::StatusResponse {
+    /// `status` with its additions.
+    pub fn joined(status: &StatusResponse, StatusAdditions { round_trips, steps }: StatusAdditions) -> Self {
+        Self {
+            round_trips,
+            steps,
+            ..Self::decode(&status.encode_to_vec()[..]).expect("twins read each other")
+        }
+    }
+
+    /// The released message, and the additions.
+    pub fn split(self) -> (StatusResponse, StatusAdditions) {
+        let released = StatusResponse::decode(&self.encode_to_vec()[..]).expect("twins read each other");
+        (released, StatusAdditions { round_trips: self.round_trips, steps: self.steps })
+    }
+}
