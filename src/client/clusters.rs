@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use strongroom_domain::lineage::Standing;
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::proto::latest::OriginRequest;
 use strongroom_protocol::proto::latest::cluster_service_client::ClusterServiceClient;
-use strongroom_protocol::proto::{OriginRequest, StatusResponse};
 use strongroom_util::mutex::lock;
 use tonic::{Code, Status};
 
@@ -39,7 +40,7 @@ impl Clusters {
         budget: &Budget,
     ) -> Result<(), Status> {
         let mut client = ClusterServiceClient::new(connection.channel.clone());
-        let answer = match client.origin(budget.bounded(OriginRequest {})).await {
+        let answer = match client.origin(budget.bounded(OriginRequest { knows_pauses: true })).await {
             Ok(answer) => answer.into_inner().try_into().map_or(Allegiance::None, Allegiance::To),
             Err(status) if status.code() == Code::Unimplemented => Allegiance::Untold,
             Err(status) => return Err(status),

@@ -6,7 +6,7 @@
 //! | a node of | pauses while |
 //! |---|---|
 //! | the old cluster | the restored one serves, unless the old one has had a quorum since that was restored or got a node |
-//! | the restored cluster | it is the only voter, and the old one has a quorum |
+//! | the restored cluster | it is the only voter, and the old one has a quorum; or another restore of several voters has |
 //!
 //! In every other case both serve, and a person must stop one of them.
 
@@ -169,9 +169,11 @@ impl Standing {
     pub fn pauses_for(&self, other: &Self) -> bool {
         let is_old = other.origin.fork_from(self.origin.cluster).is_some();
         let is_restored = self.origin.fork_from(other.origin.cluster).is_some();
+        let is_sibling = !is_old && !is_restored && self.origin.parted_at(&other.origin).is_some();
+        let comes_second = is_restored || (is_sibling && other.origin.has_several_voters);
         !other.origin.has_ended
             && ((is_old && !self.has_quorum && self.quorum_at <= other.changed_at)
-                || (is_restored && !self.origin.has_several_voters && other.has_quorum))
+                || (comes_second && !self.origin.has_several_voters && other.has_quorum))
     }
 
     /// Whether a client that reaches both uses `other`, and not this node. The two may be unable to reach each other, so the
@@ -180,7 +182,14 @@ impl Standing {
         if self.origin.parted_at(&other.origin).is_none() || other.origin.has_ended {
             return false;
         }
+        // Its survivor has newer keys and revocations than a drill, even without a quorum.
+        let outlives = |old: &Self, new: &Self| {
+            new.origin.fork_from(old.origin.cluster).is_some()
+                && !new.origin.has_several_voters
+                && old.quorum_at > new.changed_at
+        };
         let ranks_below = match (self.has_quorum, other.has_quorum) {
+            _ if outlives(self, other) || outlives(other, self) => outlives(other, self),
             (true, true) => self.origin.ranks_below(&other.origin),
             (own, other) => other && !own,
         };
@@ -269,7 +278,10 @@ mod tests {
             assert!(!serving(&production).pauses_for(&serving(&rehearsal)));
             assert!(!without_quorum_since(&production, 8).pauses_for(&serving(&rehearsal)), "a later outage");
         }
-        assert!(!serving(&drill).pauses_for(&without_quorum_since(&production, 8)));
+        let survivor = without_quorum_since(&production, 8);
+        assert!(!serving(&drill).pauses_for(&survivor) && serving(&drill).is_passed_over_for(&survivor));
+        let restored_since = grown(&restored(3, &production, 60, 5));
+        assert!(serving(&drill).pauses_for(&serving(&restored_since)), "the drill of an older backup");
         assert!(!serving(&grown(&drill)).pauses_for(&serving(&production)), "two quorums need a person");
     }
 

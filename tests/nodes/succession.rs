@@ -152,7 +152,7 @@ async fn an_old_node_with_keys_outside_its_state_asks_to_keep_its_disk() {
     test.cluster.start(1).await.expect("started");
     for (node, times) in [(2, 1), (3, 2)] {
         test.cluster.start(node).await.expect("started");
-        warned(&test, 1, "could not hand over everything: keep its disk", times).await;
+        warned(&test, 1, "may have keys that this cluster lacks", times).await;
     }
 }
 
@@ -318,6 +318,21 @@ async fn old_nodes_go_on_by_themselves_when_the_successor_is_gone() {
     led.expect("they go on");
     assert_eq!(escrow(&test, &ALL, 10, 1).await[0].1.cluster, kept[0].1.cluster);
     test.cluster.wait_settled(&ALL).await.expect("their replicas agree");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_0_2_0_has_ended_form_no_quorum() {
+    let mut test = three_nodes().await;
+    test.cluster.stop_all().await.expect("stopped");
+    for node in [2, 3] {
+        fs::write(trail::data(&test, node).join("successor.json"), "{}").expect("written");
+    }
+    for node in ALL {
+        test.cluster.start(node).await.expect("started");
+    }
+    test.logs(1, "an earlier release has ended this node").await;
+    assert_serves_nobody(&test, 2).await;
+    assert_eq!(test.client("operator", &[1]).status().await.expect("answered").leader, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,6 +73,11 @@ impl BackupKeeper {
         let usual = (every / 20).clamp(TICK, LOOK_EVERY_MAX);
         let (mut pause, mut extra) = (usual, None);
         while self.node.removal().reason().is_none() {
+            // The backup of a drill would compete with those of the original, and that of an old node would look fresh.
+            if self.node.succession().pause().is_some() {
+                sleep(TICK).await;
+                continue;
+            }
             let (path, newest) = self.newest().await.ok().flatten().unzip();
             let newest = newest.and_then(Result::ok);
             // A node's certificate changes with the CA. An older backup would lock out the clients that have learned that.

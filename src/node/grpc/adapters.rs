@@ -122,7 +122,7 @@ adapter! {
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<proto::StatusResponse> {
         let (caller, _) = split(self, request, &[Status])?;
-        Ok(Response::new(self.status_with_round_trips(&caller).await?))
+        Ok(Response::new(self.status_with_additions(&caller).await?))
     }
 
     type ChangeMembershipStream = StatusStream<proto::MemberProgress>;

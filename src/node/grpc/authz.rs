@@ -19,7 +19,7 @@ use crate::service::{Service, ServiceError};
 pub struct PeerCaller {
     /// The id in its certificate. Being a node does not make it a member: see [`Service::authorize_member`].
     pub id: NodeId,
-    certificate: PeerCertificate,
+    pub(super) certificate: PeerCertificate,
 }
 
 impl PeerCaller {

@@ -54,17 +54,18 @@ impl PeerService for Service {
     }
 
     async fn meet(&self, request: Request<Introduction>) -> Result<Response<Introduction>, Status> {
-        let caller = self.authorize_stranger(&request)?.id;
-        Ok(Response::new(self.node.meet(caller, request.into_inner())?))
+        let caller = self.authorize_stranger(&request)?.certificate;
+        let host = super::connection(&request)?.address.ip();
+        Ok(Response::new(self.node.meet(&caller, host, request.into_inner())?))
     }
 
     async fn hand_over(
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        let caller = self.authorize_stranger(&request)?.id;
+        let caller = self.authorize_stranger(&request)?.certificate;
         self.check_serves()?;
-        Ok(Response::new(self.node.take_over(caller, request.into_inner()).await?))
+        Ok(Response::new(self.node.take_over(&caller, request.into_inner()).await?))
     }
 
     type AppendStream = StatusStream<Envelope>;

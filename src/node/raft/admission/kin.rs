@@ -8,6 +8,7 @@
 //! must also prove that it has this cluster's state.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use strongroom_domain::lineage::{Lineage, Origin, Standing, may_speak_for_kin};
 use strongroom_domain::tally::DAY_MS;
 use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
 use strongroom_protocol::proto::stray::Kind;
+use strongroom_protocol::tls::PeerCertificate;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
@@ -29,8 +31,8 @@ use crate::raft::network::peers::{PeerClient, describe};
 use crate::raft::now;
 use crate::seal::is_recipient;
 
-/// Longest that one call takes. Four of them may delay the start of a node.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest that one call takes: with its handshake, three round trips between distant sites. Four of them may delay the start of a node.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two rounds of calls.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Between two calls to a predecessor's address, once the restore is a week old.
@@ -54,12 +56,20 @@ pub(in crate::raft) struct Kin {
 }
 
 impl Consensus {
-    /// Answers the introduction of `node`, and pauses if its cluster serves in the place of this one.
+    /// Answers the introduction of `node`, which calls from `host`, and pauses if its cluster serves in the place of this one.
     ///
     /// # Errors
     /// As [`Consensus::verify_kin`].
-    pub fn meet(&self, node: NodeId, introduction: Introduction) -> Result<Introduction, NodeError> {
-        self.heed_kin(node, introduction)?;
+    pub fn meet(
+        &self,
+        node: &PeerCertificate,
+        host: IpAddr,
+        introduction: Introduction,
+    ) -> Result<Introduction, NodeError> {
+        // A new host may have the name of an old one. The operator must not be sent there to stop it.
+        let is_ours = |address: &String| self.members().values().any(|(own, _)| own.peer_address == *address);
+        let address = introduction.addresses.first().filter(|own| !is_ours(own)).cloned();
+        self.heed_kin(node, address.unwrap_or_else(|| host.to_string()), introduction)?;
         self.introduction()
     }
 
@@ -77,16 +87,17 @@ impl Consensus {
         })
     }
 
-    /// The standings of this cluster and of that of `node`.
+    /// The standings of this cluster and of that of the node with `certificate`.
     ///
     /// # Errors
     /// [`NodeError::Invalid`] if the introduction is malformed, is not proved, or is from a removed node or an
     /// unrelated cluster. Otherwise as [`Consensus::keyring`].
     pub fn verify_kin(
         &self,
-        node: NodeId,
+        certificate: &PeerCertificate,
         introduction: &Introduction,
     ) -> Result<(Standing, Standing), NodeError> {
+        let node = id_in(certificate)?;
         let own = self.standing()?.ok_or(NodeError::NoCluster)?;
         let other = Standing::try_from(introduction.origin.clone().unwrap_or_default())?;
         // A node of a predecessor has the keyring too, and must not pass for a descendant.
@@ -105,7 +116,8 @@ impl Consensus {
             ("origin", "that of a related cluster".to_owned())
         } else if !self.keyring()?.verify_kinship(&proof, node, other.origin.cluster, token) {
             ("proofs", "made with the keyring and the state of this cluster".to_owned())
-        } else if !may_speak_for_kin(&self.view()?, node)? {
+        } else if !certificate.is_related() && !may_speak_for_kin(&self.view()?, node)? {
+            // A node with another key merely has the id of a removed one.
             ("origin", format!("from a node that was not removed; node {node} was"))
         } else {
             return Ok((own, other));
@@ -113,7 +125,12 @@ impl Consensus {
         Err(Invalid::new(field, expected).into())
     }
 
-    fn heed_kin(&self, node: NodeId, introduction: Introduction) -> Result<Origin, NodeError> {
+    fn heed_kin(
+        &self,
+        node: &PeerCertificate,
+        address: String,
+        introduction: Introduction,
+    ) -> Result<Origin, NodeError> {
         let (own, other) = self.verify_kin(node, &introduction)?;
         let Introduction { addresses, left, .. } = introduction;
         self.heed_standing(&own, &other, &addresses);
@@ -126,7 +143,7 @@ impl Consensus {
                 Some(0) => Kind::HandedOver,
                 Some(_) => Kind::KeysLeft,
             };
-            self.strays().met(kind, node, addresses[0].clone(), other.origin.cluster.to_string());
+            self.strays().met(kind, id_in(node)?, address, other.origin.cluster.to_string());
         }
         self.learned().add(addresses);
         Ok(other.origin)
@@ -135,9 +152,10 @@ impl Consensus {
     /// Calls `address`, and meets the node there if it belongs to another cluster.
     pub(in crate::raft) async fn look_at(&self, address: &str) -> Option<Kin> {
         let own = self.origin().ok()??;
-        let (mut client, node) = self.peer_clients().whoever_is_at(address);
+        let (mut client, certificate) = self.peer_clients().whoever_is_at(address);
         let described = describe(&mut client, CALL_TIMEOUT).await.ok()?;
-        let (node, cluster) = (node()?, ClusterId(described.cluster.parse().ok()?));
+        let certificate = certificate()?;
+        let (node, cluster) = (id_in(&certificate).ok()?, ClusterId(described.cluster.parse().ok()?));
         if cluster == own.cluster {
             self.hear_member(node, described);
             return None;
@@ -149,7 +167,7 @@ impl Consensus {
         let answer = timeout(CALL_TIMEOUT, client.meet(self.introduction().ok()?)).await.ok()?;
         match answer {
             Ok(answer) => {
-                let origin = self.heed_kin(node, answer.into_inner()).ok()?;
+                let origin = self.heed_kin(&certificate, address.to_owned(), answer.into_inner()).ok()?;
                 return Some(Kin { client, origin, recipient: described.recipient });
             }
             // It runs an older release, or does not believe this node. Either way it goes on serving.
@@ -215,6 +233,10 @@ impl Learned {
         learned.retain(|_, at| at.elapsed() < ADDRESS_KEPT_FOR);
         learned.keys().cloned().collect()
     }
+}
+
+fn id_in(certificate: &PeerCertificate) -> Result<NodeId, Invalid> {
+    certificate.identity.node_id().ok_or_else(|| Invalid::new("caller", "a node"))
 }
 
 fn is_address(text: &str) -> bool {

@@ -17,8 +17,9 @@ const STRAYS_MAX: usize = 32;
 
 /// The command that stops a node under systemd, and keeps it stopped.
 pub const STOP_FOR_GOOD: &str = "systemctl disable --now strongroom";
-/// The command that merges what a stopped node has into the cluster that stays.
-pub const SALVAGE: &str = "strongroom salvage /var/lib/strongroom --identity - --apply";
+/// The command that merges a copy of a stopped node's data into the cluster that stays. It runs on a host of that cluster,
+/// because no other has credentials for it.
+pub const SALVAGE: &str = "strongroom salvage COPY --identity - --apply";
 
 /// The strays by cluster and node, and when each was last met.
 #[derive(Default)]
@@ -61,7 +62,9 @@ impl Strays {
 pub fn sentence(stray: &Stray) -> String {
     let Stray { node, address, cluster, .. } = stray;
     let paused = format!("node {node} of the related cluster {cluster} is paused at {address}");
-    let settle = format!("run `{STOP_FOR_GOOD}`, and then `{SALVAGE}`");
+    let settle = format!(
+        "run `{STOP_FOR_GOOD}`, copy the data directory to a host of the cluster that stays, and there run `{SALVAGE}`"
+    );
     match stray.kind() {
         Kind::Clone => format!("two processes claim node {node}: the one on {address} is a clone; stop it"),
         Kind::Rival | Kind::Unspecified => format!(

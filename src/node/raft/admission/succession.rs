@@ -58,8 +58,10 @@ pub struct Pause {
 pub struct Succession {
     pause: watch::Sender<Option<Pause>>,
     known: Mutex<Known>,
-    /// The file with [`Known::quorum_at`].
+    /// The file with [`Known::noted_at`].
     note: PathBuf,
+    /// Release 0.2.0 has ended this node. It applied uncommitted entries then, so the node must stay out of Raft.
+    has_ended: bool,
 }
 
 #[derive(Default)]
@@ -68,6 +70,8 @@ struct Known {
     serving: BTreeMap<ClusterId, (Standing, BTreeSet<String>, Instant)>,
     /// A time at which this cluster had a quorum, beyond what its state shows.
     quorum_at: Timestamp,
+    /// The last such time that outlasts a restart.
+    noted_at: Timestamp,
     /// When another member last said that it has a quorum.
     witnessed: Option<Instant>,
     /// Once everything is handed over: to which cluster, and how much it did not take.
@@ -94,7 +98,8 @@ impl Succession {
         let quorum_at = DataDir::read_file(&note).ok().flatten().unwrap_or_default();
         Self {
             pause: watch::Sender::new(None),
-            known: Mutex::new(Known { quorum_at, ..Known::default() }),
+            known: Mutex::new(Known { quorum_at, noted_at: quorum_at, ..Known::default() }),
+            has_ended: directory.successor().exists(),
             note,
         }
     }
@@ -113,6 +118,11 @@ impl Succession {
     pub fn successor(&self) -> Option<Successor> {
         let pause = self.pause().filter(|pause| pause.is_successor);
         pause.map(|Pause { cluster, addresses, .. }| Successor { cluster, addresses })
+    }
+
+    /// Whether this node takes part in Raft.
+    pub(in crate::raft) fn takes_part(&self) -> bool {
+        !self.has_ended && self.successor().is_none()
     }
 
     /// Notes how much the successor did not take; `None` while something waits.
@@ -173,7 +183,7 @@ impl Consensus {
                 cluster,
                 forks,
                 has_several_voters,
-                has_ended: self.succession().pause().is_some(),
+                has_ended: self.succession().has_ended || self.succession().pause().is_some(),
             },
             has_quorum: age_ms.is_some_and(|age_ms| age_ms <= self.options().election_max_ms),
             quorum_at: committed_at.max(noted_at).max(in_contact_at.unwrap_or_default()),
@@ -186,10 +196,13 @@ impl Consensus {
         let succession = self.succession();
         let mut known = lock(&succession.known);
         let is_descendant = other.origin.fork_from(own.origin.cluster).is_some();
-        if is_descendant && known.quorum_at <= other.changed_at && own.quorum_at > other.changed_at {
+        // A cluster that has a quorum now has outlived the other, whatever their clocks say.
+        let after_it = Timestamp(other.changed_at.0.saturating_add(1));
+        let quorum_at = if own.has_quorum { own.quorum_at.max(after_it) } else { own.quorum_at };
+        if is_descendant && known.noted_at < after_it && quorum_at >= after_it {
             // An idle cluster has nothing else to show after a power cut that it has outlived this drill.
-            known.quorum_at = own.quorum_at;
-            if let Err(error) = DataDir::write_file(&succession.note, &own.quorum_at) {
+            (known.quorum_at, known.noted_at) = (known.quorum_at.max(quorum_at), quorum_at);
+            if let Err(error) = DataDir::write_file(&succession.note, &quorum_at) {
                 tracing::warn!(%error, "cannot note when this cluster last had a quorum");
             }
         }
@@ -229,9 +242,9 @@ impl Consensus {
             Some(pause) => tracing::warn!("{pause}"),
             None => tracing::warn!("this node goes on: no related cluster serves in its place"),
         }
-        // Without ticks a leader sends no heartbeats.
-        self.raft().runtime_config().tick(!pause.as_ref().is_some_and(|pause| pause.is_successor));
         self.succession().pause.send_replace(pause);
+        // Without ticks a leader sends no heartbeats.
+        self.raft().runtime_config().tick(self.succession().takes_part());
         self.allow_election(|| self.quarantine().is_none());
     }
 }
@@ -241,15 +254,15 @@ mod tests {
     use strongroom_domain::lineage::Fork;
 
     use super::*;
-    use crate::server::in_process::Fixture;
+    use crate::server::in_process::{Fixture, until};
 
-    /// Tells the node of a cluster that was restored just now.
-    fn meet_successor(node: &Consensus) {
+    /// Tells the node of a cluster that was restored at the time `at`.
+    fn meet_successor(node: &Consensus, at: Timestamp) {
         let own = node.standing().unwrap().unwrap();
         let fork = Fork { cluster: own.origin.cluster, index: 1, at: now() };
         let origin =
             Origin { cluster: ClusterId(uuid::Uuid::nil()), forks: vec![fork], ..own.origin.clone() };
-        let other = Standing { origin, has_quorum: true, quorum_at: now(), changed_at: now() };
+        let other = Standing { origin, has_quorum: true, quorum_at: now(), changed_at: at };
         node.heed_standing(&own, &other, &["successor:7421".to_owned()]);
     }
 
@@ -258,14 +271,19 @@ mod tests {
         let stands = |node: &Consensus| node.raft().runtime_config().is_elect_enabled();
         let fixture = Fixture::new(3);
         let nodes = fixture.three().await;
-        meet_successor(&nodes[0].node);
+        until("a quorum", || nodes[0].node.standing().unwrap().unwrap().has_quorum).await;
+        // A drill whose clock is an hour ahead.
+        let drill = Timestamp(now().0 + 3_600_000);
+        meet_successor(&nodes[0].node, drill);
         assert!(nodes[0].node.succession().pause().is_none(), "a cluster with a quorum is never stopped");
         for node in nodes {
             node.stop().await;
         }
 
         let alone = fixture.serve(1).await;
-        meet_successor(&alone.node);
+        meet_successor(&alone.node, drill);
+        assert!(alone.node.succession().pause().is_none(), "it has outlived that one");
+        meet_successor(&alone.node, Timestamp(drill.0 + 1_000));
         assert!(alone.node.succession().pause().unwrap().to_string().contains("successor:7421"));
         alone.node.allow_election(|| true);
         assert!(!stands(&alone.node));

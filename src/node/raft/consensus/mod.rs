@@ -140,10 +140,8 @@ impl Consensus {
     ) -> Result<Self, NodeError> {
         let disk_loss = DiskLoss::at_start(storage.doubt.current());
         let succession = Succession::load(&directory);
-        // Release 0.2.0 has applied uncommitted entries when it ended a node, so that node must stay out of Raft.
-        let has_ended = directory.successor().exists();
         let config = openraft::Config {
-            enable_tick: !has_ended,
+            enable_tick: succession.takes_part(),
             // A recovering or quarantined node must not stand for election as soon as it starts.
             enable_elect: disk_loss.voting_state().votes() && storage.quarantine.current().is_none(),
             // The log is purged in small steps instead: see `maintenance::log_trimming`.

@@ -50,7 +50,11 @@ impl Consensus {
     /// # Errors
     /// [`NodeError::Excluded`] while it is paused for a restored cluster.
     pub fn check_takes_part(&self) -> Result<(), NodeError> {
-        self.succession().successor().map_or(Ok(()), |_| self.check_is_not_paused())
+        if self.succession().takes_part() {
+            return Ok(());
+        }
+        self.check_is_not_paused()?;
+        Err(NodeError::Excluded("an earlier release has ended this node".to_owned()))
     }
 
     /// Checks that no related cluster serves in the place of this node.

@@ -169,7 +169,7 @@ impl Consensus {
         // All conditions are read under one lock. So if two calls overlap, the later one decides
         // and has read the latest values.
         self.disk_loss().voting_state.send_if_modified(|voting_state| {
-            let takes_part = voting_state.votes() && self.succession().successor().is_none();
+            let takes_part = voting_state.votes() && self.succession().takes_part();
             self.raft().runtime_config().elect(takes_part && is_allowed());
             false
         });

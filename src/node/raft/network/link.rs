@@ -16,7 +16,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use strongroom_domain::ids::NodeId;
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 use strongroom_util::error::root;
 use strongroom_util::mutex::lock;
@@ -103,9 +102,9 @@ impl Link {
         }
     }
 
-    /// The node at the other end, once the link is connected.
-    pub(in crate::raft) fn node(&self) -> Option<NodeId> {
-        lock(&lock(&self.shared.current).server).as_ref()?.identity.node_id()
+    /// The certificate at the other end, once the link is connected.
+    pub(in crate::raft) fn server(&self) -> Option<PeerCertificate> {
+        lock(&lock(&self.shared.current).server).clone()
     }
 
     /// Resolves when the current connection is outdated, so that a long-lived stream can be reopened.

@@ -13,7 +13,7 @@ use strongroom_domain::ids::{ClusterId, Identity, NodeId};
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_protocol::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};
-use strongroom_protocol::tls::{ExpectedPeer, Tls};
+use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls};
 use strongroom_store::format::VALUE_MAX_BYTES;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_util::mutex::lock;
@@ -171,11 +171,14 @@ impl Peers {
     }
 
     /// As [`Peers::stranger`], for an address where a node is not expected: failures are not logged. The function
-    /// returns the id in the certificate of the node that has answered.
-    pub(crate) fn whoever_is_at(&self, address: &str) -> (PeerClient, impl Fn() -> Option<NodeId> + use<>) {
+    /// returns the certificate of the node that has answered.
+    pub(crate) fn whoever_is_at(
+        &self,
+        address: &str,
+    ) -> (PeerClient, impl Fn() -> Option<PeerCertificate> + use<>) {
         let link =
             Link::new(self.tls.reaching_related(), address, ExpectedPeer::AnyNode, FailureLog::silent());
-        (client(link.clone(), Addressee { cluster: Arc::default(), storage: None }), move || link.node())
+        (client(link.clone(), Addressee { cluster: Arc::default(), storage: None }), move || link.server())
     }
 
     fn link(&self, address: &str, expected: ExpectedPeer) -> Link {
