@@ -127,8 +127,7 @@ impl Global {
     }
 
     /// As [`Global::client`], but root on a node that has no profile asks that node, with the node's own credentials.
-    /// These may ask for the status and salvage keys.
-    pub(super) fn client_or_node(&self) -> Result<Client, Failure> {
+    fn client_or_node(&self) -> Result<Client, Failure> {
         match self.fallback_node().filter(|_| self.profile().is_err()) {
             Some(config) => host::node_client(config, self),
             None => self.client(),

@@ -208,7 +208,7 @@ pub enum StoreError {
     /// Neither database nor snapshot reaches up to the beginning of the log.
     #[error(
         "the state cannot be rebuilt: the log was purged up to index {}, the newest snapshot stands at {}; \
-         remove this node from the cluster and add it again with an empty data directory",
+         keep this data directory for `strongroom salvage`, and replace the node",
         index_text(purged),
         index_text(snapshot)
     )]

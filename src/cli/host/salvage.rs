@@ -11,13 +11,13 @@ use strongroom_domain::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId}
 use strongroom_domain::lookup::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyState};
 use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
+use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
-use strongroom_node::server::{ServerError, load_tls};
 use strongroom_util::error::chain;
 
 use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};
 use super::identity::load_identity;
-use super::node_config::{INSTALLED_CONFIG, NodeConfig, node_client};
+use super::node_config::{INSTALLED_CONFIG, node_client};
 use super::salvage_changes::{self, LackingChange, Outcome};
 use crate::cli::find::{key_table, minute};
 use crate::cli::{Exit, Failure, Global, Printer};
@@ -32,8 +32,8 @@ pub(super) const START_OLD_NODES: &str =
     "start old nodes whose disks are whole; stop each when `status` says that it has handed over";
 pub(super) const SALVAGE_OLD_DISKS: &str =
     "strongroom salvage DIR --identity FILE --apply, for each old disk";
-pub(super) const WIPE_OLD_DISKS: &str =
-    "wipe an old disk only after `salvage` has succeeded; revoke the nodes that are gone";
+pub(super) const KEEP_OLD_DISKS: &str =
+    "keep every old disk until `salvage` has succeeded; revoke the nodes that are gone";
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
@@ -52,8 +52,7 @@ pub(in crate::cli) struct SalvageCommand {
     /// The file of an identity that the keyring is sealed to, or - to type it or pipe it in.
     #[arg(long, value_name = "FILE")]
     identity: PathBuf,
-    /// Ask as root on a node, without a profile. That is the default on an installed node, if there is no profile. If this
-    /// host's node is stopped, add --endpoints.
+    /// Ask as root on a node. That is the default for root on an installed node, if no profile works.
     #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = INSTALLED_CONFIG)]
     as_node: Option<PathBuf>,
     /// List what the cluster lacks, and change nothing. This is the default.
@@ -66,12 +65,13 @@ pub(in crate::cli) struct SalvageCommand {
 
 impl SalvageCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let installed = || {
-            Some(PathBuf::from(INSTALLED_CONFIG)).filter(|file| global.profile().is_err() && file.exists())
-        };
-        let as_node = self.as_node.or_else(installed);
-        let client =
-            as_node.clone().map_or_else(|| global.client(), |config| client_as_node(config, global))?;
+        let mut as_node = self.as_node;
+        if let Some(config) = global.fallback_node().filter(|_| as_node.is_none()) {
+            // Root's profile may be missing, revoked, or know only hosts that are gone.
+            let works = async { global.client().ok()?.status().await.ok() }.await.is_some();
+            as_node = (!works).then_some(config);
+        }
+        let client = as_node.clone().map_or_else(|| global.client(), |config| node_client(config, global))?;
         let (source, identity) =
             (self.source.or(self.data).unwrap_or_default(), load_identity(&self.identity)?);
         let copy = OfflineDisk::open_source(&source, identity.clone()).map_err(|error| match error {
@@ -114,16 +114,6 @@ impl SalvageCommand {
         };
         Err(Failure::failed(why).with_hint(KEEP_DISK))
     }
-}
-
-/// A client with the credentials of this host's node. That node may be stopped, and belong to the cluster that was replaced.
-fn client_as_node(config: PathBuf, global: &Global) -> Result<Client, Failure> {
-    let endpoints = global.given_endpoints();
-    if endpoints.is_empty() {
-        return node_client(config, global);
-    }
-    let config = NodeConfig { config, set: Vec::new() }.load_unchecked()?;
-    Ok(Client::new(endpoints, load_tls(&config)?, global.options())?)
 }
 
 /// Opens the keyring of the cluster. That takes the place of an officer's profile.

@@ -11,14 +11,15 @@ use crate::compliance::{ComplianceRecord, Exemption};
 use crate::enrolment::{DeviceRecord, devices_of};
 use crate::ids::{Identity, MachineId, UserName};
 use crate::inventory::InventoryRecord;
-use crate::lookup;
 use crate::names::{MachineName, reported_names};
 use crate::people::{Person, UserNames};
 use crate::records::{Approval, AuditEvent, KeyState, MachineRecord};
 use crate::rotation::first_keys_of;
 use crate::rows::UserMachine;
+use crate::salvage::Subject;
 use crate::sources::KeySources;
 use crate::state::{Row, State, StateError};
+use crate::{legacy, lookup};
 
 /// Most keys that one entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;
@@ -143,6 +144,10 @@ pub(super) fn forget<S: State>(
     let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
     if changed > 0 || person.is_some() {
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+    }
+    // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
+    if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        Subject::Person(name).decide(context.state, context.at);
     }
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {

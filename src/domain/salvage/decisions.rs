@@ -6,6 +6,7 @@ use super::LostChange;
 use crate::digest::Canonical;
 use crate::growth::AddedRow;
 use crate::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::invitations::Invitee;
 use crate::latest::Event;
 use crate::records::{AuditEvent, ClusterRecord, KeyState};
 use crate::rows::ONLY_ROW;
@@ -177,7 +178,10 @@ pub fn is_ending(event: &Event) -> bool {
                 | DeviceSettled { accepted: false, .. }
                 | EnrolmentKeyRevoked { .. }
                 | ImportUndone { .. }
+                // It may take a role or a group away.
+                | InvitationUsed { invitee: Invitee::Person { .. }, .. }
                 | InvitationWithdrawn { .. }
+                | KeyMoved { .. }
                 | KeyStateChanged { state: KeyState::Withdrawn, .. }
                 | MachineLost { .. }
                 | MachinePurged { .. }

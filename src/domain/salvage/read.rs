@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::{Change, LostChange, RETURNED_LIST_MAX_BYTES};
 use crate::access::MachineAccess;
-use crate::access::assignments::{Assignment, EndCause};
+use crate::access::assignments::Assignment;
 use crate::access::devices::Standing;
 use crate::audit::ChainHead;
 use crate::command::Refusal;
@@ -63,7 +63,7 @@ impl ChangeReader {
                 let Some(last) = page.last() else { return Ok(None) };
                 *after = Some(last.machine.clone());
                 let head = lookup::heads(rows)?.audit;
-                changes.extend(page.iter().flat_map(|access| of_assignments(access, head)));
+                changes.extend(page.iter().flat_map(|access| of_machine(access, head)));
             }
         }
         Ok(Some(changes))
@@ -99,7 +99,7 @@ pub fn of_unapplied<R: Rows>(
         after = last.sequence;
         changes.extend(of_records(rows, page)?);
     }
-    changes.extend(machines.iter().flat_map(|access| of_assignments(access, head)));
+    changes.extend(machines.iter().flat_map(|access| of_machine(access, head)));
     changes.retain(|lost| match &lost.change {
         Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. } => false,
         Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
@@ -113,11 +113,18 @@ pub(crate) fn policy_digest(policy: &str) -> [u8; 32] {
     Canonical::new("strongroom salvaged policy v1").text(policy).sha256()
 }
 
-/// The ended assignments of users who did not get the machine again. Those of a retired machine end with its retirement.
-fn of_assignments(access: &MachineAccess, head: ChainHead) -> Vec<LostChange> {
+/// The ended assignments of users who did not get the machine again, also by a retirement that has ended since. And the loss
+/// of a machine under its former ids, because the cluster may have lost a rename too.
+fn of_machine(access: &MachineAccess, head: ChainHead) -> Vec<LostChange> {
     let mut changes = Vec::new();
+    for (loss, machine) in
+        access.life.loss.iter().flat_map(|loss| access.former_ids.iter().map(move |id| (loss, id)))
+    {
+        let change = Change::MachineLost { machine: machine.clone(), loss: loss.clone() };
+        changes.push(LostChange { origin: Some(head), at: loss.at, by: None, change });
+    }
     for ended in &access.assignments {
-        let Some((at, _)) = ended.end.filter(|(_, cause)| *cause != EndCause::Retired) else { continue };
+        let Some((at, _)) = ended.end else { continue };
         if access.current().any(|own| own.user == ended.user) {
             continue;
         }

@@ -63,14 +63,22 @@ impl BackupFolder {
         Ok(file.into_temp_path())
     }
 
-    /// Gives a verified file its name, and removes those that are too many.
-    pub fn publish(&self, file: TempPath, at: Timestamp) -> Result<PathBuf, BackupError> {
+    /// Gives a verified file its name. Then removes the one that it has `replaced`, and those that are too many.
+    pub fn publish(
+        &self,
+        file: TempPath,
+        at: Timestamp,
+        replaced: Option<&Path>,
+    ) -> Result<PathBuf, BackupError> {
         let (folder, older) = (&self.settings.folder, self.list()?);
         let number = older.last().map_or(1, |last| last.number.saturating_add(1));
         let time = at.to_string().replace(['-', ':'], "");
         let path = folder.join(format!("{time:.15}Z-{}{number:06}{EXTENSION}", self.prefix));
         self.name(file, &path)?;
-        older.iter().rev().skip(self.settings.keep as usize - 1).try_for_each(KeptBackup::remove)?;
+        let (gone, older): (Vec<_>, Vec<_>) =
+            older.iter().partition(|kept| Some(kept.path.as_path()) == replaced);
+        let too_many = older.into_iter().rev().skip(self.settings.keep as usize - 1);
+        gone.into_iter().chain(too_many).try_for_each(KeptBackup::remove)?;
         Ok(path)
     }
 
@@ -183,7 +191,7 @@ mod tests {
     fn add(folder: &BackupFolder, bytes: u64, day: u64) -> Result<Vec<u64>, BackupError> {
         let file = folder.make_space(bytes)?;
         file.as_file().set_len(bytes).unwrap();
-        folder.publish(file.into_temp_path(), Timestamp(day * 86_400_000))?;
+        folder.publish(file.into_temp_path(), Timestamp(day * 86_400_000), None)?;
         Ok(folder.list()?.iter().map(|kept| kept.number).collect())
     }
 

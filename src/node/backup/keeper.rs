@@ -88,11 +88,7 @@ impl BackupKeeper {
         let keyring = self.node.keyring_cache().open_another(&contents.keyring)?;
         let path = apart(move || {
             match contents.verify_audit_chain().and_then(|()| contents.verify_keys(&keyring)) {
-                Ok(()) => {
-                    // If it stays, it is removed in its turn.
-                    drop(replaced.map(std::fs::remove_file));
-                    folder.publish(file, manifest.at)
-                }
+                Ok(()) => folder.publish(file, manifest.at, replaced.as_deref()),
                 Err(BackupError::Damaged(why)) => {
                     Err(BackupError::Flawed { why, path: folder.publish_flawed(file)? })
                 }

@@ -40,7 +40,7 @@ impl OfflineDisk {
     /// As [`OfflineDisk::open`], also for a backup or a folder of backups.
     #[doc(hidden)]
     pub fn open_source(path: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {
-        Self::of(backups::read(path)?.map_or_else(|| Remains::read(path), Ok)?, path, key)
+        Self::of(backups::read(path, &key)?.map_or_else(|| Remains::read(path), Ok)?, path, key)
     }
 
     fn of(remains: Remains, path: &Path, key: OfflineIdentity) -> Result<Self, ServerError> {

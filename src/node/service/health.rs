@@ -143,7 +143,7 @@ fn node_warnings(
     }
     if node.keys_set_aside > 0 {
         warnings.push(Remedy::Log(id).of(format!(
-            "{} keys that the cluster lost are at node {id} and cannot be given back: its log says why; keep its disk",
+            "{} keys or changes that the cluster lost are at node {id} and cannot be given back: its log says what to do; keep its disk",
             node.keys_set_aside
         )));
     } else if node.states_set_aside > 0 {

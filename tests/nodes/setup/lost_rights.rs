@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::host::{Host, done, text};
-use crate::common::{SOON, run};
+use super::trust::Site;
+use crate::common::{SOON, failure, run};
 
 /// A cluster that was restored from a backup. After that backup, the old one stored and revealed a key, and revoked Hanna.
 struct Restored {
@@ -29,6 +30,10 @@ impl Restored {
         done(old.command("access revoke hanna"));
         done(old.command("machine lost PC-1"));
         done(old.command(&format!("backup create {}", new.at("backups/late").display())));
+        // A single voter would be a quorum when it returns.
+        let second_voter = old.admit("");
+        old.wait_for_voters(2);
+        drop(second_voter);
         old.kill();
         fs::copy(old.at("offline"), new.at("offline")).unwrap();
         let fingerprint = text(&setup["ca_fingerprint"]);
@@ -88,13 +93,14 @@ fn a_later_backup_in_a_folder_brings_back_a_revocation() {
 }
 
 #[test]
-fn root_on_the_old_host_salvages_its_disk_with_the_offline_identity_only() {
+fn root_on_a_node_salvages_an_old_disk_with_the_offline_identity_only() {
     let restored = Restored::new();
+    let disk = restored.old.at("node/data");
     let salvage = |identity: &str| {
-        let flags = format!("--as-node node/node.toml {} --apply", restored.endpoint());
-        restored.old.command(&format!("salvage node/data --identity {identity} {flags}"))
+        let flags = format!("--identity {identity} --as-node node/node.toml --apply");
+        restored.new.command(&format!("salvage {} {flags}", disk.display()))
     };
-    let output = run(salvage("node/data/identity.key"), "");
+    let output = run(salvage(disk.join("identity.key").to_str().unwrap()), "");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && said.contains("must also open the running cluster"), "{said}");
     assert_eq!(
@@ -116,4 +122,36 @@ fn an_old_node_hands_over_a_revocation() {
         std::thread::sleep(Duration::from_millis(200));
     }
     restored.assert_all_is_back();
+}
+
+#[test]
+fn salvage_passes_over_a_changed_backup_and_says_that_a_revoked_node_is_trusted_again() {
+    let mut site = Site::new();
+    let backup = site.backup("night");
+    let new = site.replace();
+    // The first host has invited the administrator, whose profile ends with it.
+    site.run(&format!("login {} --profile olga", site.host.invite("access invite olga --role operator")));
+    site.run("member revoke 1");
+    let later = site.host.at("later/backup");
+    fs::create_dir(later.parent().unwrap()).unwrap();
+    site.run("backup create later/backup --profile olga");
+    drop(new);
+    site.host.kill();
+    let restored = site.restore(&backup);
+    let salvage = format!(
+        "salvage {} --identity {} --apply",
+        later.parent().unwrap().display(),
+        site.host.at("offline").display()
+    );
+    let report = done(restored.command(&salvage)).to_string();
+    assert!(report.contains("strongroom cert rotate"), "{report}");
+    done(restored.command("cert rotate"));
+    assert!(!done(restored.command(&salvage)).to_string().contains("cert rotate"));
+
+    let mut bytes = fs::read(&later).unwrap();
+    let place = bytes.windows(13).position(|part| part == b"\"quorum\":true").unwrap();
+    bytes.splice(place + 9..place + 13, *b"false");
+    fs::write(&later, bytes).unwrap();
+    let (_, error) = failure(&run(restored.command(&salvage), ""));
+    assert!(error.to_string().contains("no whole backup"), "{error}");
 }

@@ -1,6 +1,7 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
 use super::{devices, machines, people};
+use crate::access::assignments::EndCause;
 use crate::apply::{ApplyContext, ApplyError, approval, check_count, reconcile};
 use crate::command::{Refusal, Reply, SalvageOutcome};
 use crate::growth::{AddedRow as _, Grown};
@@ -113,11 +114,11 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             vec![Subject::Retirement(id)]
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
-            vec![
-                Subject::Assignment(id, &assignment.user),
-                Subject::Users(id),
-                Subject::Person(&assignment.user),
-            ]
+            let user = &assignment.user;
+            // An officer who brings a retired machine back gives its users back too.
+            let is_retired = matches!(assignment.end, Some((_, EndCause::Retired)));
+            let subjects = [Subject::Assignment(id, user), Subject::Users(id), Subject::Person(user)];
+            subjects.into_iter().chain(is_retired.then_some(Subject::Loss(id))).collect()
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
         _ => Vec::new(),

@@ -376,3 +376,15 @@ fn an_old_disk_brings_back_lost_reveals_and_no_expired_ones() {
     assert_eq!(lost(expired(), history(&[1, 2, 3, 40], false)), [41]);
     assert_eq!(lost(expired(), history(&[1], false)), [40, 41]);
 }
+
+#[test]
+fn the_user_of_a_retired_laptop_stays_out_although_it_is_in_use_again() {
+    let (mut fleet, laptop) = with_laptop();
+    let lost = fleet.losing(|fleet| {
+        fleet.correct_as("olga", Correction::Retire { machine: id("PC-1"), reason: String::new() });
+        fleet.report(&laptop, &[], &[1]);
+        assert!(fleet.gets(ADA).is_empty());
+    });
+    assert_eq!(fleet.merge(&lost), ["assignment-ended"]);
+    assert!(fleet.gets(ADA).is_empty());
+}

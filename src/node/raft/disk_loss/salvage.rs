@@ -200,7 +200,8 @@ impl Salvager {
             let Some(page) = page else { break };
             changes += self.consensus.merge_all_changes(&page, &Bringer::Own).await?;
         }
-        Ok(self.note(keys, changes, "returned keys and reveals that the cluster had lost"))
+        // The state stays, and `status` warns, until a person has finished what no node may do.
+        Ok(changes.open + self.note(keys, changes, "returned keys and reveals that the cluster had lost"))
     }
 
     /// Returns the keys one by one, because each may decide about the next. Returns how much is left.

@@ -1,26 +1,31 @@
 //! Reads a backup, or a folder of backups, as if it were a disk.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
+use strongroom_util::private_file::directory_of;
 
-use crate::backup::{Backup, BackupError};
+use crate::backup::{Backup, BackupContents, BackupError};
+use crate::seal::{Keyring, OfflineIdentity};
 use crate::server::ServerError;
 
 /// Most entries of a folder that are looked at.
 const FILES_MAX: usize = 100_000;
 /// Most backups that are read at once. Each takes its size in the folder for temporary files.
-const READ_MAX: usize = 8;
+const READ_MAX: usize = 16;
+/// Most backups of one cluster that are read because they were ahead of their node: the longest, of three nodes and two events.
+const AHEAD_MAX: usize = 6;
 
 /// The backups at `path`; `None` if it is neither a file nor a folder with a backup. Blocks.
 ///
 /// Of each cluster in a folder, this reads the latest backup and the one with the most entries. They differ if the cluster was
-/// put back to an earlier time. Older ones would bring back what was purged or undone since.
-pub(super) fn read(path: &Path) -> Result<Option<Remains>, ServerError> {
+/// put back to an earlier time, and its nodes have then set backups aside as `ahead`, which are read too. Older ones would bring
+/// back what was purged or undone since.
+pub(super) fn read(path: &Path, identity: &OfflineIdentity) -> Result<Option<Remains>, ServerError> {
     if path.is_file() {
         return Ok(Some(Remains::of_snapshots(&[Backup::open(path, None)?.snapshot], Vec::new())?));
     }
@@ -41,13 +46,26 @@ pub(super) fn read(path: &Path) -> Result<Option<Remains>, ServerError> {
             Some(Err(error)) => unread.push(format!("{}: {error}", file.display())),
         }
     }
-    let mut chosen = BTreeSet::new();
+    let (mut chosen, mut checked) = (BTreeSet::new(), BTreeMap::new());
     for cluster in found.iter().map(|(_, manifest, _)| manifest.cluster).collect::<BTreeSet<_>>() {
-        let own = || found.iter().filter(|(_, manifest, _)| manifest.cluster == cluster);
-        let latest = own().max_by_key(|(position, ..)| *position);
-        let longest = own().max_by_key(|(position, manifest, _)| (manifest.index, *position));
+        let mut own: Vec<_> = found.iter().filter(|(_, manifest, _)| manifest.cluster == cluster).collect();
+        let mut is_sound = |(.., file): &&(_, _, PathBuf)| {
+            *checked.entry(file.clone()).or_insert_with(|| {
+                check(file, identity).map_err(|why| unread.push(format!("{}: {why}", file.display()))).is_ok()
+            })
+        };
+        own.sort_by_key(|(position, ..)| Reverse(*position));
+        let latest = own.iter().copied().find(&mut is_sound);
+        own.sort_by_key(|(position, manifest, _)| Reverse((manifest.index, *position)));
+        let longest = own.iter().copied().find(&mut is_sound);
+        own.retain(|(.., file)| file.to_string_lossy().ends_with(".ahead.backup"));
+        let ahead = own.into_iter().filter(is_sound).take(AHEAD_MAX);
         chosen.extend(
-            latest.into_iter().chain(longest).map(|(_, manifest, file)| (Reverse(manifest.at), file)),
+            latest
+                .into_iter()
+                .chain(longest)
+                .chain(ahead)
+                .map(|(_, manifest, file)| (Reverse(manifest.at), file)),
         );
     }
     if chosen.len() > READ_MAX {
@@ -59,4 +77,17 @@ pub(super) fn read(path: &Path) -> Result<Option<Remains>, ServerError> {
         (files, Some(why)) if files.is_empty() => Err(refused(format!("has no whole backup: {why}")).into()),
         (files, _) => Ok(Some(Remains::of_snapshots(&files, unread)?)),
     }
+}
+
+/// Checks a file that nobody has named. Whoever can write to the folder could otherwise revoke everybody with a forged one.
+fn check(file: &Path, identity: &OfflineIdentity) -> Result<(), String> {
+    let verify = || {
+        let backup = Backup::open(file, None)?;
+        backup.manifest.verify_with_carried()?;
+        BackupContents::verify(backup)
+    };
+    let contents = verify().map_err(|error: BackupError| error.to_string())?;
+    // An identity that opens nothing is reported when the backups are read.
+    let keyring = Keyring::open(&contents.keyring.age_file, identity).ok();
+    contents.signer_objection(keyring.as_ref(), directory_of(file)).map_or(Ok(()), Err)
 }

@@ -232,7 +232,23 @@ impl Consensus {
                 other => return Err(unexpected(other)),
             }
         }
+        for (lost, outcome) in changes.iter().zip(&mut outcomes) {
+            if !matches!(outcome, SalvageOutcome::Refused(_)) && self.is_trusted_again(lost)? {
+                *outcome = SalvageOutcome::Differs;
+            }
+        }
         Ok(outcomes)
+    }
+
+    /// Whether `lost` revokes a node whose CA a restore has given back to the clients. Withdrawing that CA also shuts out old
+    /// nodes that have not handed over yet, so a person chooses the moment.
+    fn is_trusted_again(&self, lost: &LostChange) -> Result<bool, NodeError> {
+        let (Change::NodeRevoked { .. }, Some(origin)) = (&lost.change, lost.origin) else {
+            return Ok(false);
+        };
+        let view = self.view()?;
+        let has_inherited = self.keyring_in(&view)?.authority().is_some_and(|ca| ca.has_inherited());
+        Ok(has_inherited && lookup::audit_head_at(&view, origin.sequence)?.is_none_or(|own| own != origin))
     }
 
     /// Repeats a change that apply cannot, because it takes a keyring or a signature. Returns whether that is done.

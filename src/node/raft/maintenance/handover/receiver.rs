@@ -2,10 +2,11 @@
 
 use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_domain::ids::Invalid;
 use strongroom_domain::records::KeyringRecord;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
+use strongroom_protocol::tls::PeerCertificate;
 use strongroom_store::format;
 
 use crate::raft::consensus::Consensus;
@@ -20,14 +21,16 @@ impl Consensus {
     /// it is safe.
     pub async fn take_over(
         &self,
-        node: NodeId,
+        node: &PeerCertificate,
         request: HandOverRequest,
     ) -> Result<HandOverResponse, NodeError> {
         let HandOverRequest { sender, keyring, keys, changes, sends_changes } = request;
         let (own, other) = self.verify_kin(node, &sender.unwrap_or_default())?;
-        if !other.origin.has_ended || own.origin.fork_from(other.origin.cluster).is_none() {
-            return Err(Invalid::new("sender", "a node of a cluster that this one has replaced").into());
-        }
+        let Some(fork) = own.origin.fork_from(other.origin.cluster).filter(|_| other.origin.has_ended) else {
+            return Err(
+                Invalid::new("sender", "a paused node of a cluster that this one was restored from").into()
+            );
+        };
         if keys.len() > SALVAGED_PER_ENTRY_MAX || changes.len() > CHANGES_PER_ENTRY_MAX {
             let expected =
                 format!("at most {SALVAGED_PER_ENTRY_MAX} keys and {CHANGES_PER_ENTRY_MAX} changes");
@@ -36,14 +39,16 @@ impl Consensus {
         let mut keys = keys.iter().map(|key| format::decode(key)).collect::<Result<Vec<SalvagedKey>, _>>()?;
         // At no feature level may a stolen node name users.
         keys.iter_mut().for_each(|found| found.seen.clear());
-        let changes =
+        let mut changes =
             changes.iter().map(|change| LostChange::from_bytes(change)).collect::<Result<Vec<_>, _>>()?;
+        // Nor may it end a right that was given after the restore.
+        changes.iter_mut().for_each(|lost| lost.at = lost.at.min(fork.at));
         let keyring = KeyringRecord { generation: 0, current_key_version: 0, age_file: keyring.to_vec() };
         let mut tally = self.merge_keys(keys, &[keyring], &Bringer::OldNode).await?;
         tally += self.merge_all_changes(&changes, &Bringer::OldNode).await?;
         if tally.returned > 0 {
             tracing::info!(
-                node,
+                node = node.identity.name,
                 count = tally.returned,
                 "keys or changes of the replaced cluster are stored"
             );

@@ -111,7 +111,7 @@ async fn hand_over(
 async fn find_heir(consensus: &Consensus, successor: &Successor) -> Result<(Kin, u64), NodeError> {
     let own = consensus.origin()?.ok_or(NodeError::NoCluster)?;
     let mut addresses = Vec::from_iter(&successor.addresses);
-    let is_heir = |kin: &Kin| kin.origin.cluster == successor.cluster && own.yields_to(&kin.origin);
+    let is_heir = |kin: &Kin| kin.origin.cluster == successor.cluster && !kin.origin.has_ended;
     addresses.sort_by_cached_key(|_| uuid::Uuid::new_v4());
     for address in addresses {
         if let Some(kin) = consensus.look_at(address).await.filter(is_heir) {
