@@ -35,6 +35,7 @@ pub const CODES: [&str; 17] = [
 /// All pages of the portal count as one method, and so do all calls of the JSON API.
 const WEB_METHODS: [(&str, &str, &str, bool); 2] =
     [("page", "Web", "Page", false), ("api", "Web", "Api", false)];
+const PEER_SERVICE: &str = "PeerService";
 /// The name of any unknown method.
 const UNKNOWN: &str = "unknown";
 
@@ -84,7 +85,13 @@ impl RequestMetrics {
         methods.sort_by_key(|method| (method.service, method.method));
         let requests = methods.iter().flat_map(|method| method.requests()).collect();
         let durations = methods.iter().filter_map(|method| {
-            let value = method.duration.as_ref()?.observed();
+            // Most calls between nodes are rare, and each histogram is some twenty series.
+            let is_unused = || method.codes.iter().all(|count| count.load(Ordering::Relaxed) == 0);
+            let value = method
+                .duration
+                .as_ref()
+                .filter(|_| method.service != PEER_SERVICE || !is_unused())?
+                .observed();
             Some(Sample { labels: method.labels(), value })
         });
         metric_list! {
