@@ -402,11 +402,11 @@ async fn root_leaves_no_file_of_its_own_in_the_directory_of_another_user() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_advises_to_salvage_the_old_disks_before_they_are_wiped() {
+async fn a_recovery_advises_to_keep_and_salvage_the_old_disks() {
     let (test, cluster) = stopped_survivor().await;
     let next = document(&recover_cluster(&test, 1, &["--apply", "--confirm", &cluster]))["next"].to_string();
     let place = |words| next.find(words).unwrap_or_else(|| panic!("{words} is not in {next}"));
-    assert!(place("salvage DIR --identity FILE --apply") < place("wipe"), "{next}");
+    assert!(place("salvage DIR --identity FILE --apply") < place("keep every old disk"), "{next}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::handover::Handover;
 use super::node_config::NodeConfig;
-use super::salvage::{SALVAGE_OLD_DISKS, START_OLD_NODES, WIPE_OLD_DISKS};
+use super::salvage::{KEEP_OLD_DISKS, SALVAGE_OLD_DISKS, START_OLD_NODES};
 use super::server::stop_signals;
 use crate::cli::output::{cell, table};
 use crate::cli::{Exit, Failure, Printer};
@@ -88,9 +88,9 @@ impl RecoverClusterCommand {
             return self.show(&plan.map_err(failure_of)?, printer);
         }
         let request = RecoveryOrder { allowed, confirmed: self.confirm.map(ClusterId) };
-        match recover::recover_with_warnings(&config, &request).await {
-            Ok((recovered, warnings)) => {
-                warnings.iter().for_each(|warning| printer.note(&format!("warning: {warning}")));
+        match recover::recover_with(&config, &request, None).await {
+            Ok((recovered, remarks)) => {
+                remarks.warnings.iter().for_each(|warning| printer.note(&format!("warning: {warning}")));
                 self.done(&recovered, &config, printer)
             }
             Err(RecoverError::Server(error)) => Err(failure_of(error)),
@@ -146,7 +146,7 @@ impl RecoverClusterCommand {
                 "strongroom member add HOST:PORT, until `strongroom status` tolerates a failure again",
             ],
         };
-        let rest = add_nodes.into_iter().chain([START_OLD_NODES, SALVAGE_OLD_DISKS, WIPE_OLD_DISKS]);
+        let rest = add_nodes.into_iter().chain([START_OLD_NODES, SALVAGE_OLD_DISKS, KEEP_OLD_DISKS]);
         [self.node.start_command()].into_iter().chain(rest.map(str::to_owned)).collect()
     }
 }

@@ -27,6 +27,8 @@ impl BackupContents {
     /// The reason not to restore this backup, if its signer may have been no member. It asks the backups beside this one
     /// and those in `folder`. Without the open `keyring`, it finds only a signer that has used its own id. Blocks.
     pub(crate) fn signer_objection(&self, keyring: Option<&Keyring>, folder: &Path) -> Option<String> {
+        // The state of a disk has no signer.
+        self.backup.manifest.certificates.first()?;
         // Version 0.2.0 may sign with the former CA just after a change.
         let own = self.issuer_in(keyring).filter(|authority| authority.version().is_some());
         if own.is_some_and(|authority| !authority.leads_here(&self.backup.manifest.certificates, &[])) {
@@ -100,11 +102,17 @@ impl BackupContents {
                 return Ok(Some(format!("its signer, node {node}, was removed")));
             }
         }
-        let Some(issuer) = self.issuer_in(keyring).filter(|_| !is_known) else { return Ok(None) };
+        if is_known {
+            return Ok(None);
+        }
+        // A CA without roots is from version 0.2.0, and may be too old for any link to lead to it.
         let theirs = keyring.and_then(|keyring| keyring.open_another(&witness.keyring.age_file));
-        let Some(theirs) = witness.issuer_in(theirs.as_ref()) else { return Ok(None) };
-        // The manifest has no room for the links to old CAs, and the witness may be old.
-        let chain = [manifest.certificates.clone(), issuer.links()?].concat();
+        let theirs = witness.issuer_in(theirs.as_ref()).filter(|authority| authority.version().is_some());
+        let Some(theirs) = theirs else { return Ok(None) };
+        // The manifest has no room for the links to old CAs, and the witness may be old. A forger writes his own keyring, so
+        // the check is made whatever that holds.
+        let links = keyring.and_then(Keyring::authority).map(ClusterAuthority::links).transpose()?;
+        let chain = [manifest.certificates.clone(), links.unwrap_or_default()].concat();
         let is_trusted = theirs.leads_here(&chain, &theirs.also_trusted(|_| true));
         Ok((!is_trusted)
             .then(|| format!("its signer has an unknown key for node {node}, and a withdrawn CA")))

@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 use strongroom_config::Config;
 use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::lookup;
+use strongroom_domain::salvage::Revealers;
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::recovery::RecoveryNote;
@@ -32,6 +34,7 @@ use crate::raft::network::peers::Peers;
 use crate::raft::recovery::{Allowed, Objection, Survey, ask, survey};
 use crate::raft::storage::Storage;
 use crate::raft::{Node, NodeError, StopReason};
+use crate::seal::{Keyring, OfflineIdentity};
 
 /// The operator's order.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +56,16 @@ pub struct RecoveryPlan {
     pub begun: Option<RecoveryNote>,
     /// What cannot be read of this node's data.
     pub unread: Vec<String>,
+}
+
+impl RecoveryPlan {
+    /// Lets the only voter begin a new cluster, although it is a quorum. That is how it gets a CA that its clients trust.
+    #[doc(hidden)]
+    pub fn allow_only_voter(&mut self) {
+        let node = self.survey.node;
+        self.objections
+            .retain(|objection| !matches!(objection, Objection::Quorum(voters) if voters.iter().eq([&node])));
+    }
 }
 
 /// A cluster that was recovered.
@@ -133,22 +146,36 @@ pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, Se
 
 /// Recovers the cluster from this node's data: see the module for the steps.
 pub async fn recover(config: &Config, order: &RecoveryOrder) -> Result<RecoveredCluster, RecoverError> {
-    Ok(recover_with_warnings(config, order).await?.0)
+    Ok(recover_with(config, order, None).await?.0)
 }
 
-/// As [`recover`]. Also returns a warning for each offline recipient whose plugin has failed.
+/// What an operator must check after a recovery.
 #[doc(hidden)]
-pub async fn recover_with_warnings(
+pub struct Remarks {
+    /// Why clients may refuse the new cluster, and the offline recipients whose plugins have failed.
+    pub warnings: Vec<String>,
+    /// Who can get keys from it.
+    pub revealers: Revealers,
+}
+
+/// As [`recover`]. The root of an `offline` identity signs the new CA, as in the restore of a backup.
+#[doc(hidden)]
+pub async fn recover_with(
     config: &Config,
     order: &RecoveryOrder,
-) -> Result<(RecoveredCluster, Vec<String>), RecoverError> {
+    offline: Option<&OfflineIdentity>,
+) -> Result<(RecoveredCluster, Remarks), RecoverError> {
     let unread = Box::pin(damaged::repair(config, order)).await?;
     let node = open_existing(config).await?;
-    match prepare(&node, config, order).await {
+    let prepared = async {
+        offline.map(|identity| check_opens(&node.storage, identity)).transpose()?;
+        prepare(&node, config, order, offline.is_some()).await
+    };
+    match prepared.await {
         Ok(note) => {
             let RecoveryNote { previous, cluster, lost, .. } = note;
-            let warnings = run_alone(node, cluster).await?;
-            Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, warnings))
+            let remarks = run_alone(node, cluster, offline).await?;
+            Ok((RecoveredCluster { survivor: config.node_id, lost, previous, cluster, unread }, remarks))
         }
         Err(error) => {
             // A clean close saves the next start from replaying the log.
@@ -156,6 +183,12 @@ pub async fn recover_with_warnings(
             Err(error)
         }
     }
+}
+
+/// A wrong identity must fail before the log is changed.
+fn check_opens(storage: &Storage, identity: &OfflineIdentity) -> Result<(), ServerError> {
+    let record = lookup::keyring(&storage.state_store.view()?).map_err(NodeError::from)?;
+    Ok(Keyring::open(&record.ok_or(NodeError::NoCluster)?.age_file, identity).map(drop)?)
 }
 
 /// Opens a node that has run before. A wrong path must not become an empty data directory.
@@ -196,8 +229,12 @@ async fn prepare(
     node: &StoppedNode,
     config: &Config,
     order: &RecoveryOrder,
+    is_endorsed: bool,
 ) -> Result<RecoveryNote, RecoverError> {
-    let plan = make_plan(node, config, &order.allowed).await?;
+    let mut plan = make_plan(node, config, &order.allowed).await?;
+    if is_endorsed {
+        plan.allow_only_voter();
+    }
     if !plan.objections.is_empty() {
         // Left by an earlier attempt that changed nothing.
         node.directory.remove_recovery_note()?;
@@ -232,7 +269,11 @@ async fn prepare(
 }
 
 /// Runs the node without ports until the new cluster id is committed.
-async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<Vec<String>, RecoverError> {
+async fn run_alone(
+    node: StoppedNode,
+    cluster: ClusterId,
+    offline: Option<&OfflineIdentity>,
+) -> Result<Remarks, RecoverError> {
     let StoppedNode { tls, directory, key, options, storage } = node;
     // This node's data now defines the cluster, so the old watermark is void and the node is no longer
     // recovering.
@@ -242,16 +283,16 @@ async fn run_alone(node: StoppedNode, cluster: ClusterId) -> Result<Vec<String>,
     let node = Node::start(options, directory, storage, tls, key).await?;
     let recovered = async {
         node.lead_alone().await?;
-        node.recover_cluster(cluster).await
+        let warnings = node.recover_cluster(cluster, offline).await?;
+        Ok::<_, NodeError>(Remarks { warnings, revealers: Revealers::read(&node.view()?)? })
     };
     let recovered = recovered.await;
     node.stop().await;
     super::release(node).await;
-    let left_out = recovered?;
+    let remarks = recovered?;
     // The new cluster id is durable: the node may serve again.
     DataDir::open_or_create(&data_dir)?.remove_recovery_note()?;
-    let warning = |failure| format!("a recipient opens no new backup until its plugin works: {failure}");
-    Ok(left_out.iter().map(warning).collect())
+    Ok(remarks)
 }
 
 /// The note of a recovery that has already changed the log.

@@ -41,13 +41,13 @@ fn the_backup_of_a_removed_node_does_not_restore_where_anything_knows_of_the_rem
     site.run("backup create all/by-first");
     let contents = BackupContents::verify(Backup::open(&at("all/by-first"), None).unwrap()).unwrap();
     let taken = Keyring::open(&contents.keyring.age_file, &NodeKey::load(&at("offline")).unwrap()).unwrap();
-    let mut second = site.replace(1);
+    let new = site.replace();
     site.run("backup create all/by-second");
     site.run("cert rotate");
     site.run("backup create all/newest");
     forge(&at("all/by-first"), &taken, 7, &at("all/other-id"));
     forge(&at("all/newest"), &taken, 2, &at("alone/newer-state"));
-    second.kill();
+    drop(new);
     site.host.kill();
 
     for (backup, why) in [

@@ -21,7 +21,7 @@ use crate::nemesis::shim::Shim;
 /// The first host of a cluster. Its folder also has the safe, the backups, and the clients: `hanna` and a laptop.
 pub(super) struct Site {
     pub host: Host,
-    fingerprint: String,
+    pub fingerprint: String,
     key: String,
 }
 
@@ -59,13 +59,13 @@ impl Site {
     }
 
     /// Makes a backup in a folder of its own, and returns its path.
-    fn backup(&self, name: &str) -> String {
+    pub fn backup(&self, name: &str) -> String {
         fs::create_dir(self.host.at(name)).unwrap();
         self.run(&format!("backup create {name}/backup"));
         format!("{name}/backup")
     }
 
-    fn restore(&self, backup: &str) -> Host {
+    pub fn restore(&self, backup: &str) -> Host {
         let mut host = Host::new();
         done(self.restore_on(&host, backup, "offline"));
         host.start();
@@ -95,7 +95,7 @@ impl Site {
 
     /// Both clients work with the node `at`, and learn what it tells them.
     #[track_caller]
-    fn is_trusted(&self, at: &Host) {
+    pub fn is_trusted(&self, at: &Host) {
         assert_eq!(
             done(self.reveal(&format!("--timeout 60 --endpoints {}", api(at))))["secret"],
             "correct horse"
@@ -114,25 +114,22 @@ impl Site {
         assert!(!self.has_valid_chain(at));
     }
 
-    /// Replaces the only member, node `old`, by a new host.
-    pub fn replace(&self, old: u64) -> Host {
-        let new = self.host.admit(&format!("--replace {old}"));
-        let list = || run(self.host.command(&format!("member list --endpoints {}", api(&new))), "").stdout;
-        wait_until("the old node is replaced", || {
-            let members = serde_json::from_slice::<Value>(&list()).unwrap_or_default()["members"].clone();
-            members.as_array().is_some_and(|all| all.len() == 1 && all[0]["id"] != old)
-        });
-        self.host.wait_for_voters(1);
+    /// Replaces node 1, the only member, by two new hosts.
+    pub fn replace(&self) -> [Host; 2] {
+        let new = [self.host.admit(""), self.host.admit("")];
+        self.host.wait_for_voters(3);
+        self.run("member remove 1 --any-voter-count");
+        self.host.wait_for_voters(2);
         new
     }
 }
 
-fn api(host: &Host) -> String {
+pub(super) fn api(host: &Host) -> String {
     format!("127.0.0.1:{}", host.port)
 }
 
 #[track_caller]
-fn sh(host: &Host, script: &str) {
+pub(super) fn sh(host: &Host, script: &str) {
     assert!(Command::new("sh").args(["-ec", script]).current_dir(host.at("")).status().unwrap().success());
 }
 
@@ -140,14 +137,14 @@ fn sh(host: &Host, script: &str) {
 fn clients_trust_the_restore_of_a_backup_from_before_a_replacement_and_then_that_of_a_newer_one() {
     let mut site = Site::new();
     let older = site.backup("older");
-    let mut second = site.replace(1);
+    let new = site.replace();
     site.run("cert rotate");
     let newer = site.backup("newer");
     site.run("cert rotate");
     site.run("member revoke 1");
-    site.is_trusted(&second);
+    site.is_trusted(&new[0]);
     site.host.kill();
-    second.kill();
+    drop(new);
     for backup in [older, newer] {
         let restored = site.restore(&backup);
         assert!(site.has_valid_chain(&restored));
@@ -169,6 +166,22 @@ fn clients_trust_a_node_that_is_reverted_to_before_a_rotation_of_the_data_key() 
     assert_eq!(site.run("cert status")["devices_lacking"], serde_json::json!([]));
     site.is_trusted(&site.host);
     restart_after(&mut site, "rm -r node/data; mv snapshot node/data");
+}
+
+#[test]
+fn a_node_that_is_reverted_to_before_a_change_of_the_ca_is_trusted_after_a_restore_in_place() {
+    let mut site = Site::new();
+    site.host.kill();
+    sh(&site.host, "cp -a node/data snapshot");
+    site.host.start();
+    site.run("cert rotate");
+    site.is_trusted(&site.host);
+    site.host.kill();
+    sh(&site.host, "rm -r node/data; mv snapshot node/data");
+    let restored = done(site.host.restore("--yes --identity offline"));
+    assert_eq!(restored["who_can_reveal"]["people"][0]["name"], "hanna");
+    site.host.start();
+    site.is_trusted(&site.host);
 }
 
 #[test]
@@ -225,6 +238,9 @@ fn a_client_that_has_called_a_drill_keeps_the_original_and_the_other_way_round()
     site.host.start();
     site.is_trusted(&site.host);
     let cluster = text(&site.run("status")["cluster"]);
+    let mut second = site.host.admit("");
+    site.host.wait_for_voters(2);
+    second.kill();
     site.host.kill();
     sh(&site.host, "cp -a node/data original");
     done(site.host.command(&format!("recover-cluster --apply --confirm {cluster} --config node/node.toml")));
@@ -233,6 +249,7 @@ fn a_client_that_has_called_a_drill_keeps_the_original_and_the_other_way_round()
     site.host.kill();
     sh(&site.host, "rm -r node/data; mv original node/data");
     site.host.start();
+    second.start();
     site.is_trusted(&site.host);
 }
 
@@ -309,9 +326,19 @@ fn an_upgrade_gives_every_client_a_root_and_a_backup_follows() {
         host.command("server --config node/node.toml --set backup.every=6h --set backup.folder=scheduled")
     };
     let mut host = Host::new();
-    let setup = done(held(host.setup()));
+    // `setup` holds no level back, so only its settings are kept.
+    done(host.setup());
+    sh(&host, "rm -r node/data node/profile offline");
+    done(held(host.command("init --config node/node.toml --offline-identity-out offline")));
     host.start_as(held(server(&host)));
-    let mut site = Site::of(host, &setup);
+    let invite = "access invite admin --role operator,officer,auditor,importer --as-node node/node.toml";
+    wait_until("level 12", || {
+        let status = run(host.command("status --as-node node/node.toml"), "").stdout;
+        serde_json::from_slice::<Value>(&status).is_ok_and(|status| status["feature_level"] == 12)
+    });
+    done(host.command(&format!("login {}", host.invite(invite))));
+    let first = done(host.command("cert status"))["first_fingerprint"].take();
+    let mut site = Site::of(host, &serde_json::json!({ "ca_fingerprint": first }));
     let authorities = |site: &Site| {
         fs::read_to_string(site.host.at("laptop/ca.crt")).unwrap().matches("BEGIN CERTIFICATE").count()
     };

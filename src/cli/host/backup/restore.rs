@@ -14,7 +14,7 @@ use strongroom_node::server::restore::{self, OldMember, RestorePlan};
 use super::expected_ca::ExpectedCa;
 use super::{BackupReport, load_identity, open_keyring};
 use crate::cli::host::node_config::NodeConfig;
-use crate::cli::host::salvage::{SALVAGE_OLD_DISKS, START_OLD_NODES, WIPE_OLD_DISKS};
+use crate::cli::host::salvage::{KEEP_OLD_DISKS, SALVAGE_OLD_DISKS, START_OLD_NODES};
 use crate::cli::output::{facts, line, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 
@@ -117,7 +117,7 @@ impl RestoreCommand {
                 false => "strongroom member add HOST:PORT, for each other node, started empty",
             },
             SALVAGE_OLD_DISKS,
-            WIPE_OLD_DISKS,
+            KEEP_OLD_DISKS,
         ];
         [start].into_iter().chain(rest.map(str::to_owned).into_iter().filter(|_| !self.copy)).collect()
     }

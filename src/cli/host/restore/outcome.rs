@@ -1,6 +1,6 @@
 //! The plan and the result of a restore, and the first start of its node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,8 +8,10 @@ use serde::Serialize;
 use strongroom_client::{Client, ClientError, ClientOptions};
 use strongroom_config::Config;
 use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_domain::salvage::Revealers;
 use strongroom_node::server::load_tls;
 use strongroom_protocol::tls::fingerprint;
+use strongroom_store::aside;
 use tokio::time::Instant;
 
 use super::Order;
@@ -44,6 +46,8 @@ pub(in crate::cli::host) struct Outcome {
     config: PathBuf,
     pub(in crate::cli::host) sealed_to_tpm: bool,
     pub(super) lost: Vec<String>,
+    /// A revocation after the source's time is lost, so a person must check these.
+    pub(super) who_can_reveal: Option<Revealers>,
     /// The old members that have answered.
     pub(super) still_running: Vec<NodeId>,
     /// The others, with their peer addresses.
@@ -97,6 +101,8 @@ impl Outcome {
             config: file,
             sealed_to_tpm: uses_tpm(config),
             has_own_ca: !config.tls.is_from_cluster(),
+            // An interrupted run may have moved data aside.
+            to_salvage: aside::folders(&config.data_dir),
             ..Self::default()
         }
     }
@@ -213,7 +219,8 @@ impl Outcome {
                 let command = if command.is_empty() { String::new() } else { format!("\n\n     {command}") };
                 format!("\n\n{}{command}", wrapped(&format!("{number}. "), text))
             });
-            format!("\n{}{}", self.summary(), steps.collect::<String>())
+            let revealers = self.who_can_reveal.as_ref().map(|all| format!("\n\n{all}")).unwrap_or_default();
+            format!("\n{}{revealers}{}", self.summary(), steps.collect::<String>())
         })?;
         self.check()
     }
@@ -307,10 +314,10 @@ impl Outcome {
                     format!("strongroom join{dir} {}", access.join_token),
                 );
             }
-            for disk in &self.to_salvage {
+            for disk in BTreeSet::from_iter(&self.to_salvage) {
                 step(
                     "Bring back what only this data has:",
-                    format!("strongroom salvage {}", shell_word(disk)),
+                    format!("strongroom salvage {} --identity - --apply", shell_word(disk)),
                 );
             }
             step(AFTER_A_RESTORE, String::new());

@@ -64,12 +64,17 @@ fn unseal(node: &Configured, order: &Order<'_>) -> Result<Option<Outcome>, Failu
 /// Makes this node the only member of a new cluster.
 async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result<Outcome, Failure> {
     // Before anything changes, so that a mistake in it can be corrected.
-    order.identity.if_given()?;
+    let offline = order.identity.if_given()?;
     let (config, handover) = load_to_recover(&node.file, order.printer)?;
     let allowed = risks.allowed();
     let mut plan = Box::pin(recover::plan(&config, &allowed)).await.map_err(failure_of)?;
     drop(handover);
     plan.objections.retain(|objection| !(node.is_service && *objection == Objection::Running));
+    if offline.is_some() {
+        plan.allow_only_voter();
+    } else if config.tls.is_from_cluster() {
+        order.printer.note("note: without --identity, clients refuse the new cluster if this node has missed a change of the CA");
+    }
     let mut outcome = Outcome::new("restored", &config, &node.file.config, order);
     let report = PlanReport::of(&plan);
     (outcome.plan, outcome.lost) = (report.findings(), vec![report.loss.clone()]);
@@ -88,15 +93,19 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
     let recovery = RecoveryOrder { allowed, confirmed: report.cluster };
     let (config, handover) =
         load_to_recover(&node.file, order.printer).inspect_err(|_| node.start_again())?;
-    let recovered = Box::pin(recover::recover(&config, &recovery)).await.map_err(|error| match error {
-        RecoverError::Server(error) => failure_of(error),
-        error => Failure::new(Exit::Conflict, error.to_string()),
-    });
+    let recovered =
+        Box::pin(recover::recover_with(&config, &recovery, offline)).await.map_err(|error| match error {
+            RecoverError::Server(error) => failure_of(error),
+            error => Failure::new(Exit::Conflict, error.to_string()),
+        });
     if node.is_service {
         // The service needs its files now. Otherwise this process runs the node first.
         drop(handover);
     }
-    outcome.cluster = Some(recovered.inspect_err(|_| node.start_again())?.cluster.to_string());
+    let (recovered, remarks) = recovered.inspect_err(|_| node.start_again())?;
+    remarks.warnings.iter().for_each(|warning| order.printer.note(&format!("warning: {warning}")));
+    (outcome.cluster, outcome.who_can_reveal) =
+        (Some(recovered.cluster.to_string()), Some(remarks.revealers));
     Box::pin(outcome.start_and_invite(&config, order.global)).await?;
     Ok(outcome)
 }

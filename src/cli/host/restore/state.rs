@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_config::{Config, IdentityFile};
 use strongroom_domain::lookup;
+use strongroom_domain::salvage::Revealers;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, DiskState};
 use strongroom_node::seal::Keyring;
 use strongroom_node::server::restore;
@@ -65,6 +66,7 @@ impl State {
         let mut outcome =
             Outcome::new(if order.is_copy { "copied" } else { "restored" }, config, file, order);
         outcome.source.clone_from(&self.path);
+        outcome.who_can_reveal = Revealers::read(&self.contents.rows).ok();
         outcome.to_salvage.extend(self.scratch.is_some().then(|| self.path.clone()));
         outcome
     }
@@ -95,6 +97,10 @@ impl State {
             !outcome.still_running.contains(&one.id) && one.peer_address != config.advertise.peer
         });
         outcome.not_reached = members.into_iter().map(|member| (member.id, member.peer_address)).collect();
+        if config.tls.is_from_cluster() && keyring.is_none_or(|keyring| keyring.authority().is_none()) {
+            outcome.not_reached.clear();
+            order.printer.note("note: without the cluster's CA, which --identity opens, no old node is asked and the signer is not fully checked");
+        }
         outcome.objections.clone_from(&plan.objections);
         let report = RestoreReport::new(config, &self.contents, plan);
         let mut pairs = report.facts();
@@ -120,6 +126,9 @@ impl State {
                  has a configuration and a certificate.",
             );
         }
+        if let Some(warning) = keyring.filter(|_| !order.is_copy).and_then(Keyring::root_warning) {
+            order.printer.note(&format!("warning: {warning}"));
+        }
         warn_of_plugins(&self.contents, keyring, order.printer);
     }
 
@@ -141,6 +150,12 @@ impl State {
         let keyring = open_keyring(&self.contents, identity)?;
         if self.scratch.is_some() && order.expected_ca.is_given() {
             check_ca_of_disk(&keyring, order.expected_ca.fingerprint())?;
+        }
+        // A flawed state still has the newest keys, so it is no reason to refuse.
+        if let Err(flaw) =
+            self.contents.verify_audit_chain().and_then(|()| self.contents.verify_keys(&keyring))
+        {
+            order.printer.note(&format!("warning: {flaw}; an earlier backup may be whole, so keep it, or restore that one and salvage this"));
         }
         Ok(Some(self.keyring.get_or_init(|| keyring)))
     }

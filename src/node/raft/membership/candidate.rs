@@ -45,8 +45,9 @@ pub(super) struct NodeRegister {
     pub(super) departed: Vec<DepartedNode>,
 }
 
-const NEW_ID_HINT: &str = "give it an id never used before and an empty data directory";
-const EMPTY_DIRECTORY_HINT: &str = "give it an empty data directory";
+const NEW_ID_HINT: &str = "give it an id never used before and an empty data directory, and keep the old one for `strongroom salvage`";
+const EMPTY_DIRECTORY_HINT: &str =
+    "give it an empty data directory, and keep the old one for `strongroom salvage`";
 
 /// Checks the description that a node gave of itself.
 ///
@@ -97,7 +98,7 @@ pub(super) fn check_candidate(
     if record.is_none() && status.last_log > 0 {
         return refused(
             format!("node {id} holds a log of its own"),
-            "finish its `init` if it is to form its own cluster; otherwise give it an empty data directory",
+            "finish its `init` if it is to form its own cluster; otherwise give it an empty data directory, and keep the old one",
         );
     }
     let supported = supported_by(&status);

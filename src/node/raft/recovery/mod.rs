@@ -13,6 +13,7 @@ mod damaged;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -42,7 +43,7 @@ use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
 use super::{on_own_thread, unexpected};
-use crate::seal::{Keyring, NodeKey, SealError};
+use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
 
 /// Longest a member may take to answer before it counts as lost.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -369,13 +370,17 @@ impl Consensus {
         }
     }
 
-    /// Starts the new history `cluster`. This node must be the only voter. A second call changes nothing. Returns the
-    /// failures of the plugins whose recipients the new keyring leaves out.
+    /// Starts the new history `cluster`. This node must be the only voter. A second call changes nothing. With an `offline`
+    /// identity, clients trust the new cluster whatever CA they have learned since. Returns warnings for the operator.
     ///
     /// # Errors
     /// As [`Consensus::propose`]; [`NodeError::Keyring`] if the keyring is not sealed to this node or has no
     /// space for another data key; [`NodeError::Refused`].
-    pub async fn recover_cluster(&self, cluster: ClusterId) -> Result<Vec<SealError>, NodeError> {
+    pub async fn recover_cluster(
+        &self,
+        cluster: ClusterId,
+        offline: Option<&OfflineIdentity>,
+    ) -> Result<Vec<String>, NodeError> {
         // As high as this node goes: below level 12, the new cluster would not remember the old one.
         let needed = self.options().feature_level.max(FeatureLevel::DEPARTURES);
         if self.feature_level()? < needed {
@@ -384,18 +389,24 @@ impl Consensus {
         if self.cluster()?.ok_or(NodeError::NoCluster)?.id == cluster {
             return Ok(Vec::new());
         }
-        let (record, offline, restored) = {
-            let view = self.view()?;
-            let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
-            let restored = restored_keyring(&*self.keyring_in(&view)?, &view, needed)?;
-            (record, OfflineRecipients::in_use(&view)?, restored)
+        let view = self.view()?;
+        let record = lookup::keyring(&view)?.ok_or(NodeError::NoCluster)?;
+        let opened = match offline {
+            Some(identity) => Arc::new(Keyring::open(&record.age_file, identity)?),
+            None => self.keyring_in(&view)?,
         };
-        let (keyring, left_out) =
-            next_keyring(&restored, &record, &[vec![self.recipient()], offline].concat())?;
+        let restored = restored_keyring(&opened, &view, needed)?;
+        let recipients = [vec![self.recipient()], OfflineRecipients::in_use(&view)?].concat();
+        drop(view);
+        let (keyring, left_out) = next_keyring(&restored, &record, &recipients)?;
+        let left_out = left_out
+            .iter()
+            .map(|why| format!("a recipient opens no new backup until its plugin works: {why}"));
+        let warnings = left_out.chain(opened.root_warning()).collect();
         let survivor = self.options().id;
         let action = Action::RecoverCluster(RecoverCluster { cluster, survivor, keyring });
         match self.propose(&self.own_command(action)).await?.reply {
-            Reply::ClusterRecovered => Ok(left_out),
+            Reply::ClusterRecovered => Ok(warnings),
             other => Err(unexpected(other)),
         }
     }

@@ -299,8 +299,8 @@ impl fmt::Display for Objection {
             }
             Self::Recovered { node, cluster } => write!(
                 f,
-                "node {node} belongs to cluster {cluster} now: a new history was begun there; give this node a new id \
-                 and an empty data directory, and add it there"
+                "node {node} belongs to cluster {cluster} now: a new history was begun there; start this node, so that \
+                 it hands over what it has, and then join that cluster"
             ),
             Self::Unfit(why) => write!(f, "this node is not fit to go on from ({why}): recover on another one"),
             Self::Running => f.write_str("this node is running: stop it first"),
