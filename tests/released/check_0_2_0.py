@@ -166,6 +166,24 @@ def check_settings(released: SecondRelease, name: str) -> None:
     check("every setting of the agent is taken", not error, error)
 
 
+class WithRoots(SecondRelease):
+    """Feature level 13 adds the roots to the keyring, in one more generation. All else in its status must stay."""
+
+    def check_answers(self, changed: Iterable[str]) -> None:
+        super().check_answers([*changed, "keyring status"])
+        if "keyring status" in changed:
+            return
+        (asked,) = (asked for asked in self.expected["answers"] if asked["command"] == "keyring status")
+        (stored,) = asked["answer"]
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while True:
+            now, error = self.ask(asked["profile"], "keyring", "status")
+            wrong = error or difference([{**stored, "generation": stored["generation"] + 1}], now)
+            if not wrong or time.monotonic() > deadline:
+                return check("keyring status", not wrong, wrong)
+            time.sleep(0.2)
+
+
 def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
     released.check_contents(changed)
     check_access(released)
@@ -223,7 +241,7 @@ def check_own_ca(own: Cluster) -> None:
 
 def main(program: str, archive: str) -> None:
     is_long = "STRONGROOM_LONG" in os.environ
-    with SecondRelease.unpacked(program, archive, "as stored") as released:
+    with WithRoots.unpacked(program, archive, "as stored") as released:
         released.check_without_nodes()
         released.check_files()
         check_files(released)
@@ -241,16 +259,16 @@ def main(program: str, archive: str) -> None:
             if released.check_restore(released.path("cluster.backup.gz")):
                 # A restore draws a new data key.
                 (check_running if is_long else SecondRelease.check_contents)(released, changed=["keyring status"])
-    with SecondRelease.unpacked(program, archive, "from the logs") as released:
+    with WithRoots.unpacked(program, archive, "from the logs") as released:
         if released.check_replay() and is_long:
             check_decisions(released, released.expected)
     if not is_long:
         return
-    with SecondRelease.unpacked(program, archive, "restored then") as released:
+    with WithRoots.unpacked(program, archive, "restored then") as released:
         keep_to_some_keys(released)
         if released.check_restored_node():
             check_decisions(released, released.expected)
-    with SecondRelease.unpacked(program, archive, "with its own CA") as released:
+    with WithRoots.unpacked(program, archive, "with its own CA") as released:
         with Cluster(program, released.path("own-ca")).watched() as own:
             check_own_ca(own)
 
