@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -99,6 +100,12 @@ impl Host {
             let _ = node.kill();
             let _ = node.wait();
         }
+    }
+
+    /// Stops the running node where it is, or lets it go on. To all others it is cut off meanwhile.
+    pub fn freeze(&self, is_frozen: bool) {
+        let pid = Pid::from_child(self.node.as_ref().expect("it runs"));
+        kill_process(pid, if is_frozen { Signal::STOP } else { Signal::CONT }).unwrap();
     }
 
     /// Waits until the cluster has a leader and exactly this many members, all of them voters that answer.

@@ -10,6 +10,7 @@ mod people;
 mod repeated;
 mod restore;
 mod signers;
+mod tired;
 mod tokens;
 mod trust;
 mod unseal;
