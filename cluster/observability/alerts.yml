@@ -38,7 +38,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} knows of a second cluster with the same origin, or of a clone of a node"
-          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/recovery.md: old nodes; docs/failures.md: a clone of a node)."
+          description: "Keys may go to a cluster that will be discarded. status names the other process: stop it, and keep its disk (docs/servers/outages.md: two clusters; docs/reference/failures.md: a clone of a node)."
 
       - alert: StrongroomNodeWithoutLeader
         expr: strongroom_raft_leader_known{job="strongroom"} == 0
@@ -312,7 +312,7 @@ groups:
           severity: critical
         annotations:
           summary: "The journal of {{ $labels.instance }} is damaged"
-          description: "Without a quorum this node shows no key. See docs/failures.md: a damaged journal."
+          description: "Without a quorum this node shows no key. See docs/reference/failures.md: a damaged journal."
 
       - alert: StrongroomEscrowsUnavailable
         expr: >-
@@ -389,7 +389,7 @@ groups:
           severity: warning
         annotations:
           summary: "No node has a recent verified backup"
-          description: "status says why backups fail. If no node has a schedule, set backup.every (docs/backup.md)."
+          description: "status says why backups fail. If no node has a schedule, set backup.every (docs/servers/backup.md)."
 
       - alert: StrongroomBackupFailing
         expr: strongroom_backup_failed{job="strongroom"} == 1
@@ -398,7 +398,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last backup of {{ $labels.instance }} failed"
-          description: "status and the node's log say why. Its last good backup stays (docs/backup.md)."
+          description: "status and the node's log say why. Its last good backup stays (docs/servers/backup.md)."
 
       - alert: StrongroomReceiverLagging
         expr: max(strongroom_receivers_lag_seconds{job="strongroom"}) > 300
@@ -432,7 +432,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node could not restore its newest backup"
-          description: "status says why. Mend that, and run backup drill at that node (docs/backup.md)."
+          description: "status says why. Mend that, and run backup drill at that node (docs/servers/backup.md)."
 
       - alert: StrongroomVersionsDiffer
         expr: count(count by (version) (strongroom_build_info{job="strongroom"})) > 1

@@ -9,6 +9,7 @@ use strongroom::config::{Loaded, Overrides, Upgrade, ValueSource};
 
 const README_LINES_MAX: usize = 130;
 const PAGE_LINES_MAX: usize = 250;
+const OUTAGE_WORDS_MAX: usize = 2_500;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -20,8 +21,7 @@ fn read(path: &Path) -> String {
 
 /// The pages under `docs/`.
 pub fn pages() -> Vec<PathBuf> {
-    let entries = fs::read_dir(root().join("docs")).expect("the folder of the pages");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let paths = files(&root().join("docs")).into_iter();
     let pages: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "md")).collect();
     assert!(pages.len() > 10, "{pages:?}");
     pages
@@ -76,6 +76,13 @@ fn no_page_is_too_long() {
 }
 
 #[test]
+fn outages_and_backup_are_short_enough_for_a_bad_day() {
+    let words = |page| read(&root().join("docs/servers").join(page)).split_whitespace().count();
+    let words = words("outages.md") + words("backup.md");
+    assert!(words < OUTAGE_WORDS_MAX, "they have {words} words");
+}
+
+#[test]
 fn every_link_of_a_page_leads_somewhere() {
     let mut broken = Vec::new();
     let readmes = ["benches", "cluster", "tests"].into_iter().flat_map(|folder| files(&root().join(folder)));
@@ -104,7 +111,7 @@ fn every_page_that_the_product_names_exists() {
     for path in ["src", "cluster"].into_iter().flat_map(|folder| files(&root().join(folder))) {
         let bytes = fs::read(&path).expect("a file");
         for rest in String::from_utf8_lossy(&bytes).split("docs/").skip(1) {
-            let name = rest.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).next();
+            let name = rest.split(|letter: char| !letter.is_alphanumeric() && !"-_/".contains(letter)).next();
             let name = name.filter(|name| rest[name.len()..].starts_with(".md"));
             named.extend(name.map(|name| (path.clone(), format!("docs/{name}.md"))));
         }

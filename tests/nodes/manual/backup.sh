@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A backup is made, tested, read and restored; docs/backup.md shows this on hosts.
+# A backup is made, tested, read and restored; docs/servers/backup.md shows this on hosts.
 # It needs node 1 as the only member, as recovery.sh leaves it, and leaves that node running as a restored cluster.
 
 # To a file and into a pipe. With the identity, `verify` opens every key.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Keys are read from the disks of stopped nodes; docs/disks.md shows this on hosts.
+# Keys are read from the disks of stopped nodes; docs/reference/failures.md shows this on hosts.
 # It needs node 1, disk-2 and disk-4 of recovery.sh, and leaves node 1 running.
 
 # A disk is wiped only after the cluster has all of its keys. A failure of `salvage` ends the test.

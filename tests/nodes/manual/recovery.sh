@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Two of three nodes are lost, and the survivor begins a new cluster; docs/recovery.md shows this on hosts.
+# Two of three nodes are lost, and the survivor begins a new cluster; docs/servers/outages.md shows this on hosts.
 # It needs nodes 1, 2 and 4 of members.sh. It leaves node 1 alone, and disk-2 and disk-4 for disks.sh.
 
 # `wait` fails for a killed process, and only then is its disk free.
