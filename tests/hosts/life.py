@@ -49,12 +49,12 @@ class Life:
             shutil.copy(self.package.replace("/strongroom_", "/strongroom-agent_"), host.path("strongroom-agent.deb"))
             host.boot()
 
-    def wait_until_healthy(self, flags=""):
+    def wait_until_healthy(self, flags="", name_of=lambda node: node.dns_name):
         def is_healthy():
             status = ask(self.desk if flags else self.one, f"status {flags}")
             voters = {node["api"] for node in status["nodes"] if node["voter"]}
             expect(status["health"] == "healthy", status)
-            expect(voters == {f"{node.dns_name}:7420" for node in self.nodes}, status)
+            expect(voters == {f"{name_of(node)}:7420" for node in self.nodes}, status)
             return True
 
         wait_for("three voters are healthy", is_healthy)
@@ -63,6 +63,8 @@ class Life:
         """Answers the questions for the offline identity and the fingerprint."""
         if shown.endswith("Offline identity (it is not shown): "):
             return self.offline_identity
+        if shown.endswith("on this host? Type yes: "):
+            return "yes"
         if shown.endswith("Type yes: "):
             expect(self.fingerprint in shown, f"setup printed another fingerprint of the CA: {shown}")
             return "yes"
@@ -181,19 +183,65 @@ class Life:
     def a_backup_is_made_tested_and_read(self):
         verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
         expect("every key opens" in verified, verified)
-        shown = self.manual.follow("backup", "One key out of a backup", self.open_the_safe)[-1]
+        shown = self.manual.follow("outages", "Show a key offline", self.open_the_safe)[-1]
         expect(self.key in shown, f"the backup has the laptop's key: {shown}")
         self.manual.follow("backup", "Drills")
-        self.manual.follow("backup", "Backup software")
+        self.manual.follow("backups", "Backup software")
 
-    def a_restore_is_tried_beside_the_cluster(self):
+    def a_drill_that_is_connected_later_harms_nobody(self):
+        def warnings(host):
+            return " ".join(ask(host, "status --as-node")["warnings"])
+
+        def connect():
+            expect(self.key_id in self.four.run("strongroom find --machine laptop"), "the drill has the laptop's key")
+            self.four.plug(True)
+            wait_for("the drill pauses", lambda: "this node is paused" in warnings(self.four))
+            wait_for("the cluster names it", lambda: f"is paused at {self.four.dns_name}" in warnings(self.one))
+            expect("paused" in self.four.run("systemctl status strongroom"), "systemd says so too")
+            self.expect_reveals(*self.nodes)
+
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
-        welcome, found, _ = self.manual.follow("backup", "Try a restore", self.open_the_safe)
-        expect("a copy" in welcome and "Point devices" not in welcome, f"setup says that it made a copy: {welcome}")
-        expect(self.key_id in found, f"the copy has the laptop's key: {found}")
+        self.four.plug(False)
+        before = {"strongroom status": connect}
+        welcome = self.manual.follow("backup", "Rehearse a restore", self.open_the_safe, before=before)[0]
+        expect("Not reached: node 1" in welcome, f"the restore says that it has reached no member: {welcome}")
         self.four.destroy()
         self.wait_until_healthy()
+
+    def the_hosts_get_new_addresses(self):
+        def announce(node, old, new):
+            node.run(f"sed -i 's/\"{old}:/\"{new}:/' {CONFIG} && systemctl restart strongroom")
+
+        def name_of(node):
+            return node.address if node in moved else node.dns_name
+
+        moved = [self.two]
+        self.two.renumber("192.0.2.112")
+        self.manual.follow("members", "Change an address or a zone")
+        self.wait_until_healthy(name_of=name_of)
+        names = [name_of(node) for node in self.nodes]
+
+        moved = self.nodes
+        for number, node in enumerate(self.nodes, 211):
+            node.renumber(f"192.0.2.{number}")
+        for node, old in zip(self.nodes, names):
+            announce(node, old, node.address)
+        self.manual.follow("members", "All hosts at once")
+        self.wait_until_healthy(name_of=name_of)
+        found = ask(self.desk, f"find --machine laptop --endpoints {self.three.address}:7420")
+        expect(self.key_id in str(found), found)
+
+        # One by one, back to the names that the later steps use.
+        moved = list(self.nodes)
+        for node in self.nodes:
+            old = node.address
+            node.renumber(node.network.addresses[node.name])
+            announce(node, old, node.dns_name)
+            moved.remove(node)
+            self.wait_until_healthy(name_of=name_of)
+            ask(self.desk, "status")
+        self.expect_reveals(*self.nodes)
 
     def the_nodes_restart_one_by_one(self):
         self.manual.follow("members", "Rolling restart")
@@ -303,20 +351,26 @@ class Life:
         wait_for("the next certificate is served", is_served)
         expect(process_of(self.one) == process, "the node was restarted")
 
-    def a_backup_outlives_all_hosts(self):
-        # As backup software does before it saves the folder. The scheduled backup is older than the key.
-        self.one.run("strongroom backup hook freeze --timeout 120")
-        newest = self.one.run("ls /var/backups/strongroom/*.backup | tail -n 1").strip()
-        carry(self.one, newest, self.desk, "acme.backup")
+    def a_backup_from_before_the_replacement_outlives_all_hosts(self):
+        # It is older than the new host, two changes of the CA, and the revocation. Only an old disk knows of those.
+        self.desk.path("backups").mkdir()
+        carry(self.one, "acme.backup", self.desk, "backups/acme.backup")
+        self.four.cut_power()
+        carry(self.four, "/var/lib/strongroom", self.desk, "old-disk")
         self.four.destroy()
         self.nodes = [self.one, self.two, self.three]
         self.buy(self.one, tpm=True)
         self.buy(self.two)
         # This host has a sealed identity, so it has the most to move aside.
         self.manual.follow("members", "Reuse a host", on=self.three)
-        carry(self.desk, "acme.backup", self.one)
-        self.manual.follow("backup", "Restore", self.open_the_safe)
+        carry(self.desk, "backups", self.one)
+        welcome = self.manual.follow("outages", "Restore a backup", self.open_the_safe)[0]
+        expect("ada (helpdesk-advanced" in welcome, f"the restore lists who can reveal: {welcome}")
         self.wait_until_healthy()
+        expect(self.key_id in self.desk.run("strongroom find --machine laptop"), "the desk trusts the new nodes")
+        carry(self.desk, "old-disk", self.two)
+        # Root has no profile on this host.
+        self.two.run("strongroom salvage old-disk --identity - --apply", self.open_the_safe)
         self.expect_profile_revoked()
         self.buy(self.desk)
         self.manual.follow("install", "Invite a person")
@@ -335,29 +389,27 @@ class Life:
         self.one.boot()
         carry(self.three, "/var/lib/strongroom", self.one, "/mnt/old/var/lib/strongroom")
         wait_for("the survivor runs", lambda: self.one.run("systemctl is-active strongroom"))
-        shown = self.manual.follow("disks", "Nothing is left but a disk", self.open_the_safe)[-1]
-        expect(self.key in shown, f"the old disk has the laptop's key: {shown}")
+        show = "strongroom key show /mnt/old/var/lib/strongroom --machine laptop --reason 'locked out'"
+        expect(self.key in (shown := self.one.run(show, self.open_the_safe)), f"the old disk has the key: {shown}")
 
-        self.manual.follow("recovery", "1. Choose the survivor")
         # On a stopped node the trial opens the storage as root. Whoever then decides against it starts the node again.
         self.one.run("systemctl stop strongroom")
-        self.manual.follow("recovery", "1. Choose the survivor")
+        self.one.run("strongroom restore --dry-run")
         of_root = self.one.run("find /var/lib/strongroom ! -user strongroom")
         expect(not of_root, f"the trial has left files that the service cannot use: {of_root}")
         self.one.run("systemctl start strongroom")
-        self.manual.follow("recovery", "2. Begin the new cluster")
         self.buy(self.two, self.three)
-        self.manual.follow("recovery", "3. Add two nodes")
+        self.manual.follow("outages", "Lost quorum", self.open_the_safe)
         self.wait_until_healthy()
         self.expect_reveals(*self.nodes)
 
-        lacking = self.manual.follow("disks", "Keys that only an old disk has", self.open_the_safe)[0]
+        lacking = self.manual.follow("outages", "Bring back what only an old disk has", self.open_the_safe)[0]
         expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
         revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
         expect(revealed["secret"] == LATE_KEY, revealed)
 
     def the_first_administrator_is_replaced(self):
-        # The checklist of install.md and the last step of recovery.md give these commands in words.
+        # The checklist of install.md and the last step of outages.md give these commands in words.
         token = ask(self.one, "access invite olga --role operator,officer,auditor,importer")["token"]
         self.desk.run(f"strongroom login {token} --profile olga")
         self.desk.run("strongroom access revoke admin --profile olga")
@@ -396,7 +448,7 @@ class Life:
         carry(self.desk, "acme.backup", self.one)
         self.two.destroy()
         self.three.destroy()
-        self.manual.follow("backup", "Restore with a CA of your own", self.open_the_safe)
+        self.manual.follow("own-ca", "Restore", self.open_the_safe)
         status = ask(self.desk, f"status {AS_OPERATOR}")
         expect(status["cluster"] != old_cluster and status["leader"] == 1, status)
 
@@ -410,7 +462,8 @@ class Life:
         a_laptop_is_handed_on,
         each_node_makes_a_backup_by_itself,
         a_backup_is_made_tested_and_read,
-        a_restore_is_tried_beside_the_cluster,
+        a_drill_that_is_connected_later_harms_nobody,
+        the_hosts_get_new_addresses,
         the_nodes_restart_one_by_one,
         a_node_is_added_and_removed,
         a_lost_host_is_replaced,
@@ -418,7 +471,7 @@ class Life:
         the_last_survivor_reveals_behind_haproxy,
         a_host_that_was_down_refuses_a_revoked_person,
         browsers_get_a_certificate_of_another_ca,
-        a_backup_outlives_all_hosts,
+        a_backup_from_before_the_replacement_outlives_all_hosts,
         one_survivor_and_an_old_disk_have_every_key,
         the_first_administrator_is_replaced,
         a_cluster_with_a_ca_of_ones_own_starts,

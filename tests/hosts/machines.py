@@ -123,6 +123,14 @@ class Host:
         found = subprocess.run(["pgrep", "-P", str(self.nspawn.pid), "-x", "systemd"], capture_output=True).stdout
         return found and int(found)
 
+    def renumber(self, address):
+        """Gives the host another IP address. Its name still leads to the old one, where nobody answers."""
+        sh(f"ip -n {self.name} address flush dev eth0 && ip -n {self.name} address add {address}/24 dev eth0")
+        self.address = address
+
+    def plug(self, is_connected):
+        sh(f"ip link set {self.name} {'master switch' if is_connected else 'nomaster'}")
+
     def cut_power(self):
         if self.init:
             sh(f"ip -n {self.name} link set eth0 down")

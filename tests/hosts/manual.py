@@ -8,7 +8,7 @@ from machines import expect
 REPOSITORY = Path(__file__).parents[2]
 MARKED_BLOCK = re.compile(r"tests/hosts runs it -->\s*```console\n(.*?) *```", re.DOTALL)
 # The words that a reader copies from the output of an earlier command.
-PRINTED_WORDS = {"TOKEN": r"strongroom (?:join|login) (\S{100,})", "CLUSTER_ID": r"cluster (\S{36}), as node"}
+PRINTED_WORDS = {"TOKEN": r"strongroom (?:join|login) (\S{100,})"}
 
 
 class Manual:
@@ -17,7 +17,7 @@ class Manual:
         # What a reader puts in the place of a word such as TOKEN.
         self.words = {}
         self.sections = {}
-        for page in (REPOSITORY / "docs").glob("*.md"):
+        for page in (REPOSITORY / "docs").rglob("*.md"):
             for section in re.split(r"\n###? ", page.read_text())[1:]:
                 lines = "".join(MARKED_BLOCK.findall(section)).splitlines()
                 if lines:

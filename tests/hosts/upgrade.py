@@ -102,18 +102,16 @@ class Upgrade(Life):
         self.wait_until_healthy()
 
     def the_offline_identity_stands_in_if_no_tpm_opens(self):
+        cluster = ask(self.one, "status")["cluster"]
         for node in self.nodes:
             code, _ = node.attempt(f"cp released.cred {CREDENTIAL} && systemctl restart strongroom")
             expect(code and "243/CREDENTIALS" in node.run("journalctl --no-pager -u strongroom"), "it does not start")
-            node.run("systemctl stop strongroom")
-        self.manual.words["OFFLINE_IDENTITY_FILE"] = "offline"
-        self.manual.follow("identity", "No node starts")
-        self.manual.follow("recovery", "1. Choose the survivor")
-        self.manual.follow("recovery", "2. Begin the new cluster")
-        self.expect_reveals(self.one)
-        self.buy(self.two, self.three, tpm=True)
-        self.manual.follow("recovery", "3. Add two nodes")
+            expect("does not get its identity" in node.attempt("strongroom health")[1], "it says why")
+        self.offline_identity = self.one.run("grep ^AGE-SECRET-KEY- offline").strip()
+        self.manual.follow("identity", "No node starts", self.open_the_safe)
         self.wait_until_healthy()
+        expect(ask(self.one, "status")["cluster"] == cluster, "it is the same cluster")
+        self.expect_reveals(*self.nodes)
         self.buy(self.four, tpm=True)
         token = ask(self.one, "member invite --replace 1")["token"]
         self.four.run(f"apt install ./strongroom.deb && strongroom join {token}")
