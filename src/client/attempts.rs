@@ -140,14 +140,14 @@ impl Pool {
                 }
                 let next_round = Instant::now() + jittered(backoff);
                 if next_round >= deadline {
-                    let FailedAttempts { troubles, rounds, reached } = tried;
-                    return Err(ClientError::Unavailable {
+                    let FailedAttempts { troubles, rounds, reached, refused } = tried;
+                    return Err(refused.unwrap_or(ClientError::Unavailable {
                         waited: started.elapsed(),
                         rounds,
                         reached,
                         request_id: None,
                         troubles,
-                    });
+                    }));
                 }
                 sleep_until(next_round).await;
                 backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -164,7 +164,7 @@ impl Pool {
         tried: &mut FailedAttempts,
     ) -> Result<Option<RespondingEndpoint<'_>>, ClientError> {
         tried.rounds += 1;
-        let (mut refused, mut provisional, mut failed) = (None, None, Vec::new());
+        let (mut provisional, mut failed, mut may_answer_soon) = (None, Vec::new(), false);
         let ranked = self.ranked();
         for (endpoint, left) in ranked.iter().zip((1..=ranked.len()).rev()) {
             // Each endpoint gets a share of the remaining time, so that one that hangs leaves time for the
@@ -196,6 +196,7 @@ impl Pool {
                 }
                 AttemptFailure::Next { what, reached } => {
                     tried.reached |= reached;
+                    may_answer_soon |= reached;
                     what
                 }
                 AttemptFailure::Silent { waited, reached } => {
@@ -211,7 +212,7 @@ impl Pool {
                 AttemptFailure::Refused { reason, source } => {
                     let what = reason.clone();
                     let endpoint = endpoint.address().to_owned();
-                    refused = Some(ClientError::Refused { endpoint, reason, source });
+                    tried.refused = Some(ClientError::Refused { endpoint, reason, source });
                     what
                 }
             };
@@ -221,8 +222,8 @@ impl Pool {
         // A node failure is the answer only if every endpoint failed: one that is away now may have the data.
         let all_failed = failed.len() == ranked.len();
         let answer = provisional.or_else(|| failed.into_iter().next().filter(|_| all_failed));
-        // Showing a refused certificate again does not help.
-        answer.or(refused).map_or(Ok(None), Err)
+        // Asking again does not help a refusal. But one node may be behind a change of the CA while the others elect.
+        answer.or_else(|| tried.refused.take_if(|_| !may_answer_soon)).map_or(Ok(None), Err)
     }
 
     /// Asks one endpoint, for at most the time of `budget`.
@@ -405,6 +406,8 @@ struct FailedAttempts {
     rounds: u32,
     /// Whether any endpoint accepted a connection.
     reached: bool,
+    /// The last refusal of a certificate. It is the answer if no other endpoint gives one.
+    refused: Option<ClientError>,
 }
 
 impl FailedAttempts {

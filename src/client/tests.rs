@@ -538,6 +538,18 @@ async fn a_refusal_at_one_node_does_not_keep_another_from_answering() {
 }
 
 #[tokio::test]
+async fn a_refusal_at_one_node_is_the_answer_only_if_the_others_stay_without_a_leader() {
+    let (ca, stranger) = (TestCa::new(CLUSTER), TestCa::new(CLUSTER));
+    let wrong = ScriptedNode::start(stranger.tls(Role::Node, "1"), vec![]).await;
+    let electing =
+        |rounds| ScriptedNode::start(ca.tls(Role::Node, "1"), vec![Status::unavailable(""); rounds]);
+    client(&ca, &[&wrong, &electing(2).await]).escrow(&deposit()).await.unwrap();
+    let hasty = in_order(Duration::from_secs(1));
+    let error = client_with(&ca, &[&wrong, &electing(99).await], hasty).escrow(&deposit()).await.unwrap_err();
+    assert!(matches!(error, ClientError::Refused { .. }), "{error}");
+}
+
+#[tokio::test]
 async fn a_client_is_given_one_to_sixteen_endpoints() {
     let ca = TestCa::new(CLUSTER);
     for count in [0, ENDPOINTS_MAX + 1] {
