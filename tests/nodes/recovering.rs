@@ -127,7 +127,7 @@ async fn a_follower_that_lost_the_end_of_its_log_recovers() {
 }
 
 /// Replaces a node's data with a copy, as a restore of its disk does.
-fn copy_dir(from: &Path, to: &Path) {
+pub fn copy_dir(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().expect("cp runs");
     assert!(copied.success());
 }

@@ -223,27 +223,24 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     let cluster = site.until(|_| true).await.cluster;
     site.test.cluster.kill(2).await.expect("killed");
     site.test.cluster.kill(1).await.expect("killed");
-    done(
-        &site.run(
-            "operator",
-            &format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml"),
-        ),
-    );
+    let (data, survivor) = (trail::data(&site.test, 1), tempfile::tempdir().expect("made"));
+    crate::recovering::copy_dir(&data, &survivor.path().join("data"));
+    let recover = format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml");
+    done(&site.run("operator", &recover));
     for identity in both {
         let open = run(site.command("operator", "keyring open --data node-1/data --identity -"), identity);
         assert_eq!(done(&open)["opened"], 2, "after recover-cluster");
     }
 
-    site.test.cluster.start(1).await.expect("started");
-    let cluster = site.until(|_| true).await.cluster;
-    site.test.cluster.kill(1).await.expect("killed");
+    fs::remove_dir_all(&data)
+        .and_then(|()| fs::rename(survivor.path().join("data"), &data))
+        .expect("put back");
     site.plugin(None);
-    let again = format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml");
-    let recovered = site.run("operator", &again);
+    let recovered = site.run("operator", &recover);
     let said = String::from_utf8_lossy(&recovered.stderr);
     assert!(recovered.status.success() && said.contains("until its plugin works: age-plugin-toy"), "{said}");
 
-    fs::remove_dir_all(trail::data(&site.test, 1)).expect("removed");
+    fs::remove_dir_all(&data).expect("removed");
     let restored =
         run(site.command("operator", "backup restore saved --config node-1/node.toml --identity -"), &paper);
     assert!(

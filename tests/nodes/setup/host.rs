@@ -58,8 +58,12 @@ impl Host {
         command
     }
 
-    /// `setup` or `join` with the flags of this host.
+    /// `setup` or `join` with the flags of this host. The nodes of another test may still call its ports.
     pub fn install(&self, arguments: &str) -> Command {
+        self.install_as_typed(&arguments.replacen("setup --cluster", "setup --ignore-callers --cluster", 1))
+    }
+
+    pub fn install_as_typed(&self, arguments: &str) -> Command {
         self.command(&format!("{arguments} --dir node --address 127.0.0.1 --base-port {}", self.port))
     }
 

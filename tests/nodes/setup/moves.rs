@@ -135,7 +135,8 @@ fn setup_on_a_reinstalled_host_makes_no_second_cluster_unless_told_to() {
     first.kill();
     fs::remove_dir_all(first.at("node")).unwrap();
     fs::remove_file(first.at("offline")).unwrap();
-    first.refuses(first.setup(), 5, "member invite --replace");
-    let separate = first.install("setup --cluster acme --offline-identity-out offline --ignore-callers");
+    let setup = "setup --cluster acme --offline-identity-out offline";
+    first.refuses(first.install_as_typed(setup), 5, "member invite --replace");
+    let separate = first.install_as_typed(&format!("{setup} --ignore-callers"));
     assert_eq!(done(separate)["origin"], "created");
 }
