@@ -98,7 +98,7 @@ def check_successor(cluster: Cluster, is_interrupted: bool) -> None:
         cluster.start(1)
         desk = ["--profile", cluster.path("profiles", "desk"), "--endpoints", NODES[1], "--timeout", "2"]
         find = ["find", "--machine", "KNOWN-1", *desk]
-        until("node 1 alone knows that it must not serve", lambda: "was removed" in str(cluster.run(*find)[1]))
+        until("node 1 alone knows that it must not serve", lambda: "has ended" in str(cluster.run(*find)[1]))
     cluster.start(2)
     status, error = cluster.ask("deputy", "status", nodes=[2])
     check("the successor has its id", not error and status[0]["cluster"] == expected["successor"], error or status)
