@@ -225,7 +225,7 @@ class Life:
         moved = self.nodes
         for number, node in enumerate(self.nodes, 211):
             node.renumber(f"192.0.2.{number}")
-        for node, old in zip(self.nodes, names):
+        for node, old in zip(self.nodes, names, strict=True):
             announce(node, old, node.address)
         self.manual.follow("members", "All hosts at once")
         self.wait_until_healthy(name_of=name_of)
