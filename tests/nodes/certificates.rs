@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use strongroom::client::{Client, ClientError, ClientOptions, Preference};
 use strongroom::domain::features::FeatureLevel;
 use strongroom::domain::ids::{NodeId, Role};
-use strongroom::local_cluster::LocalCluster;
+use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::StatusResponse;
 use strongroom::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::*;
+use crate::recovering::{image_of_first, restart_with, salvage};
 
 /// How often a client looks at its files.
 const CLIENT_POLL: Duration = Duration::from_millis(200);
@@ -379,6 +380,31 @@ async fn a_list_that_one_node_gets_reaches_all_and_outlasts_its_file() {
     test.cluster.stop_all().await.expect("stopped");
     test.cluster.start(1).await.expect("started");
     assert!(refuses(&test, 1).await, "alone, at once, and with the old file");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_that_the_cluster_has_lost_comes_back_from_a_disk() {
+    let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("") });
+    test.cluster.form().await.expect("a cluster forms");
+    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
+    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
+    let earlier = image_of_first(&mut test, "earlier").await;
+    let (ca, reader) = (test.cluster.layout().authority(), test.cluster.layout().profile(READER));
+    let empty = std::fs::read(ca.join("crl.pem")).expect("a list");
+    let reader = Tls::load(TlsPaths::profile(&reader)).expect("loaded").identity();
+    Authority::open(&ca).expect("the CA").revoke(&Selector::Identity(reader)).expect("revoked");
+    test.cluster.start(1).await.expect("started");
+    let trail = async || format!("{:?}", trail::audit_after(&test, 1, Default::default()).await);
+    until("the list is stored", async || trail().await.contains("entries: 1")).await;
+    let later = image_of_first(&mut test, "later").await;
+
+    std::fs::write(ca.join("crl.pem"), empty).expect("written");
+    restart_with(&mut test, 1, &earlier).await;
+    test.client(READER, &[1]).status().await.expect("nothing knows of the revocation");
+    salvage(&test, &later);
+    let status = async || test.client(READER, &[1]).status().await;
+    until("it refuses", async || status().await.is_err_and(|error| error.to_string().contains("revoked")))
+        .await;
 }
 
 /// What is done to a node's files while it runs, and what it says of it.

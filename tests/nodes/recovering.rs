@@ -132,7 +132,23 @@ pub fn copy_dir(from: &Path, to: &Path) {
     assert!(copied.success());
 }
 
-async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
+/// Stops node 1, and copies its data to `name` in the folder of the test.
+pub async fn image_of_first(test: &mut TestCluster, name: &str) -> PathBuf {
+    let image = test.dir.path().join(name);
+    test.cluster.stop(1).await.expect("stopped");
+    copy_dir(&trail::data(test, 1), &image);
+    image
+}
+
+/// Salvages `disk` through node 1, as an officer.
+pub fn salvage(test: &TestCluster, disk: &Path) {
+    let paths = [disk.to_owned(), test.cluster.layout().offline_identity()];
+    let [disk, identity] = paths.each_ref().map(|path| path.to_str().expect("text"));
+    let words = ["salvage", disk, "--identity", identity, "--apply", "--timeout", "60"];
+    crate::membership::steps::done(&test.strongroom("officer", &[1], &words));
+}
+
+pub async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
     let data = trail::data(test, node);
     fs::remove_dir_all(&data).expect("removed");
     copy_dir(image, &data);

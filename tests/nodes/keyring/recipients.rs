@@ -14,6 +14,7 @@ use strongroom::seal::NodeKey;
 
 use crate::common::*;
 use crate::membership::steps::{done, escrow, peer, refused};
+use crate::recovering::{copy_dir, image_of_first, restart_with, salvage};
 
 const TOY: &str = "age1toy1w3hhjuj5ahe";
 const TOY_IDENTITY: &str = "AGE-PLUGIN-TOY-1W3HHJN6HVV8";
@@ -115,6 +116,22 @@ impl Site {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_that_the_cluster_has_lost_comes_back_from_a_disk() {
+    let (mut site, (identity, recipient)) = (Site::new().await, Site::identity());
+    escrow(&site.test, &[1], 1, 1).await;
+    site.add(&recipient);
+    let earlier = image_of_first(&mut site.test, "earlier").await;
+    site.test.cluster.start(1).await.expect("started");
+    done(&site.recipient("ann", "remove", &recipient));
+    let later = image_of_first(&mut site.test, "later").await;
+    restart_with(&mut site.test, 1, &earlier).await;
+    assert_eq!(site.opens([&identity]), [true]);
+    salvage(&site.test, &later);
+    site.until_resealed().await;
+    assert_eq!(site.opens([&identity]), [false]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,7 +241,7 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     site.test.cluster.kill(2).await.expect("killed");
     site.test.cluster.kill(1).await.expect("killed");
     let (data, survivor) = (trail::data(&site.test, 1), tempfile::tempdir().expect("made"));
-    crate::recovering::copy_dir(&data, &survivor.path().join("data"));
+    copy_dir(&data, &survivor.path().join("data"));
     let recover = format!("recover-cluster --apply --confirm {cluster} --config node-1/node.toml");
     done(&site.run("operator", &recover));
     for identity in both {

@@ -36,7 +36,7 @@ fn with_laptop() -> (Fleet, Caller) {
 
 impl Fleet {
     /// Does `work`, loses it, and returns what the lost state offers.
-    fn losing(&mut self, work: impl FnOnce(&mut Self)) -> Vec<LostChange> {
+    pub(super) fn losing(&mut self, work: impl FnOnce(&mut Self)) -> Vec<LostChange> {
         let backup = self.replica.state.clone();
         work(self);
         changes_of(&std::mem::replace(&mut self.replica.state, backup))
@@ -66,7 +66,7 @@ impl Fleet {
     }
 
     /// Salvages `changes`, and checks that a second time adds no record.
-    fn merge(&mut self, changes: &[LostChange]) -> Vec<String> {
+    pub(super) fn merge(&mut self, changes: &[LostChange]) -> Vec<String> {
         let kinds = self.offer_changes(changes, false);
         let head = lookup::heads(&self.replica.state).unwrap().audit;
         assert!(self.offer_changes(changes, false).iter().all(|kind| kind.ends_with('?')));
@@ -387,4 +387,35 @@ fn the_user_of_a_retired_laptop_stays_out_although_it_is_in_use_again() {
     });
     assert_eq!(fleet.merge(&lost), ["assignment-ended"]);
     assert!(fleet.gets(ADA).is_empty());
+}
+
+#[test]
+fn a_withdrawn_invitation_and_a_rejected_device_stay_out() {
+    let (mut fleet, id) = (Fleet::new(), RequestId(Uuid::max()));
+    let thief = fleet.enrol(EnrolmentScope::NewMachines, "PC-1", 1).unwrap();
+    fleet.escrow(&thief, 2, Some(THIEF));
+    let invitee =
+        Invitee::Person { name: "hanna".to_owned(), roles: vec![Role::Helpdesk], groups: Default::default() };
+    fleet.run(&olga(), Action::Invitation(InvitationAction::Invite { id, invitee, hours: 1 }));
+    let lost = fleet.losing(|fleet| {
+        fleet.run(&olga(), Action::Invitation(InvitationAction::Withdraw { id }));
+        fleet.change("PC-1", MachineChange::RejectDevice(thief.1.device().unwrap()));
+    });
+    assert_eq!(fleet.gets(THIEF), [2]);
+    fleet.merge(&lost);
+    assert!(fleet.gets(THIEF).is_empty() && !fleet.has_device("PC-1", 1));
+    let redeem = InvitationAction::Redeem { id, public_key: [9; 32], peer_address: String::new() };
+    assert!(matches!(fleet.try_to(&olga(), Action::Invitation(redeem)), Reply::Refused(_)));
+}
+
+#[test]
+fn a_machine_stays_lost_although_its_rename_is_lost_too() {
+    let mut fleet = Fleet::new();
+    fleet.import("PC-1", &[(1, Some(ADA), None)]);
+    let lost = fleet.losing(|fleet| {
+        fleet.correct_as("olga", Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
+        fleet.correct_as("olga", Correction::Lose { machine: id("PC-2"), reason: String::new(), at: None });
+    });
+    assert_eq!(fleet.merge(&lost), ["machine-lost"]);
+    assert!(fleet.access("PC-1").life.loss.is_some());
 }

@@ -317,3 +317,20 @@ fn a_list_of_machines_retires_one_and_brings_it_back() {
         assert_eq!((fleet.access("PC-1").life.retirement().is_some(), fleet.gets(ADA)), (is_retired, keys));
     }
 }
+
+#[test]
+fn a_lost_move_and_a_lost_undo_close_their_keys_until_an_officer_repeats_them() {
+    let mut fleet = Fleet::new();
+    fleet.file(&[line("PC-1", 1, Some(ADA)), line("PC-2", 2, Some(BEN))]);
+    let (wrong, _) = fleet.file(&[line("PC-3", 3, Some(THIEF))]);
+    let correct = |fleet: &mut Fleet| {
+        fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-2") });
+        fleet.undo(wrong);
+    };
+    let lost = fleet.losing(correct);
+    let kinds = fleet.merge(&lost);
+    assert!(["key-moved?", "import-undone?"].iter().all(|kind| kinds.contains(&(*kind).into())), "{kinds:?}");
+    assert_eq!([ADA, BEN, THIEF].map(|name| fleet.secrets_for(name)), [vec![], vec![2], vec![]]);
+    correct(&mut fleet);
+    assert_eq!(fleet.merge(&lost), [""; 0]);
+}
