@@ -6,7 +6,7 @@
 //!
 //! - No change gives a person a right, and none deletes a key. A lost purge only retires its machine.
 //! - A change that the cluster has in its own audit trail is not lost, and is skipped. So an old backup changes nothing.
-//! - A change takes effect once, and not if the cluster has decided about its [`Subject`] since.
+//! - A change takes effect once, and not if the cluster has decided about the same thing since.
 //! - An old node hands over without anybody asking for it, so it has a [`Quota`].
 //!
 //! | file | contents |
