@@ -17,7 +17,7 @@ use super::key_files::KeyFiles;
 use super::plain::{PlainContent, check_is_device, check_is_unused};
 use super::report;
 use super::volume::VolumeWork;
-use crate::error::AgentErrorKind::Invalid;
+use crate::error::AgentErrorKind::{Denied, Invalid};
 use crate::error::{AgentError, at};
 use crate::report::Description;
 use crate::round::Driver;
@@ -46,8 +46,8 @@ pub(super) struct AgentRound<'a> {
     pub users: Vec<UserName>,
     pub order: Order<'a>,
     used: Result<Vec<UsedVolume>, AgentError>,
-    /// The cluster is asked once in a round. `None` if it gave no answer.
-    requirements: OnceCell<Option<Requirements>>,
+    /// The cluster is asked once in a round.
+    requirements: OnceCell<Result<Requirements, AgentError>>,
 }
 
 impl<'a> AgentRound<'a> {
@@ -124,9 +124,8 @@ impl<'a> AgentRound<'a> {
 
     /// Takes the cluster's requirements into the state. Without an answer, the last ones hold. Older nodes lack the call.
     pub async fn learn_requirements(&self, state: &mut AgentState) {
-        let ask = async || Box::pin(self.uplink.requirements()).await.ok();
-        if let Some(Requirements { released, may_change }) = self.requirements.get_or_init(ask).await.clone()
-        {
+        let ask = async || Box::pin(self.uplink.requirements()).await;
+        if let Ok(Requirements { released, may_change }) = self.requirements.get_or_init(ask).await.clone() {
             (state.organisation, state.help_contact) = (released.organisation, released.help_contact);
             // Without the setting, released scripts encrypt an exempt machine.
             (state.may_change, state.luks.is_exempt) =
@@ -135,7 +134,15 @@ impl<'a> AgentRound<'a> {
     }
 
     pub fn has_requirements(&self) -> bool {
-        matches!(self.requirements.get(), Some(Some(_)))
+        matches!(self.requirements.get(), Some(Ok(_)))
+    }
+
+    /// Fails if the question for the requirements has failed in this round. A refusal would never pass, so it does not count.
+    pub fn check_was_answered(&self) -> Result<(), AgentError> {
+        match self.requirements.get() {
+            Some(Err(error)) if error.kind != Denied => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses an order for the volumes at these places that the cluster does not allow, unless it finishes an encryption.

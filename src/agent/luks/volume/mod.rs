@@ -251,6 +251,10 @@ impl<'a> VolumeWork<'a> {
         let next = self.next_mut();
         (next.receipt, next.slot) = (Some(receipt), Some(slot));
         self.finish(KeyStep::Escrowed)?;
+        // A new agent cannot tell whether the cluster allows its first change.
+        if self.volume().key.is_none() && self.state.may_change.is_none() {
+            self.round.check_was_answered()?;
+        }
         Ok(file)
     }
 
