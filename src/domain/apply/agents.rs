@@ -5,7 +5,7 @@ use crate::command::{Reply, UploadOutcome};
 use crate::compliance::{MachineReport, Merged};
 use crate::growth::{AddedRow as _, Grown};
 use crate::ids::{MachineId, Timestamp, VolumeId};
-use crate::latest::{AddedEvent, AgentRecord, AgentReport, RecoveryCause, Requirements};
+use crate::latest::{AddedEvent, AgentRecord, AgentReport, Noted, Requirements};
 use crate::names::domain_by;
 use crate::records::{KeyRecord, KeyState};
 use crate::state::{State, StateError};
@@ -29,8 +29,10 @@ pub(super) fn report<S: State>(
             let own = AgentReport { changed_at: own.changed_at.filter(|_| is_believed), ..own.clone() };
             let known = record.report.replace(own.clone()).and_then(|known| known.changed_at);
             // The age is taken once. The clock of the device may be set afterwards.
-            let changed_at = own.changed_at.filter(|at| known != Some(*at))?;
-            record.note_change(report.at.0.saturating_sub(changed_at.0), now)
+            match own.changed_at.filter(|at| known != Some(*at)) {
+                Some(changed_at) => record.note_change(report.at.0.saturating_sub(changed_at.0), now),
+                None => Noted::default(),
+            }
         })?;
     }
     Ok(reply)
@@ -50,7 +52,7 @@ pub(super) fn forget_report<S: State>(
 ) -> Result<(), StateError> {
     edit(context, id, |record| {
         record.report = None;
-        None
+        Noted::default()
     })
 }
 
@@ -69,7 +71,10 @@ pub(super) fn note_reveal<S: State>(
     }
     // By the time of the report: an importer may repeat an old one every night.
     match lookup::last_contact(context.state, &key.machine)?.and_then(|contact| contact.said) {
-        Some(said) => edit(context, &key.machine, |record| record.note_reveal(key, at, said.at)),
+        Some(said) => edit(context, &key.machine, |record| Noted {
+            change: None,
+            unusual: record.note_reveal(key, at, said.at),
+        }),
         None => Ok(()),
     }
 }
@@ -87,7 +92,7 @@ pub(super) fn join<S: State>(
         if is_newer {
             record.report = theirs.and_then(|theirs| theirs.report);
         }
-        None
+        Noted::default()
     })
 }
 
@@ -98,11 +103,11 @@ pub(super) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
     Ok(())
 }
 
-/// Changes the record of a machine, and audits a change by its agent, and the unusual recovery that `change` finds.
+/// Changes the record of a machine, and audits what `change` has noted.
 fn edit<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    change: impl FnOnce(&mut AgentRecord) -> Option<RecoveryCause>,
+    change: impl FnOnce(&mut AgentRecord) -> Noted,
 ) -> Result<(), StateError> {
     if legacy::NO_AGENT_RECORDS.holds(context.state)? {
         return Ok(());
@@ -110,11 +115,11 @@ fn edit<S: State>(
     let stored =
         AgentRecord::read(context.state, &id.row_key())?.unwrap_or_else(|| AgentRecord::none(id.clone()));
     let mut record = stored.clone();
-    let cause = change(&mut record);
-    if let Some(changed_at) = record.changed_at.filter(|_| record.audited_at != stored.audited_at) {
+    let noted = change(&mut record);
+    if let Some(changed_at) = noted.change {
         context.audit(Grown::Added(AddedEvent::DriveChanged { machine: id.clone(), changed_at }));
     }
-    if let Some((cause, recovered_at)) = cause.zip(record.unusual_at) {
+    if let Some((cause, recovered_at)) = noted.unusual.zip(record.unusual_at) {
         let (_, group) = Requirements::read(context.state, id, context.at)?;
         context.audit(Grown::Added(AddedEvent::UnusualRecovery {
             machine: id.clone(),

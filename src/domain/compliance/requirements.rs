@@ -79,14 +79,14 @@ impl latest::Requirements {
             false => PatternTargets::read_without_reports(rows, machine)?,
         };
         let mut released = Requirements::of(policy.for_machine(|| targets.clone()).into_owned());
-        released.enforce = policy.enforces(&targets);
+        let may_change = policy.may_change(&targets);
+        released.enforce = may_change.map_or(released.enforce, |may| may == latest::MayChange::Everything);
         released.is_exempt =
             lookup::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());
         if released.organisation.is_empty() {
             released.organisation =
                 lookup::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
         }
-        let may_change = policy.may_change(&targets);
         Ok((
             Self { released, may_change },
             policy.group_of(|| targets).map(|settings| settings.group.clone()),

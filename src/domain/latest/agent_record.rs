@@ -56,6 +56,15 @@ pub enum RecoveryCause {
     TwiceInAWeek,
 }
 
+/// What the audit trail gets after an edit of an [`AgentRecord`].
+#[derive(Debug, Default)]
+pub(crate) struct Noted {
+    /// The time of a change by the agent.
+    pub change: Option<Timestamp>,
+    /// The last recovery has turned out to be unusual.
+    pub unusual: Option<RecoveryCause>,
+}
+
 impl AddedRow for AgentRecord {
     const TABLE: u8 = 150;
 
@@ -76,12 +85,13 @@ impl AgentRecord {
 
     /// Notes a change of which the device says that it was `age_ms` before `now`. An age is right even if the clock of the
     /// device is not. The report of a change may arrive only after the recovery that it has caused.
-    pub(crate) fn note_change(&mut self, age_ms: u64, now: Timestamp) -> Option<RecoveryCause> {
+    pub(crate) fn note_change(&mut self, age_ms: u64, now: Timestamp) -> Noted {
         self.changed_at = Some(Timestamp(now.0.saturating_sub(age_ms)));
-        if self.audited_at.is_none_or(|at| now.0.saturating_sub(at.0) >= AUDIT_PAUSE_MS) {
+        let is_audited = self.audited_at.is_none_or(|at| now.0.saturating_sub(at.0) >= AUDIT_PAUSE_MS);
+        if is_audited {
             self.audited_at = Some(now);
         }
-        self.judge(None)
+        Noted { change: self.changed_at.filter(|_| is_audited), unusual: self.judge(None) }
     }
 
     /// Notes that `key` was shown at the time `at`. The machine last reported at `contact_at`.

@@ -11,6 +11,7 @@ mod rows;
 mod source;
 
 pub use self::agent::{AgentReport, HardwareTest, MayChange, Requirements, SecureBootBinding};
+pub(crate) use self::agent_record::Noted;
 pub use self::agent_record::{AgentRecord, Recovery, RecoveryCause};
 pub use self::audit::{AddedEvent, AuditRecord, Event};
 pub use self::command::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};

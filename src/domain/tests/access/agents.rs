@@ -114,6 +114,12 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     }
     (0..20).for_each(|age| fleet.tell(changed(Timestamp(fleet.now.0 - age * DAY_MS))));
     assert_eq!(audited(&fleet), 2);
+
+    fleet.import_users("PC-9", &[]);
+    let join = crate::filing::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
+    fleet.correct(join);
+    assert!(fleet.agent("PC-9").is_some());
+    assert_eq!(audited(&fleet), 2);
 }
 
 #[test]

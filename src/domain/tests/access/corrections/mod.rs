@@ -105,7 +105,7 @@ impl Fleet {
     }
 
     #[track_caller]
-    fn correct(&mut self, correction: Correction) {
+    pub(super) fn correct(&mut self, correction: Correction) {
         assert_eq!(self.try_correct(&officer("olga"), correction), Reply::Corrected);
     }
 
