@@ -105,6 +105,11 @@ fn text_of(shown: &proto::ShowPolicyResponse, policy: &Policy) -> String {
     };
     let mut lines = vec![("version", shown.version.to_string()), ("set", set)];
     lines.extend(settings(policy));
+    let narrowed = latest::Policy::stored(&shown.policy).unwrap_or_default().added.desk_groups;
+    if !narrowed.is_empty() {
+        let each = narrowed.iter().map(|(name, patterns)| format!("{name}: only {patterns:?}"));
+        lines.push(("groups for desks", self::lines(each)));
+    }
     format!("{}\n\n{}", facts(&lines), freshness(shown.freshness.as_ref()))
 }
 

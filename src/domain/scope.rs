@@ -14,8 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{Invalid, MachineId, Role};
 use super::invitations::ProfileRecord;
-use super::latest::{Credential, Source};
-use super::lookup;
+use super::latest::{self, Credential, Source};
 use super::policy::document::Policy;
 use super::policy::patterns::{MachinePatterns, PatternTargets};
 use super::reports::Bundle;
@@ -128,7 +127,11 @@ impl Source {
     /// [`StateError`] if the storage fails.
     pub fn members<R: Rows>(&self, rows: &R) -> Result<Members, StateError> {
         let scope = self.scope(rows)?;
-        Ok(if scope.is_limited() { scope.members(&lookup::policy(rows)?) } else { Members::default() })
+        Ok(if scope.is_limited() {
+            scope.members(&latest::Policy::in_force(rows)?.for_desks())
+        } else {
+            Members::default()
+        })
     }
 
     /// The scope of the caller. A profile that this state lacks reaches no machine.

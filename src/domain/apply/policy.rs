@@ -19,7 +19,8 @@ pub(super) fn apply<S: State>(
     set: &SetPolicy,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::SetPolicy, "does not set the policy")?;
-    let wanted = Policy::from_json(&set.policy)?;
+    let mut wanted = Policy::from_json(&set.policy)?;
+    wanted.release_changed_groups(&Policy::in_force(context.state)?);
     // Written anew, so that every replica and every record has the same text.
     let policy = wanted.to_json();
     if let Some(reply) = requests::answered(context)? {

@@ -1,5 +1,7 @@
 //! The two policies, with the settings of releases after 0.2.0.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::MayChange;
@@ -21,10 +23,52 @@ pub type CompliancePolicy = WithSettings<compliance::CompliancePolicy, Complianc
 /// Added to the policy of reveals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RevealSettings {}
+pub struct RevealSettings {
+    /// The machines that a limited desk reaches by a group, in place of the group's own. `salvage` sets it where a lost policy
+    /// has narrowed a group whose members must stay for the compliance policy.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub desk_groups: BTreeMap<String, Vec<String>>,
+}
 
 impl AddedSettings for RevealSettings {
-    const SETTINGS: &[(&str, FeatureLevel)] = &[];
+    const SETTINGS: &[(&str, FeatureLevel)] = &[("desk_groups", FeatureLevel::VERSION_0_3)];
+
+    fn check(&self) -> Result<(), Invalid> {
+        self.desk_groups.iter().try_for_each(|(name, patterns)| {
+            document::Policy::check_group_name("policy.desk_groups", name)?;
+            document::check_patterns(&format!("policy.desk_groups.{name}"), patterns)
+        })
+    }
+}
+
+impl Policy {
+    /// The policy in force.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn in_force<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        lookup::policy_record(rows)?
+            .map_or_else(|| Ok(Self::default()), |record| Self::stored(&record.policy))
+    }
+
+    /// The policy with the groups as limited desks have them.
+    pub fn for_desks(&self) -> document::Policy {
+        let mut policy = self.released.clone();
+        for (name, patterns) in &mut policy.groups {
+            self.added.desk_groups.get(name).inspect(|narrow| patterns.clone_from(narrow));
+        }
+        policy
+    }
+
+    /// Forgets the limit of desks for each group that an officer has changed since the policy `before`.
+    pub(crate) fn release_changed_groups(&mut self, before: &Self) {
+        let (groups, limits) = (&self.released.groups, &before.added.desk_groups);
+        self.added.desk_groups.retain(|name, narrow| {
+            groups
+                .get(name)
+                .is_some_and(|own| before.groups.get(name) == Some(own) || limits.get(name) != Some(narrow))
+        });
+    }
 }
 
 /// Added to the compliance policy.

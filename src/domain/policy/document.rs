@@ -420,7 +420,7 @@ impl ApprovalRule {
     }
 }
 
-fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Invalid> {
+pub(crate) fn check_patterns(field: &str, patterns: &[String]) -> Result<(), Invalid> {
     if patterns.len() > PATTERNS_MAX {
         return Err(Invalid::new(field, format!("at most {PATTERNS_MAX} patterns")));
     }

@@ -246,6 +246,20 @@ pub(super) fn covers(wide: &str, narrow: &str) -> bool {
     is_plain_enough && targets.matches(wide)
 }
 
+/// `pattern`, and the same people under the second name of each pair whose first name it matches as their domain.
+pub(super) fn under_names(pattern: &str, pairs: &[(&str, &str)]) -> Vec<String> {
+    let mut all = vec![pattern.to_owned()];
+    let parts =
+        pattern.split_once('\\').or_else(|| pattern.rsplit_once('@').map(|(name, domain)| (domain, name)));
+    if let Some((domain, name)) = parts {
+        let domain = WildMatchPattern::<'*', '?'>::new(&folded_user(domain));
+        let matches = |name: &str| domain.matches(&folded_user(name));
+        let others = pairs.iter().filter(|(one, other)| matches(one) && !matches(other));
+        all.extend(others.map(|(_, other)| format!(r"{other}\{name}")));
+    }
+    all
+}
+
 /// Checks a pattern for the setting `field`.
 pub(super) fn check(field: &str, pattern: &str) -> Result<(), Invalid> {
     let max = match pattern {

@@ -1,12 +1,61 @@
 //! The part of a lost policy that may come back: whatever gives somebody less.
 
-use super::document::Policy;
-use super::patterns::{covers, is_of_people};
+use std::collections::BTreeSet;
+
+use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy};
+use super::patterns::{covers, under_names};
+use crate::latest;
+
+/// The pattern for every machine.
+const ALL: &str = "*";
+
+impl latest::Policy {
+    /// This policy with the restrictions of `lost`. It allows nothing that this one forbids.
+    ///
+    /// A group for which `has_requirements` holds is narrowed for desks only. A machine that left it would get other
+    /// requirements, and its agent would act on them.
+    pub(crate) fn restricted_by(&self, lost: &Self, has_requirements: impl Fn(&str) -> bool) -> Self {
+        let mut both = Self { released: self.released.with_rules_of(lost), ..self.clone() };
+        let (own_scopes, lost_scopes) = (self.for_desks().groups, lost.for_desks().groups);
+        for (name, own) in own_scopes {
+            let narrow = in_both(&own, lost_scopes.get(&name).map_or(&[], Vec::as_slice));
+            if narrow == own {
+                continue;
+            }
+            if has_requirements(&name) || self.added.desk_groups.contains_key(&name) {
+                both.added.desk_groups.insert(name, narrow);
+            } else {
+                both.released.groups.insert(name, narrow);
+            }
+        }
+        both.released.add_approvals_of(self);
+        both.released.add_approvals_of(lost);
+        both.shrink_to_fit(self);
+        both
+    }
+
+    /// Makes the lists that differ from `own` fit into one policy, by making them stricter.
+    fn shrink_to_fit(&mut self, own: &Self) {
+        let max_bytes = POLICY_MAX_BYTES.max(own.to_json().len());
+        let is_too_large = |policy: &Self| policy.to_json().len() > max_bytes;
+        let approvals = &self.approval.machines;
+        if approvals.len() > PATTERNS_MAX || (is_too_large(self) && *approvals != own.approval.machines) {
+            self.released.approval.machines = vec![ALL.to_owned()];
+        }
+        while is_too_large(self) {
+            let groups = self.released.groups.iter_mut().filter(|(name, list)| own.groups[*name] != **list);
+            let lists = groups.chain(&mut self.added.desk_groups).map(|(_, list)| list);
+            match lists.max_by_key(|list| list.len()) {
+                Some(longest) if !longest.is_empty() => longest.truncate(longest.len() / 2),
+                _ => break,
+            }
+        }
+    }
+}
 
 impl Policy {
-    /// This policy with the restrictions of `lost`. It allows nothing that this one forbids. Reasons and retention stay, because
-    /// they give no key. So do the groups for which `is_fixed` holds.
-    pub(crate) fn restricted_by(&self, lost: &Self, is_fixed: impl Fn(&str) -> bool) -> Self {
+    /// The stricter value of each setting that is no list of patterns. Reasons and retention stay, because they give no key.
+    fn with_rules_of(&self, lost: &Self) -> Self {
         let mut both = self.clone();
         both.kinds.helpdesk.retain(|kind| lost.kinds.helpdesk.contains(kind));
         both.kinds.helpdesk_advanced.retain(|kind| lost.kinds.helpdesk_advanced.contains(kind));
@@ -21,31 +70,32 @@ impl Policy {
         }
         both.without_quorum =
             std::cmp::max_by_key(self.without_quorum, lost.without_quorum, |rule| *rule as u8);
-        // A person may need an approval only by another name of the domain.
-        if !self.approval_patterns().chain(lost.approval_patterns()).any(|pattern| is_of_people(pattern)) {
-            both.domains.keep_those_in(&lost.domains);
-        }
+        both.domains.keep_those_in(&lost.domains);
         if lost.users.lapse_days() < self.users.lapse_days() {
             both.users = lost.users.clone();
         }
         if lost.invitations.need_second_person() {
             both.invitations = lost.invitations.clone();
         }
-        // A group is the scope of a desk.
-        for (name, own) in both.groups.iter_mut().filter(|(name, _)| !is_fixed(name)) {
-            *own = in_both(own, lost.groups.get(name).map_or(&[], Vec::as_slice));
-        }
         both.approval.expires_minutes = self.approval.expires_minutes.min(lost.approval.expires_minutes);
         // Somebody must be able to approve.
         if self.approval.approvers.iter().any(|role| lost.approval.approvers.contains(role)) {
             both.approval.approvers.retain(|role| lost.approval.approvers.contains(role));
         }
-        for pattern in self.approval_patterns().chain(lost.approval_patterns()) {
-            if !both.approval_patterns().any(|own| own == pattern) {
-                both.approval.machines.push(pattern.clone());
-            }
-        }
         both
+    }
+
+    /// Requires an approval wherever `other` does. A person is listed under each name of the domain that only `other` has.
+    fn add_approvals_of(&mut self, other: &Self) {
+        let mut listed: BTreeSet<String> = self.approval_patterns().cloned().collect();
+        if listed.contains(ALL) {
+            return;
+        }
+        let lacking = other.domains.pairs_not_in(&self.domains);
+        let patterns = other.approval_patterns().flat_map(|pattern| under_names(pattern, &lacking));
+        // One more than fits is enough to know that they do not.
+        let new = patterns.filter(|pattern| listed.insert(pattern.clone())).take(PATTERNS_MAX + 1);
+        self.approval.machines.extend(new);
     }
 }
 
@@ -60,6 +110,7 @@ fn in_both(own: &[String], other: &[String]) -> Vec<String> {
             both.push(pattern.clone());
         }
     }
+    both.truncate(PATTERNS_MAX);
     both
 }
 
@@ -67,9 +118,20 @@ fn in_both(own: &[String], other: &[String]) -> Vec<String> {
 mod tests {
     use super::*;
 
+    fn policy(json: &str) -> latest::Policy {
+        latest::Policy::from_json(json).unwrap()
+    }
+
+    /// The group `kiosks` has requirements. The result is a valid policy, and a second time changes nothing.
+    fn restricted(own: &latest::Policy, lost: &latest::Policy) -> latest::Policy {
+        let both = own.restricted_by(lost, |group| group == "kiosks");
+        assert_eq!(policy(&both.to_json()), both);
+        assert_eq!(both.restricted_by(lost, |group| group == "kiosks"), both);
+        both
+    }
+
     #[test]
-    fn each_setting_gets_the_stricter_value_and_a_second_time_changes_nothing() {
-        let policy = |json| Policy::from_json(json).unwrap();
+    fn each_setting_gets_the_stricter_value() {
         let own = policy(
             r#"{"kinds": {"helpdesk": ["generic"]}, "limits": {"person_per_hour": 5, "person_per_day": 50},
                 "groups": {"board": ["CEO-*"], "berlin": ["BER-*", "corp/Sites", "PC-?"], "kiosks": ["K-*"], "old": ["X"]},
@@ -87,16 +149,42 @@ mod tests {
             r#"{"kinds": {"helpdesk": ["generic"], "self-service": []},
                 "limits": {"person_per_hour": 5, "person_per_day": 50, "cluster_per_day": 70},
                 "groups": {"board": [], "berlin": ["PC-?", "ber-1*", "corp/Sites/Berlin"], "kiosks": ["K-*"], "old": []},
+                "desk_groups": {"kiosks": []},
                 "approval": {"groups": ["board"], "machines": ["CEO-*", "CFO-*"], "approvers": ["officer"], "expires_minutes": 10},
                 "without_quorum": "approve", "users": {"lapse_days": 7}, "domains": {"corp.example": "CORP"},
                 "invitations": {"second_person": true}, "retention": {"audit_days": 900}}"#,
         );
-        let both = own.restricted_by(&lost, |group| group == "kiosks");
-        assert_eq!(both, expected);
-        assert_eq!(both.restricted_by(&lost, |group| group == "kiosks"), both);
-        assert_eq!(own.restricted_by(&own, |_| false), own);
-        let guarding =
-            policy(r#"{"approval": {"machines": ["ceo@CORP"]}, "domains": {"corp.example": "CORP"}}"#);
-        assert_eq!(guarding.restricted_by(&Policy::default(), |_| false), guarding);
+        assert_eq!(restricted(&own, &lost), expected);
+        assert_eq!(restricted(&own, &own), own);
+    }
+
+    #[test]
+    fn a_name_of_a_domain_is_dropped_and_its_people_still_need_an_approval() {
+        let with_names = policy(
+            r#"{"approval": {"machines": ["ceo@CORP", "*.example\\cfo", "bob@other"]},
+                "domains": {"corp.example": "CORP", ".": "CORP"}}"#,
+        );
+        let expected = r"ceo@CORP *.example\cfo bob@other .\ceo corp.example\ceo .\cfo CORP\cfo";
+        let expected = BTreeSet::from_iter(expected.split(' '));
+        for both in [restricted(&with_names, &policy("{}")), restricted(&policy("{}"), &with_names)] {
+            assert!(both.domains.is_empty());
+            assert_eq!(BTreeSet::from_iter(both.approval.machines.iter().map(String::as_str)), expected);
+        }
+    }
+
+    #[test]
+    fn lists_that_do_not_fit_together_become_stricter() {
+        let names =
+            |prefix: &str, count| Vec::from_iter((0..count).map(|number| format!("{prefix}-{number:044}")));
+        let approving = |prefix| format!(r#""approval": {{"machines": {:?}}}"#, names(prefix, 600));
+        let own = policy(&format!(r#"{{{}, "groups": {{"berlin": ["BER-*"]}}}}"#, approving("A")));
+        let lost = policy(&format!(r#"{{{}, "groups": {{"berlin": ["BER-1"]}}}}"#, approving("B")));
+        let both = restricted(&own, &lost);
+        assert_eq!((&both.approval.machines, &both.groups), (&vec![ALL.to_owned()], &lost.groups));
+
+        let kiosks = |count| policy(&format!(r#"{{"groups": {{"kiosks": {:?}}}}}"#, names("K", count)));
+        let both = restricted(&kiosks(1_000), &kiosks(999));
+        assert_eq!((&both.groups, &both.approval), (&kiosks(1_000).groups, &Default::default()));
+        assert_eq!(both.for_desks().groups["kiosks"], names("K", 249));
     }
 }

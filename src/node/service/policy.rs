@@ -32,6 +32,7 @@ impl Service {
         let record = lookup::policy_record(&self.node.view()?)?;
         let mut policy = latest::Policy::stored(record.as_ref().map_or("{}", |record| &record.policy))?;
         members.scope().hide_others(&mut policy);
+        policy.added.desk_groups.retain(|name, _| members.scope().covers(name));
         Ok(ShowPolicyResponse {
             version: record.as_ref().map_or(0, |record| record.version),
             // Written from the parsed policy, so that settings which are newer than the record are listed

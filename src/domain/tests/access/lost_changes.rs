@@ -339,7 +339,9 @@ fn a_lost_policy_whose_lists_do_not_fit_still_brings_its_other_restrictions() {
     let lost = format!(r#"{{"approval": {{"machines": {:?}}}, "without_quorum": "deny"}}"#, guarding("B"));
     let lost = fleet.losing(|fleet| fleet.set_policy(&lost));
     assert_eq!(fleet.merge(&lost), ["policy-set?"]);
-    assert_eq!(lookup::policy(&fleet.replica.state).unwrap().without_quorum, WithoutQuorum::Deny);
+    let policy = lookup::policy(&fleet.replica.state).unwrap();
+    assert_eq!(policy.without_quorum, WithoutQuorum::Deny);
+    assert!(policy.needs_approval(&id("A-599")) && policy.needs_approval(&id("B-599")));
 }
 
 #[test]

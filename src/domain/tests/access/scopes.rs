@@ -198,3 +198,26 @@ fn lists_and_figures_have_each_machine_of_the_scope_once() {
         ["paris", "rome"].map(|group| scope(&["berlin"]).narrowed(group, &policy).unwrap_err());
     assert_eq!(foreign.to_string().replace("paris", "rome"), unknown.to_string());
 }
+
+#[test]
+fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
+    let (mut fleet, berlin) = (sites(""), desk("bea", &["berlin"]));
+    let policy = r#"{"may_change": "everything", "groups": [{"group": "berlin", "may_change": "nothing"}]}"#;
+    let set = crate::command::SetPolicy { policy: policy.to_owned(), replaces: 0 };
+    fleet.run(&caller(Role::Officer, "olga"), Action::SetCompliancePolicy(set));
+    let lost = fleet.losing(|fleet| fleet.set_policy(r#"{"groups": {"berlin": ["BER-*"]}}"#));
+    assert_eq!(fleet.shown_to(&berlin), [1, 2]);
+    fleet.merge(&lost);
+    assert_eq!(fleet.shown_to(&berlin), [1]);
+    let (told, _) = crate::latest::Requirements::read(&fleet.replica.state, &id("PC-2"), fleet.now).unwrap();
+    assert_eq!(told.may_change, Some(crate::latest::MayChange::Nothing));
+
+    // A form sends back the settings that it does not show.
+    let mut edited = crate::latest::Policy::in_force(&fleet.replica.state).unwrap();
+    edited.limits.person_per_day = Some(90);
+    fleet.set_policy(&edited.to_json());
+    assert_eq!(fleet.shown_to(&berlin), [1]);
+    edited.groups.insert("berlin".to_owned(), vec!["PC-4".to_owned()]);
+    fleet.set_policy(&edited.to_json());
+    assert_eq!(fleet.shown_to(&berlin), [4]);
+}

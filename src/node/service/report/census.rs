@@ -100,7 +100,9 @@ impl Service {
         request: FleetQuery,
     ) -> Result<Option<FleetPart>, ServiceError> {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
-        let (role, policy, node) = (caller.identity.role, self.policy()?, self.node.clone());
+        let (role, node) = (caller.identity.role, self.node.clone());
+        let policy = strongroom_domain::latest::Policy::in_force(&node.view()?)?;
+        let (has_desk_groups, policy) = (!policy.added.desk_groups.is_empty(), policy.released);
         let FleetQuery { past, mut filter, findings, group, order, after, limit, patience } = request;
         let scope = members.scope().clone().narrowed(&group, &policy)?;
         filter.domains = policy.domains;
@@ -125,8 +127,10 @@ impl Service {
                 findings.is_empty() || findings.iter().any(|kind| line.kinds.contains(kind))
             };
             lines.retain(|line| line.matches(&filter) && is_found(line));
-            if members.is_limited() && !(kept.is_current && census.position >= kept.position) {
-                // A sort key has the id of its machine, which may have left the caller's groups.
+            if members.is_limited()
+                && (has_desk_groups || !(kept.is_current && census.position >= kept.position))
+            {
+                // A sort key has the id of its machine, which may be outside the caller's groups.
                 page.previous.iter_mut().for_each(Vec::clear);
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
             }

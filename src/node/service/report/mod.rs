@@ -101,7 +101,9 @@ impl Service {
             _ => Operation::ReadCompliance,
         };
         let scope = self.authorize_within(caller, operation)?.scope().clone();
-        let (policy, group) = (self.policy()?, request.filter.as_ref().map_or("", |filter| &filter.group));
+        let policy = strongroom_domain::latest::Policy::in_force(&self.node.view()?)?;
+        let policy = if scope.is_limited() { policy.for_desks() } else { policy.released };
+        let group = request.filter.as_ref().map_or("", |filter| &filter.group);
         let members = scope.narrowed(group, &policy)?.members(&policy);
         let mut query = ReportQuery::read(kind, names_users(caller.identity.role), members, &request)?;
         query.machines.filter.domains = policy.domains;
