@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::membership_change::Change;
 use strongroom::proto::replace_member::Replacement;

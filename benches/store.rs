@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use strongroom::domain::command::{Action, Command, Escrow};
-use strongroom::domain::ids::{Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom::domain::lookup;
-use strongroom::domain::records::{Fingerprint, LogPosition, Sealed, Source};
-use strongroom::domain::secrets::SecretKind;
+use strongroom::domain::reports::lookup;
+use strongroom::domain::state::records::{Fingerprint, LogPosition, Sealed, Source};
+use strongroom::domain::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom::domain::values::secrets::SecretKind;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};
 use strongroom::store::snapshot::Snapshots;

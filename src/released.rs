@@ -53,8 +53,8 @@ pub mod rpc {
     pub mod status {
         use std::sync::Arc;
 
+        use strongroom_domain::audit::journal::DegradedAsk;
         use strongroom_domain::command::{ApprovalAsked, Refusal};
-        use strongroom_domain::journal::DegradedAsk;
         pub use strongroom_node::grpc::status::detail;
         use strongroom_node::raft::NodeError;
         use strongroom_node::service::error;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use strongroom::client::Client;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::ReportRequest;
 use tokio_postgres::{Row, Statement};
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream;
 use strongroom::client::{BulkAnswer, ClientError, Deposit, MachineNoted};
-use strongroom::domain::compliance::words::MachineType;
-use strongroom::domain::ids::UserName;
-use strongroom::domain::inventory::{Description, ImportedMachine};
-use strongroom::domain::secrets::{SecretKind, bitlocker};
+use strongroom::domain::machines::inventory::{Description, ImportedMachine};
+use strongroom::domain::machines::reported::words::MachineType;
+use strongroom::domain::values::ids::UserName;
+use strongroom::domain::values::secrets::{SecretKind, bitlocker};
 use tokio::task::JoinSet;
 
 use crate::common::{ALL, TestCluster};

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use strongroom::client::ExemptionDecision;
-use strongroom::domain::ids::{NodeId, Timestamp};
 use strongroom::domain::reports::census::LineOrder;
+use strongroom::domain::values::ids::{NodeId, Timestamp};
 
 use crate::bed::Size;
 use crate::common::TestCluster;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom_benches::restart::{Started, start};
 
 use crate::bed::Size;

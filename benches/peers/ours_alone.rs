@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 
 use crate::common::{ALL, SOON};
@@ -17,8 +17,8 @@ use crate::ours::{Ours, STREAM};
 use crate::payload::deposit;
 use crate::restart::{Started, start};
 use crate::steady::{Steady, Tally};
-use crate::visits::Visit;
-use crate::{Arguments, Part, machines, running, snapshots, visits};
+use crate::visits::{self, Visit};
+use crate::{Arguments, Part, machines, running, snapshots};
 
 /// Clients that visit, look up or reveal keys.
 const CLIENTS: usize = 64;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use strongroom::client::{ClientOptions, Deposit, EndpointAddress, Preference};
-use strongroom::domain::ids::{MachineId, Role};
+use strongroom::domain::values::ids::{MachineId, Role};
 use strongroom::tls::{Tls, TlsPaths};
 
 use crate::common::ALL;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use strongroom::client::{BulkAnswer, ClientError};
-use strongroom::domain::ids::{NodeId, Role};
+use strongroom::domain::values::ids::{NodeId, Role};
 use strongroom::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 

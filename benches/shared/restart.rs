@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::LocalClusterError;
 
 use crate::common::{ALL, TestCluster, try_page};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::state::features::FeatureLevel;
 use strongroom::local_cluster::LocalCluster;
 use strongroom::proto::StatusResponse;
 use tempfile::TempDir;

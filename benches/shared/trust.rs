@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use hyper_util::rt::TokioIo;
-use strongroom::domain::ids::Role;
+use strongroom::domain::values::ids::Role;
 use strongroom::error::chain;
 use strongroom::tls::ca::{Authority, FileNames, IssueRequest, Issued};
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use strongroom_client::ClientError;
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::{CertificateFault, TlsError};
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };

@@ -1,8 +1,8 @@
 //! How long a revealed key waits for its user. The limit is the same on every system.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{KeyId, Timestamp};
-use strongroom_domain::tally::{DAY_MS, HOUR_MS};
+use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
 /// The last part of the limit begins only with a round. So a user who starts the computer after days is still asked.
 const LAST_PART_MS: u64 = 4 * HOUR_MS;

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::compliance::facts::VOLUMES_MAX;
-use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::facts::VOLUMES_MAX;
+use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::private_file;
 use uuid::Uuid;
 
 use super::bitlocker::BitLockerVolume;
-use super::error::AgentErrorKind::{Failed, Invalid};
-use super::error::{AgentError, AgentErrorKind, at};
+use super::error::AgentErrorKind::{self, Failed, Invalid};
+use super::error::{AgentError, at};
 use super::luks::state::{LuksNotes, LuksVolume};
 
 pub(super) const STATE_FILE: &str = "agent-state.json";

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::ids::{Identity, Role, Timestamp};
+use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::proto::{AccessList, Invitation, InviteRequest};
 use uuid::Uuid;
 

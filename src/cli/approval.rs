@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::JournalReport;
 use uuid::Uuid;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use strongroom_domain::ids::{Invalid, Timestamp};
+use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_protocol::proto::Consistency;
 
 /// The state that answers a read.

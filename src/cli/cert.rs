@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use report::{CertReport, CertificateLine};
-use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role};
+use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role};
 use strongroom_protocol::tls::ca::{
     Authority, CA_CERTIFICATE_FILE, FileNames, IssueRequest, Issued, Selector, Validity,
 };

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::ids::KeyId;
+use strongroom_domain::values::ids::KeyId;
 use strongroom_protocol::proto;
 
 use super::output::table;

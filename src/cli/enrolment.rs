@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto::{
     CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest,
 };

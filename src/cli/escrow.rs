@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use strongroom_client::Deposit;
-use strongroom_domain::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
-use strongroom_domain::secrets::{self, FoundSecret, SecretKind};
+use strongroom_domain::values::ids::{KeyId, LOCAL_DOMAIN, MachineId, UserName, VolumeId};
+use strongroom_domain::values::secrets::{self, FoundSecret, SecretKind};
 
 use super::{Failure, Global, OutputFormat, Printer, input, receipt};
 

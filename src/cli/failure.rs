@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use serde::Serialize;
 use strongroom_agent::{AgentError, AgentErrorKind};
 use strongroom_client::ClientError;
-use strongroom_domain::ids::Invalid;
-use strongroom_domain::json::plain;
+use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::json::plain;
 use strongroom_protocol::tls::TlsError;
 use strongroom_util::error::chain;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use strongroom_domain::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
-use strongroom_domain::search::summary::NoKey;
-use strongroom_domain::search::term::Term;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::reports::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use strongroom_domain::reports::search::summary::NoKey;
+use strongroom_domain::reports::search::term::Term;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
 
 use super::args::ReadArgs;

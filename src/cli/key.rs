@@ -1,8 +1,8 @@
 //! `strongroom key`: corrections of one key, none of which deletes a secret. `host/` has `key show`.
 
 use clap::{Args, Subcommand};
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::lookup::KeyIdPrefix;
+use strongroom_domain::reports::lookup::KeyIdPrefix;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::ChangeKeyRequest;
 
 use super::host::HostKeyCommand;

@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto;
 
 use super::failure::Failure;

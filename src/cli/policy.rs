@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto;
 
 use super::args::ConsistencyArgs;
@@ -129,7 +129,9 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
     } = policy;
     let kinds_of = |kinds: &[_]| match kinds {
         [] => "nothing".to_owned(),
-        kinds if kinds.len() == strongroom_domain::secrets::SecretKind::ALL.len() => "every kind".to_owned(),
+        kinds if kinds.len() == strongroom_domain::values::secrets::SecretKind::ALL.len() => {
+            "every kind".to_owned()
+        }
         kinds => lines(kinds.iter()),
     };
     let limit = |hour: Option<u32>, day: Option<u32>| {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use serde::Serialize;
 use serde_json::{Value, json};
-use strongroom_domain::json::fault;
+use strongroom_domain::values::json::fault;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;

@@ -7,22 +7,21 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use strongroom_domain::lookup::KeyIdPrefix;
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::policy::ticket;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::reports::lookup::KeyIdPrefix;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::metadata::DENIAL_KEY;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::RevealDetails;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
-use super::find;
 use super::output::{OutputFormat, facts, freshness, line};
 use super::whole_file::{IfExists, WholeFile};
-use super::{Exit, Failure, Global, Printer, receipt};
+use super::{Exit, Failure, Global, Printer, find, receipt};
 
 #[derive(Debug, Args)]
 pub(super) struct RevealCommand {

@@ -1,7 +1,7 @@
 //! `strongroom rotation`: whether a machine owes a rotation, and the confirmation that it uses a new key.
 
 use clap::Subcommand;
-use strongroom_domain::ids::{KeyId, MachineId, Timestamp};
+use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp};
 use strongroom_protocol::proto;
 
 use super::output::{facts, freshness, table};

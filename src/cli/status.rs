@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::latest::{RoundTrip, WarningStep};
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};

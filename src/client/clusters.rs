@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use strongroom_domain::lineage::Standing;
+use strongroom_domain::cluster::lineage::Standing;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::proto::latest::OriginRequest;
 use strongroom_protocol::proto::latest::cluster_service_client::ClusterServiceClient;

@@ -2,9 +2,9 @@
 
 use strongroom_domain::compliance::Requirements;
 use strongroom_domain::compliance::policy::DriveSetting;
-use strongroom_domain::compliance::words::{Cipher, Protector};
-use strongroom_domain::ids::{MachineId, Timestamp};
 use strongroom_domain::latest::{self, AgentReport, MayChange};
+use strongroom_domain::machines::reported::words::{Cipher, Protector};
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
 use tonic::Code;
 use uuid::Uuid;
@@ -229,7 +229,7 @@ fn read_requirements(answer: proto::latest::MachineRequirements) -> Requirements
 mod tests {
     use std::time::Duration;
 
-    use strongroom_domain::ids::Role;
+    use strongroom_domain::values::ids::Role;
     use tonic::service::Routes;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_util::mutex::lock;
 use tokio::sync::OnceCell;

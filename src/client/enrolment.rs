@@ -1,6 +1,6 @@
 //! Enrolment keys, and the certificates of devices. Repeating any of these calls is safe.
 
-use strongroom_domain::ids::MachineId;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto;
 use strongroom_protocol::tls::EnrolmentKey;
 

@@ -40,9 +40,9 @@ mod upload;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use strongroom_domain::deposit::{Deposit, ImportedDeposit, Label};
-use strongroom_domain::ids::{KeyId, UserName};
-use strongroom_domain::secret::Secret;
+pub use strongroom_domain::command::deposit::{Deposit, ImportedDeposit, Label};
+use strongroom_domain::values::ids::{KeyId, UserName};
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto;
 use strongroom_protocol::signed::receipt::Receipt;
@@ -52,9 +52,8 @@ use strongroom_util::mutex::lock;
 use tonic::Status;
 use uuid::Uuid;
 
-pub use self::attempts::ATTEMPT_MIN;
-pub use self::attempts::ATTEMPT_TIMEOUT;
 use self::attempts::Pool;
+pub use self::attempts::{ATTEMPT_MIN, ATTEMPT_TIMEOUT};
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
 use self::call::{Budget, UnaryRequest};

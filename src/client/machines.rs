@@ -2,7 +2,7 @@
 //! sent to another node, which is safe: a known machine is simply reported as known.
 
 use futures_util::stream::{Stream, StreamExt as _};
-use strongroom_domain::inventory::ImportedMachine;
+use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 
@@ -114,10 +114,10 @@ pub(super) fn read(answer: MachineAnswer) -> MachineNoted {
 mod tests {
     use prost::Message as _;
     use strongroom_domain::access::labels::UNIT_MAX_BYTES;
-    use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX};
-    use strongroom_domain::compliance::words::MachineType;
-    use strongroom_domain::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
-    use strongroom_domain::inventory::Description;
+    use strongroom_domain::machines::inventory::Description;
+    use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX};
+    use strongroom_domain::machines::reported::words::MachineType;
+    use strongroom_domain::values::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
     use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 
     use super::*;

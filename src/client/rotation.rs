@@ -1,6 +1,6 @@
 //! Rotation of recovery keys, as devices see it.
 
-use strongroom_domain::ids::{KeyId, MachineId};
+use strongroom_domain::values::ids::{KeyId, MachineId};
 use strongroom_protocol::proto;
 
 use super::{Client, ClientError};

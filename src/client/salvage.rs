@@ -4,10 +4,10 @@
 use prost::Message as _;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, package_bytes};
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::deposit::LostKey;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::records::KeyRecord;
+use strongroom_domain::command::deposit::LostKey;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::state::records::KeyRecord;
+use strongroom_domain::values::ids::KeyId;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::latest::{ChangeAnswer, SalvageChangesRequest, SalvageKeyringRequest};
@@ -173,13 +173,15 @@ fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::deposit::OpenedKey;
-    use strongroom_domain::ids::{MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES};
-    use strongroom_domain::records::{
+    use strongroom_domain::command::deposit::OpenedKey;
+    use strongroom_domain::state::records::{
         Fingerprint, KeyHistory, KeyState, LogPosition, Sealed, USERS_PER_MACHINE_MAX,
     };
-    use strongroom_domain::secret::Secret;
-    use strongroom_domain::secrets::{SECRET_MAX_BYTES, SecretKind};
+    use strongroom_domain::values::ids::{
+        MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES,
+    };
+    use strongroom_domain::values::secret::Secret;
+    use strongroom_domain::values::secrets::{SECRET_MAX_BYTES, SecretKind};
 
     use super::*;
 
@@ -189,7 +191,7 @@ mod tests {
         let sealed = Sealed { key_version: 1, nonce: [0; 12], ciphertext: vec![0; SECRET_MAX_BYTES + 16] };
         let at = Timestamp(u64::MAX);
         let part = "u".repeat(USER_PART_MAX_BYTES);
-        let user: strongroom_domain::ids::UserName = format!(r"{part}\{part}").parse().unwrap();
+        let user: strongroom_domain::values::ids::UserName = format!(r"{part}\{part}").parse().unwrap();
         let found = SalvagedKey {
             key: KeyRecord {
                 id,

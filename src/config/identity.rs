@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
-use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::state::features::FeatureLevel;
 
 use super::Upgrade;
 use super::read::FieldReader;

@@ -25,8 +25,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{ClusterName, Invalid, NodeId};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId};
 
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};

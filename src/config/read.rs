@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use toml::{Table, Value};
 
 use super::layers::{Overrides, ValueSource};

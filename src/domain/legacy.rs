@@ -7,12 +7,12 @@
 //! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` and
 //! `tests/pinned` notice if the results of a released level change.
 
-use super::features::FeatureLevel;
-use super::ids::MachineId;
-use super::lookup;
-use super::names::{names_of, with_domain};
-use super::policy::document::Policy;
-use super::state::{Rows, StateError};
+use crate::access::names::{names_of, with_domain};
+use crate::policy::document::Policy;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
 
 /// A rule that a later feature level has replaced.
 #[derive(Debug, Clone, Copy)]

@@ -55,60 +55,27 @@
 pub mod access;
 pub mod apply;
 pub mod audit;
-pub mod backup;
+pub mod cluster;
 pub mod command;
 pub mod compliance;
-pub mod credential;
-pub mod deposit;
-mod digest;
-pub mod disclosure;
-pub mod enrolment;
-pub mod features;
-pub mod filing;
-#[doc(hidden)]
-pub mod growth;
-pub mod ids;
-pub mod inventory;
-pub mod invitations;
-pub mod journal;
-pub mod json;
-pub mod key_requests;
+pub mod keys;
 #[doc(hidden)]
 pub mod latest;
 mod legacy;
-pub mod lineage;
-pub mod lookup;
-pub mod memory;
+pub mod machines;
 #[doc(hidden)]
 pub mod mutation;
-mod named;
-pub mod names;
-pub mod notify;
-pub mod people;
 pub mod policy;
-pub mod recipients;
-pub mod records;
 mod released;
 pub mod reports;
-pub mod revocation;
-pub mod rotation;
-pub mod rows;
 #[doc(hidden)]
 pub mod salvage;
-pub mod scope;
-pub mod search;
-pub mod secret;
-pub mod secrets;
-pub mod sources;
 pub mod state;
-pub mod tally;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-#[doc(hidden)]
-pub mod text;
-pub mod times;
-pub mod typed;
-pub mod unapplied;
+pub mod values;
+
+pub use crate::released::paths::*;
 
 #[cfg(test)]
 mod tests;

@@ -6,19 +6,19 @@ use uuid::Uuid;
 
 use crate::apply::{apply, sealed_digest};
 use crate::audit::expiry::AuditExpiry;
+use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
 use crate::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
     Reveal, SetPolicy,
 };
 use crate::compliance::MachineReport;
-use crate::features::FeatureLevel;
-use crate::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use crate::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::lookup;
-use crate::memory::Memory;
-use crate::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
-use crate::secrets::SecretKind;
-use crate::tally::DAY_MS;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
+use crate::values::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::values::secrets::SecretKind;
+use crate::values::tally::DAY_MS;
 
 /// A state, and the index of the last entry that was applied to it.
 pub struct TestReplica {

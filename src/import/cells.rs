@@ -1,9 +1,9 @@
 //! The text of one cell: a placeholder for nothing, or recovery keys with labels, ids and drive letters.
 
-use strongroom_domain::ids::{Invalid, KeyId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
-use strongroom_domain::typed::is_dash;
+use strongroom_domain::values::ids::{Invalid, KeyId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
+use strongroom_domain::values::typed::is_dash;
 
 use super::volumes::drive_letters;
 

@@ -6,8 +6,8 @@
 //! For the machine, the user and the time, the next column counts in a row where that one has nothing
 //! usable. Unknown columns are skipped and reported.
 
-use strongroom_domain::ids::Invalid;
-use strongroom_domain::typed::letters;
+use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::typed::letters;
 
 use super::dropped::DroppedFields;
 use super::notes;

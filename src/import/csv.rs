@@ -19,7 +19,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::io::Read;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 pub(super) use self::records::RecordReader;
 use super::columns::{TableHeader, TableKind};

@@ -1,7 +1,7 @@
 //! The names of the fields that an import does not read.
 
-use strongroom_domain::ids::is_plain;
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::values::ids::is_plain;
+use strongroom_domain::values::secrets::check_is_none;
 
 /// Most fields that are named.
 const NAMED_MAX: usize = 40;

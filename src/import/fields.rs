@@ -4,14 +4,14 @@
 //! remark. The exception is a recovery key in the wrong field: it would be lost, so the record is refused.
 
 use strongroom_client::{Deposit, ImportedDeposit};
-use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, USERS_MAX, check_text};
-use strongroom_domain::compliance::words::MachineType;
-use strongroom_domain::ids::{
+use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX, check_text};
+use strongroom_domain::machines::reported::words::MachineType;
+use strongroom_domain::values::ids::{
     Invalid, KeyId, LOCAL_DOMAIN, MachineId, Timestamp, UserName, is_plain, with_domain_before,
 };
-use strongroom_domain::inventory::{Description, ImportedMachine};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{self, SecretKind, check_is_none};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{self, SecretKind, check_is_none};
 
 use super::{ImportDefaults, ImportRecord, ImportRow, UNKNOWN_VOLUME, volumes};
 

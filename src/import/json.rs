@@ -27,7 +27,7 @@ mod value;
 use std::collections::{HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 use self::headers::HeaderCache;
 use self::machines::{MachineIndex, ReferredMachine};

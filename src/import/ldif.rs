@@ -35,11 +35,11 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use strongroom_client::Label;
-use strongroom_domain::ids::{Invalid, KeyId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
-use strongroom_domain::times::DateOrder;
-use strongroom_domain::typed::letters;
+use strongroom_domain::values::ids::{Invalid, KeyId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::times::DateOrder;
+use strongroom_domain::values::typed::letters;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 

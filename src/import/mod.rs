@@ -45,14 +45,14 @@ pub use ldif::LdifRows;
 pub use lines::LINE_MAX_BYTES;
 pub use people::PeopleRows;
 use strongroom_client::{ImportedDeposit, Label};
-use strongroom_domain::ids::{Invalid, VolumeId};
-use strongroom_domain::inventory::ImportedMachine;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::{Invalid, VolumeId};
+use strongroom_domain::values::secrets::SecretKind;
 
 use self::retired::RetiredMachines;
 
 /// The volume of a key if the file does not name one.
-pub const UNKNOWN_VOLUME: &str = strongroom_domain::ids::VolumeId::UNKNOWN;
+pub const UNKNOWN_VOLUME: &str = strongroom_domain::values::ids::VolumeId::UNKNOWN;
 
 /// What to assume where the file is silent.
 #[derive(Debug, Clone, Default)]

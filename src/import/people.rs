@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::io::Read;
 
-use strongroom_domain::ids::{Invalid, UserName};
-use strongroom_domain::people::STATED_NAMES_MAX;
-use strongroom_domain::typed::letters;
+use strongroom_domain::access::people::STATED_NAMES_MAX;
+use strongroom_domain::values::ids::{Invalid, UserName};
+use strongroom_domain::values::typed::letters;
 
 use super::ImportError;
 use super::csv::{RecordReader, find_header, names};

@@ -6,11 +6,11 @@ mod keys;
 use std::sync::Arc;
 
 use strongroom_client::Label;
-use strongroom_domain::ids::{Invalid, KeyId, with_domain_before};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{check_is_none, is_type_name};
-use strongroom_domain::times::DateOrder;
-use strongroom_domain::typed::lower;
+use strongroom_domain::values::ids::{Invalid, KeyId, with_domain_before};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{check_is_none, is_type_name};
+use strongroom_domain::values::times::DateOrder;
+use strongroom_domain::values::typed::lower;
 use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};

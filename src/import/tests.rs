@@ -3,8 +3,8 @@
 use std::io;
 
 use strongroom_client::Deposit;
-use strongroom_domain::inventory::Description;
-use strongroom_domain::secrets::bitlocker;
+use strongroom_domain::machines::inventory::Description;
+use strongroom_domain::values::secrets::bitlocker;
 
 use super::*;
 

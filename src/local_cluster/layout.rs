@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{ClusterName, Invalid, NodeId, Role};
+use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId, Role};
 use strongroom_protocol::tls::ca::{Authority, FileNames, IssueRequest};
 
 use super::LocalClusterError;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress, Preference};
-use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths};
 use tokio::time::{Instant, sleep};

@@ -1,8 +1,8 @@
 //! Methods and conversions of released versions that no node uses. Only this crate can add them to its types.
 
-use strongroom_domain::ids::{DeviceId, Identity};
 use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::reports::kept::KeptCensus;
+use strongroom_domain::values::ids::{DeviceId, Identity};
 use tonic::Status;
 
 use crate::backup::BackupError;

@@ -4,8 +4,8 @@ use std::hash::{Hash, Hasher};
 
 use prost::Message as _;
 use strongroom_domain::command::Escrowed;
-use strongroom_domain::ids::{ClusterId, Invalid};
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::{ClusterId, Invalid};
 
 use crate::proto;
 use crate::signed::Signed;

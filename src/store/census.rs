@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
-use strongroom_domain::ids::ClusterId;
 use strongroom_domain::reports::kept::KeptCensus;
+use strongroom_domain::values::ids::ClusterId;
 
 use super::directory::free_bytes;
 use super::snapshot::write::HashedFile;
@@ -99,14 +99,14 @@ impl Records {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::Timestamp;
-    use strongroom_domain::memory::Memory;
-    use strongroom_domain::records::{LogPosition, MachineRecord};
+    use strongroom_domain::access::scope::Scope;
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
-    use strongroom_domain::scope::Scope;
     use strongroom_domain::state::State as _;
+    use strongroom_domain::state::memory::Memory;
+    use strongroom_domain::state::records::{LogPosition, MachineRecord};
+    use strongroom_domain::values::ids::Timestamp;
     use uuid::Uuid;
 
     use super::*;

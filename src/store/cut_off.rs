@@ -14,12 +14,12 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use strongroom_domain::apply::sealed_bytes;
+use strongroom_domain::apply::unapplied::{Unapplied, UnappliedKey};
 use strongroom_domain::latest::Command;
-use strongroom_domain::lookup;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{LostChange, of_unapplied};
 use strongroom_domain::state::StateError;
-use strongroom_domain::unapplied::{Unapplied, UnappliedKey};
+use strongroom_domain::state::records::LogPosition;
 
 use super::StoreError;
 use super::directory::DataDir;

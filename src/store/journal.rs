@@ -32,10 +32,10 @@ use aws_lc_rs::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::ChainHead;
-use strongroom_domain::ids::{NodeId, Timestamp};
-use strongroom_domain::journal::degraded::PendingEntries;
-use strongroom_domain::journal::{JournalEntry, JournalEvent, JournalPlace};
+use strongroom_domain::audit::journal::degraded::PendingEntries;
+use strongroom_domain::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
 use strongroom_domain::mutation::Mutation;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_util::mutex::lock;
 use uuid::Uuid;
 

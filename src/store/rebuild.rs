@@ -1,16 +1,15 @@
 //! Opening the database, or rebuilding it from a snapshot.
 
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
 
-use super::StoreError;
 use super::applied::Applied;
 use super::database::Database;
 use super::database_dir::{DAMAGED, DatabaseDir, REPLACED};
 use super::log::Log;
 use super::memtable::Changes;
-use super::replaced;
 use super::shared::OpenDatabase;
 use super::snapshot::{SnapshotFile, Snapshots};
+use super::{StoreError, replaced};
 
 /// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;

@@ -8,8 +8,8 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{ClusterId, NodeId};
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 
 use super::StoreError;
 use super::directory::DataDir;

@@ -11,20 +11,18 @@ use std::path::{Path, PathBuf};
 
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::latest::AuditRecord;
-use strongroom_domain::records::KeyRecord;
-use strongroom_domain::rows::{Heads, ONLY_ROW, number_key};
 use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
+use strongroom_domain::state::records::KeyRecord;
+use strongroom_domain::state::rows::{Heads, ONLY_ROW, number_key};
 
-use super::StoreError;
 use super::database::Database;
 use super::database_dir::{DatabaseDir, REPLACED};
 use super::directory::DataDir;
 use super::files::{entries, sync_dir, unless_gone};
-use super::format;
-use super::removal;
 use super::shared::{OpenDatabase, SharedState};
 use super::view::{View, row_key};
+use super::{StoreError, format, removal};
 
 /// Memory of sled's cache for such a state. It is read once, from one end to the other.
 const CACHE_BYTES: u64 = 8 * 1024 * 1024;

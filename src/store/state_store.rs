@@ -13,16 +13,14 @@ use std::time::{Duration, Instant};
 
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{Answer, Command};
-use strongroom_domain::records::LogPosition;
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::state::Table;
+use strongroom_domain::state::records::LogPosition;
 use strongroom_util::mutex::lock;
 use tokio::sync::oneshot;
 
-use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::compaction::{Compaction, CompactionLimits};
-use super::database;
 use super::database_dir::DatabaseDir;
 use super::digest::Digest;
 use super::export::RowSink;
@@ -35,6 +33,7 @@ use super::scrub::Scrub;
 use super::shared::SharedState;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::view::{Transaction, View};
+use super::{StoreError, database};
 use crate::metrics::{SnapshotAction, StateStoreMetrics};
 
 /// Use of the memtable, in percent, past which an entry may have to wait for the database.

@@ -7,14 +7,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use sled::IVec;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
 use strongroom_domain::state::{Row, Rows, State, StateError};
 
-use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::Database;
-use super::format;
 use super::memtable::{Changes, Epoch, MemtableRows, RowChange, is_only_row};
+use super::{StoreError, format};
 
 /// The rows that a transaction writes share buffers of this size.
 const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
@@ -296,8 +295,8 @@ impl State for Transaction {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::Timestamp;
-    use strongroom_domain::records::DepartedNode;
+    use strongroom_domain::state::records::DepartedNode;
+    use strongroom_domain::values::ids::Timestamp;
 
     use super::*;
     use crate::shared::{OpenDatabase, SharedState};

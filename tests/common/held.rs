@@ -2,7 +2,7 @@
 
 use futures_util::StreamExt as _;
 use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::FindRequest;
 use strongroom::secret::Secret;
 use strongroom::signed::receipt::Receipt;

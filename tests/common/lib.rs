@@ -27,9 +27,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use strongroom::client::{Client, Deposit};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{KeyId, NodeId};
-use strongroom::domain::secrets::{SecretKind, bitlocker};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{KeyId, NodeId};
+use strongroom::domain::values::secrets::{SecretKind, bitlocker};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::StatusResponse;
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};

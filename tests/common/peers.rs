@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::stream;
 use strongroom::config::{Config, TlsFiles};
-use strongroom::domain::ids::{ClusterId, NodeId};
+use strongroom::domain::values::ids::{ClusterId, NodeId};
 use strongroom::proto::peer::forwarded_outcome::Outcome;
 use strongroom::proto::peer::{
     Announcement, CallBackRequest, DescribeRequest, DigestsRequest, Envelope, FetchSnapshotRequest,

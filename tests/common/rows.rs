@@ -1,27 +1,28 @@
 //! Compares two states row by row.
 
 use strongroom::domain::access::MachineAccess;
+use strongroom::domain::access::enrolment::UsedCertificates;
+use strongroom::domain::access::invitations::{
+    InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
+};
+use strongroom::domain::access::names::MachineName;
+use strongroom::domain::access::people::{Person, PersonIndex};
+use strongroom::domain::access::revocation::{ListPart, ListRecord};
 use strongroom::domain::audit::expiry::AuditExpiry;
+use strongroom::domain::audit::notify::ReceiverRecord;
+use strongroom::domain::cluster::lineage::Lineage;
+use strongroom::domain::cluster::recipients::OfflineRecipients;
 use strongroom::domain::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
 };
-use strongroom::domain::enrolment::UsedCertificates;
-use strongroom::domain::growth::AddedRow as _;
-use strongroom::domain::inventory::InventoryRecord;
-use strongroom::domain::invitations::{InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord};
-use strongroom::domain::latest;
-use strongroom::domain::lineage::Lineage;
-use strongroom::domain::memory::Memory;
-use strongroom::domain::names::MachineName;
-use strongroom::domain::notify::ReceiverRecord;
-use strongroom::domain::people::{Person, PersonIndex};
-use strongroom::domain::recipients::OfflineRecipients;
-use strongroom::domain::records::*;
-use strongroom::domain::revocation::{ListPart, ListRecord};
-use strongroom::domain::rows::*;
-use strongroom::domain::salvage;
-use strongroom::domain::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom::domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom::domain::machines::inventory::InventoryRecord;
+use strongroom::domain::state::growth::AddedRow as _;
+use strongroom::domain::state::memory::Memory;
+use strongroom::domain::state::records::*;
+use strongroom::domain::state::rows::*;
 use strongroom::domain::state::{Row, Rows};
+use strongroom::domain::{latest, salvage};
 
 /// How `found`, which counts so many `rows`, differs from `expected`; `None` if every row of every table is the same, none
 /// is missing and none too many.

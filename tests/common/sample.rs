@@ -1,9 +1,9 @@
 //! Sample commands that fill a state.
 
 use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
-use strongroom::domain::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use strongroom::domain::records::{Fingerprint, KeyringRecord, NodeRecord, Sealed, Source};
-use strongroom::domain::secrets::SecretKind;
+use strongroom::domain::state::records::{Fingerprint, KeyringRecord, NodeRecord, Sealed, Source};
+use strongroom::domain::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom::domain::values::secrets::SecretKind;
 use strongroom::raft::types::EncodedCommands;
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 use prost::Message as _;
 use strongroom::config::{Config, TlsFiles};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom::proto::peer::{DescribeRequest, Envelope, ForwardedCommand, ProposeManyRequest};
 use strongroom::proto::{CustodyRequest, EscrowRequest, FindRequest, RecoverRequest};

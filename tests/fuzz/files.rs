@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom::domain::audit::ChainHead;
+use strongroom::domain::audit::journal::JournalEntry;
 use strongroom::domain::command::Escrowed;
-use strongroom::domain::ids::{ClusterId, Role, Timestamp};
-use strongroom::domain::journal::JournalEntry;
-use strongroom::domain::records::{Fingerprint, KeyState, LogPosition};
+use strongroom::domain::state::records::{Fingerprint, KeyState, LogPosition};
+use strongroom::domain::values::ids::{ClusterId, Role, Timestamp};
 use strongroom::seal::{Keyring, NodeKey};
 use strongroom::secret::Secret;
 use strongroom::signed::checkpoint::Checkpoint;
@@ -24,8 +24,8 @@ use strongroom::tls::{CertificateFacts, RevocationFile, Tls, TlsPaths, TrustAnch
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::support::Node;
-use crate::{Bound, SMALL, flipped, fuzz, sample, support};
+use crate::support::{self, Node};
+use crate::{Bound, SMALL, flipped, fuzz, sample};
 
 /// Where nothing is asked of a real disk.
 const MEMORY_DISK: &str = "/dev/shm";
@@ -241,7 +241,7 @@ fn a_receipt_or_checkpoint_that_was_changed_does_not_verify() {
         position,
         machine: "PC-1".parse().unwrap(),
         volume: "C:".parse().unwrap(),
-        key_id: strongroom::domain::ids::KeyId(Uuid::from_u128(2)),
+        key_id: strongroom::domain::values::ids::KeyId(Uuid::from_u128(2)),
         fingerprint: Fingerprint([9; 32]),
         at,
         already_escrowed: false,

@@ -4,15 +4,15 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use strongroom::domain::audit::journal::JournalEntry;
 use strongroom::domain::command::{Command, Reply};
 use strongroom::domain::compliance::{
     ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
 };
-use strongroom::domain::inventory::InventoryRecord;
-use strongroom::domain::journal::JournalEntry;
 use strongroom::domain::latest::{self, Answer, StoredCommand};
-use strongroom::domain::records::*;
-use strongroom::domain::rows::*;
+use strongroom::domain::machines::inventory::InventoryRecord;
+use strongroom::domain::state::records::*;
+use strongroom::domain::state::rows::*;
 use strongroom::raft::leader::Forwarded;
 use strongroom::store::applied::Applied;
 use strongroom::store::block::{self, Block, LAST_BOUND, Packer};
@@ -62,7 +62,7 @@ fn a_row_of_any_table_is_refused_or_round_trips() {
         PolicyRecord,
         MachineRecord,
         strongroom::domain::access::MachineAccess,
-        strongroom::domain::people::Person,
+        strongroom::domain::access::people::Person,
         UserMachine,
         LastContact,
         InventoryRecord,

@@ -10,10 +10,10 @@ use strongroom::client::EndpointAddress;
 use strongroom::config::Config;
 use strongroom::domain::audit::line;
 use strongroom::domain::compliance::{CompliancePolicy, MachineReport};
-use strongroom::domain::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
 use strongroom::domain::policy::document::Policy;
-use strongroom::domain::records::AuditRecord;
-use strongroom::domain::secrets::{self, SecretKind, bitlocker, filevault, luks};
+use strongroom::domain::state::records::AuditRecord;
+use strongroom::domain::values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
+use strongroom::domain::values::secrets::{self, SecretKind, bitlocker, filevault, luks};
 use strongroom::import::{self, ImportDefaults, ImportFormat, LINE_MAX_BYTES};
 use strongroom::secret::Secret;
 use strongroom::store::format;
@@ -107,7 +107,7 @@ fn a_document_is_refused_or_reads_back() {
 
 /// The examples of the schema.
 fn reports() -> Vec<Vec<u8>> {
-    let schema = include_str!("../../src/domain/compliance/report.schema.json");
+    let schema = include_str!("../../src/domain/machines/reported/report.schema.json");
     let schema: serde_json::Value = serde_json::from_str(schema).expect("JSON");
     let examples = schema["examples"].as_array().expect("examples");
     examples.iter().map(|example| serde_json::to_vec_pretty(example).expect("JSON")).collect()

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use strongroom::domain::ids::Role;
+use strongroom::domain::values::ids::Role;
 use strongroom::tls::ca::{Authority, IssueRequest, Selector, Validity};
 
 use crate::common::*;

@@ -8,7 +8,7 @@ use std::process::Output;
 use serde_json::Value;
 use strongroom::client::Client;
 use strongroom::domain::audit::line;
-use strongroom::domain::ids::{KeyId, NodeId};
+use strongroom::domain::values::ids::{KeyId, NodeId};
 
 use crate::common::*;
 

@@ -17,7 +17,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use strongroom::domain::ids::Role;
+use strongroom::domain::values::ids::Role;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use uuid::Uuid;
 

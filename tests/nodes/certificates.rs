@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom::client::{Client, ClientError, ClientOptions, Preference};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Role};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{NodeId, Role};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::StatusResponse;
 use strongroom::tls::ca::{Authority, FileNames, IssueRequest, Selector, Validity};

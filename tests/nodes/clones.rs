@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use strongroom::client::ClientError;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::NodePlan;
 
 use crate::common::*;

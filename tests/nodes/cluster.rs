@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::domain::ids::{NodeId, Role};
-use strongroom::domain::memory::Memory;
+use strongroom::domain::state::memory::Memory;
+use strongroom::domain::values::ids::{NodeId, Role};
 use strongroom::proto::escrow_service_client::EscrowServiceClient;
 use strongroom::proto::recovery_service_client::RecoveryServiceClient;
 use strongroom::proto::{Consistency, EscrowRequest, FindRequest, NodeStatus, RecoverRequest};

@@ -7,9 +7,9 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use strongroom::client::{BulkAnswer, ClientError, Deposit, ExemptionDecision};
 use strongroom::domain::compliance::Requirements;
-use strongroom::domain::compliance::words::Protector;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Timestamp};
+use strongroom::domain::machines::reported::words::Protector;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{NodeId, Timestamp};
 use strongroom::proto::ReportRequest;
 
 use crate::common::*;

@@ -5,8 +5,8 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 use strongroom::client::Deposit;
 use strongroom::domain::command::{Action, Command, Escrow, Reply};
-use strongroom::domain::ids::{KeyId, NodeId, RequestId, Timestamp};
-use strongroom::domain::records::{Fingerprint, Sealed, Source};
+use strongroom::domain::state::records::{Fingerprint, Sealed, Source};
+use strongroom::domain::values::ids::{KeyId, NodeId, RequestId, Timestamp};
 use strongroom::proto::NodeStatus;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use strongroom::domain::ids::KeyId;
+use strongroom::domain::values::ids::KeyId;
 use strongroom::local_cluster::LocalCluster;
 use strongroom::proto::FindRequest;
 

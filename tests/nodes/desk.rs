@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::Output;
 
 use strongroom::client::{Client, ClientError, ClientOptions};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{KeyId, NodeId, Role};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{KeyId, NodeId, Role};
 use strongroom::proto::{Consistency, FindRequest, ReadAuditRequest, StatusResponse};
 use strongroom::signed::receipt::Receipt;
 use strongroom::tls::ca::{Authority, IssueRequest};

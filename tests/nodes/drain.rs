@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::config::Config;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
 use tokio::net::TcpStream;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
 use crate::clones::{CLONE, clone_into};

@@ -3,8 +3,8 @@
 use std::fs;
 
 use strongroom::client::Deposit;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::MachineId;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::MachineId;
 use strongroom::proto::{FindRequest, ReadAuditRequest};
 
 use crate::common::*;

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::ids::{KeyId, NodeId};
-use strongroom::domain::records::AuditEvent;
+use strongroom::domain::state::records::AuditEvent;
+use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{FindRequest, StatusResponse};
 
 use crate::common::*;

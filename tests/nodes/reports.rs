@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::client::{Client, ClientError, Deposit, Report};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Timestamp};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{NodeId, Timestamp};
 use strongroom::proto::compliance_service_client::ComplianceServiceClient;
 use strongroom::proto::{
     Consistency, GetComplianceRequest, PutManyRequest, PutManyResponse, ReportHeader, ReportRequest,

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::state::features::FeatureLevel;
 use strongroom::proto::StatusResponse;
 
 use crate::backup::{RESTORE, done, lose_all, refused};

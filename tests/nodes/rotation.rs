@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{KeyId, MachineId, NodeId, Role};
-use strongroom::domain::secrets::bitlocker;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{KeyId, MachineId, NodeId, Role};
+use strongroom::domain::values::secrets::bitlocker;
 use strongroom::proto::{FindRequest, Key};
 use strongroom::secret::Secret;
 use strongroom::tls::ca::{Authority, IssueRequest};

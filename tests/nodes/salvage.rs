@@ -7,7 +7,7 @@ use serde_json::Value;
 use strongroom::client::Deposit;
 use strongroom::domain::apply::SALVAGED_PER_ENTRY_MAX;
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::records::AuditEvent;
+use strongroom::domain::state::records::AuditEvent;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::escrow_service_client::EscrowServiceClient;
 use strongroom::proto::salvage_answer::Answer;

@@ -4,13 +4,13 @@ use std::fs;
 
 use strongroom::backup::{Backup, BackupContents};
 use strongroom::client::ClientError;
+use strongroom::domain::apply::unapplied::Unapplied;
 use strongroom::domain::audit::ChainHead;
 use strongroom::domain::command::{Action, Command, Escrow};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{ClusterId, NodeId, RequestId, Timestamp};
-use strongroom::domain::records::{Fingerprint, KeyState, LogPosition, Sealed, Source};
-use strongroom::domain::secrets::SecretKind;
-use strongroom::domain::unapplied::Unapplied;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::state::records::{Fingerprint, KeyState, LogPosition, Sealed, Source};
+use strongroom::domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
+use strongroom::domain::values::secrets::SecretKind;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::latest::ClusterOrigin;
 use strongroom::proto::peer::{HandOverRequest, Introduction};

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use strongroom::client::Deposit;
 use strongroom::domain::command::{Action, Command as Entry};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, RequestId, Timestamp};
-use strongroom::domain::records::{LogPosition, Source};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::state::records::{LogPosition, Source};
+use strongroom::domain::values::ids::{NodeId, RequestId, Timestamp};
 use strongroom::proto::StatusResponse;
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::signed::receipt::Receipt;

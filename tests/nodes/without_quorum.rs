@@ -10,11 +10,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use strongroom::client::{Client, ClientError, RecoveredKey};
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, RequestId, Timestamp};
-use strongroom::domain::journal::degraded::PendingEntries;
-use strongroom::domain::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
-use strongroom::domain::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use strongroom::domain::audit::journal::degraded::PendingEntries;
+use strongroom::domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::state::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use strongroom::domain::values::ids::{NodeId, RequestId, Timestamp};
 use strongroom::proto::membership_change::Change;
 use strongroom::proto::replace_member::Replacement;
 use strongroom::proto::{

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use openraft::AsyncRuntime as _;
 use strongroom::domain::command::{Action, Command, Reply};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::Committed;
 
 use crate::runtime::SimRuntime;

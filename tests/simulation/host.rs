@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use openraft::AsyncRuntime as _;
 use openraft::raft::VoteRequest;
 use strongroom::domain::command::{Action, Command};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Role, Timestamp};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{NodeId, Role, Timestamp};
 use strongroom::metrics::Metrics;
 use strongroom::raft::NodeOptions;
 use strongroom::raft::disk_loss::recovering::VotingState;
@@ -23,13 +23,12 @@ use uuid::Uuid;
 use crate::disk::{Content, Disk};
 use crate::log::SimulatedLog;
 use crate::mutation::Mutation;
-use crate::opening;
 use crate::replica::Replica;
 use crate::runtime::SimRuntime;
-use crate::sample;
 use crate::types::Raft;
 use crate::wire::Wires;
 use crate::world::World;
+use crate::{opening, sample};
 
 /// Longest a node waits for a leader before it stands itself.
 pub const ELECTION_MAX_MS: u64 = 800;

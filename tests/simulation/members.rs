@@ -8,9 +8,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
 use strongroom::domain::command::{Action, AdmitNode, RemoveNode};
-use strongroom::domain::ids::{NodeId, Role};
-use strongroom::domain::lookup;
-use strongroom::domain::records::{KeyringRecord, NodeRecord};
+use strongroom::domain::reports::lookup;
+use strongroom::domain::state::records::{KeyringRecord, NodeRecord};
+use strongroom::domain::values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
 use crate::host::DatabaseFate;

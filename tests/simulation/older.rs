@@ -13,26 +13,23 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime as _;
 use strongroom::domain::command::Action;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Role};
-use strongroom::domain::lookup;
-use strongroom::domain::records::Fingerprint;
+use strongroom::domain::reports::lookup;
 use strongroom::domain::state::Rows;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::state::records::Fingerprint;
+use strongroom::domain::values::ids::{NodeId, Role};
 use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::digest::Digest;
 use strongroom::store::replaced::Replaced;
 
 use crate::clients::Clients;
 use crate::disk::Disk;
-use crate::faults;
 use crate::host::{Host, Life};
 use crate::log::COMMIT_SYNC;
-use crate::opening;
 use crate::run::{CLIENTS, settle};
 use crate::runtime::SimRuntime;
-use crate::salvage;
-use crate::sample;
 use crate::world::World;
+use crate::{faults, opening, salvage, sample};
 
 /// How often a cluster came to wait for somebody.
 const LEFT_TO_AN_OPERATOR: &str = "clusters left to an operator";

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom::domain::access::disclosure::REPEAT_MAX_MS;
 use strongroom::domain::command::{Escrowed, Revealed};
-use strongroom::domain::disclosure::REPEAT_MAX_MS;
-use strongroom::domain::ids::{KeyId, Timestamp};
-use strongroom::domain::lookup;
-use strongroom::domain::records::{AuditEvent, AuditRecord, Fingerprint, KeyRecord};
+use strongroom::domain::reports::lookup;
 use strongroom::domain::state::Rows;
+use strongroom::domain::state::records::{AuditEvent, AuditRecord, Fingerprint, KeyRecord};
+use strongroom::domain::values::ids::{KeyId, Timestamp};
 use strongroom::raft::Committed;
 
 /// See the module.

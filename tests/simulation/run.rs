@@ -9,16 +9,14 @@ use futures_util::future::{join, join_all};
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 use strongroom::domain::command::Action;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::{NodeId, Role};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::{NodeId, Role};
 
 use crate::clients::Clients;
-use crate::faults;
 use crate::mutation::Mutation;
-use crate::older;
 use crate::runtime::SimRuntime;
-use crate::sample;
 use crate::world::{Counts, World};
+use crate::{faults, older, sample};
 
 /// Clients at the same time.
 pub const CLIENTS: usize = 3;

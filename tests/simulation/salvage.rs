@@ -8,8 +8,8 @@ use std::time::Duration;
 use openraft::AsyncRuntime as _;
 use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing, package_bytes};
 use strongroom::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use strongroom::domain::lookup;
-use strongroom::domain::records::KeyRecord;
+use strongroom::domain::reports::lookup;
+use strongroom::domain::state::records::KeyRecord;
 use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::replaced::Replaced;
 

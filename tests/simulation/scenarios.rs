@@ -9,19 +9,18 @@ use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::EntryPayload;
 use openraft::{AsyncRuntime as _, ChangeMembers, Membership};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::disk_loss::terms::move_to_term;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::Member;
 
-use crate::faults;
 use crate::host::DatabaseFate;
 use crate::links::Links;
 use crate::mutation::Mutation;
 use crate::run::{Outcome, Watched, run_as, settle};
 use crate::runtime::SimRuntime;
-use crate::sample;
 use crate::world::World;
+use crate::{faults, sample};
 
 /// A run with three voters, which keep no entries behind a snapshot.
 const SEED: u64 = 1;

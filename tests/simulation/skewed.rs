@@ -2,8 +2,8 @@
 //! [`Mutation::ApplyByOwnClock`](crate::mutation::Mutation).
 
 use openraft::EntryPayload;
-use strongroom::domain::ids::Timestamp;
 use strongroom::domain::latest::StoredCommand;
+use strongroom::domain::values::ids::Timestamp;
 use strongroom::store::format;
 
 use crate::types::Entry;

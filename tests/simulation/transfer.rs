@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use openraft::AsyncRuntime as _;
 use openraft::raft::SnapshotResponse;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::raft::types::{Snapshot, Vote};

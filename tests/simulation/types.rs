@@ -2,7 +2,7 @@
 //! the same types as in `strongroom::raft::types`.
 
 use openraft::impls::leader_id_std;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::types::{EncodedCommands, Member, Replies};
 
 use crate::replica::Replica;

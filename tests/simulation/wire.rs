@@ -16,7 +16,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::disk_loss::terms::move_to_term;
 use strongroom::raft::types::{Member, Snapshot, Vote};
 use strongroom::store::snapshot::SnapshotFile;

@@ -2,11 +2,11 @@
 
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use strongroom::domain::command::Action;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::filing::{Correction, Filing};
-use strongroom::domain::ids::{KeyId, Role};
-use strongroom::domain::lookup;
-use strongroom::domain::records::LogPosition;
+use strongroom::domain::command::filing::{Correction, Filing};
+use strongroom::domain::reports::lookup;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::state::records::LogPosition;
+use strongroom::domain::values::ids::{KeyId, Role};
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::store::cut_off::{CutOff, FILES_MAX};

@@ -5,10 +5,10 @@ use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
+use strongroom::domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom::domain::command::{Action, Command};
-use strongroom::domain::ids::{KeyId, RequestId, Timestamp};
-use strongroom::domain::journal::{DegradedReveal, JournalEvent, Knowledge};
-use strongroom::domain::records::{LogPosition, Source};
+use strongroom::domain::state::records::{LogPosition, Source};
+use strongroom::domain::values::ids::{KeyId, RequestId, Timestamp};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::directory::DataDir;
 use strongroom::store::journal::{Journal, JournalError};

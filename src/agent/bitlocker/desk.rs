@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic, Typed};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_util::mutex::lock;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;

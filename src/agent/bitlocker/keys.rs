@@ -5,10 +5,10 @@
 //! does not matter, which is how the password of another manager is adopted, and how a crash is survived.
 
 use strongroom_client::Deposit;
-use strongroom_domain::compliance::words::Conversion;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::secrets::SecretKind;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::machines::reported::words::Conversion;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::state::elapsed;

@@ -40,7 +40,7 @@ mod work;
 
 use std::str::FromStr;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 pub use self::desk::Desk;
 pub use self::policy::mbam_interval;
@@ -111,7 +111,7 @@ impl FromStr for Mode {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        match strongroom_domain::typed::letters(text).as_str() {
+        match strongroom_domain::values::typed::letters(text).as_str() {
             "auto" => Ok(Self::Auto),
             "manage" => Ok(Self::Manage),
             "escrowonly" => Ok(Self::EscrowOnly),
@@ -124,7 +124,7 @@ impl FromStr for DirectoryBackup {
     type Err = Invalid;
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let (active_directory, entra) = match strongroom_domain::typed::letters(text).as_str() {
+        let (active_directory, entra) = match strongroom_domain::values::typed::letters(text).as_str() {
             "none" => (false, false),
             "activedirectory" | "ad" => (true, false),
             "entra" => (false, true),

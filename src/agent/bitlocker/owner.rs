@@ -1,8 +1,8 @@
 //! Whether a volume belongs to this computer. One that may be visiting is never changed, and its password is escrowed
 //! under a name that gives this computer's users no right to it.
 
-use strongroom_domain::compliance::facts::RECOVERY_KEYS_MAX;
-use strongroom_domain::compliance::words::{Conversion, VolumeKind};
+use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
+use strongroom_domain::machines::reported::words::{Conversion, VolumeKind};
 
 use super::round::data_name;
 use super::volume::WITH_TPM;

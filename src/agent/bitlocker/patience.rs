@@ -1,7 +1,7 @@
 //! When a volume that is not in order is left as it is: an administrator or Windows may be in the middle of something.
 
-use strongroom_domain::compliance::words::{Conversion, Protection, VolumeKind};
-use strongroom_domain::tally::{DAY_MS, HOUR_MS};
+use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
+use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
 use super::plan::AFTER_TEST;
 use super::state::elapsed;

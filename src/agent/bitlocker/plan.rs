@@ -1,11 +1,11 @@
 //! Decides whether a volume is to be protected now, and how it is then unlocked. It changes nothing on the volume.
 
 use strongroom_dialog::{SecretRule, Topic, Typed};
-use strongroom_domain::compliance::words::{
+use strongroom_domain::latest::HardwareTest;
+use strongroom_domain::machines::reported::words::{
     Conversion, DriveRule, Protection, Protector, TpmState, VolumeKind,
 };
-use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::tally::{DAY_MS, HOUR_MS};
+use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
 use super::Cluster;
 use super::codes::cause;

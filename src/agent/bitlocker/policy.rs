@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use strongroom_dialog::SecretRule;
 use strongroom_domain::compliance::Requirements;
-use strongroom_domain::compliance::words::{Cipher, DriveRule, Protector, VolumeKind};
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::words::{Cipher, DriveRule, Protector, VolumeKind};
 
 use super::{Mode, Order, Windows};
 use crate::AgentError;

@@ -1,8 +1,8 @@
 //! Carries out a plan. The caller has a receipt of this round for a password on the volume.
 
 use strongroom_dialog::{Outcome, Topic, Typed};
-use strongroom_domain::compliance::words::{Conversion, Protection, Protector, VolumeKind};
 use strongroom_domain::latest::HardwareTest;
+use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, VolumeKind};
 
 use super::codes::{Refusal, THIN_STORAGE};
 use super::plan::{AFTER_TEST, Unlock};

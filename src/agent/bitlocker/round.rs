@@ -2,9 +2,9 @@
 
 use std::cell::RefCell;
 
-use strongroom_domain::compliance::words::{Conversion, Protection, VolumeKind};
-use strongroom_domain::ids::{MachineId, VolumeId};
 use strongroom_domain::latest::{MayChange, Requirements};
+use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
+use strongroom_domain::values::ids::{MachineId, VolumeId};
 use uuid::Uuid;
 
 use super::codes::Refusal;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use strongroom_dialog::{Outcome, Topic};
-use strongroom_domain::compliance::words::{Conversion, Protector, VolumeKind};
+use strongroom_domain::machines::reported::words::{Conversion, Protector, VolumeKind};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::desk::Given;

@@ -1,9 +1,9 @@
 //! What the state file holds of a BitLocker volume, beside what every volume has.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::compliance::words::{Conversion, Protection};
-use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_domain::latest::HardwareTest;
+use strongroom_domain::machines::reported::words::{Conversion, Protection};
+use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
 use crate::Recovery;
 

@@ -1,10 +1,10 @@
 //! The methods of `Win32_EncryptableVolume`, with types.
 
 use strongroom_dialog::Typed;
-use strongroom_domain::compliance::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
-use strongroom_domain::ids::KeyId;
 use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
-use strongroom_domain::secret::Secret;
+use strongroom_domain::machines::reported::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secret::Secret;
 use uuid::Uuid;
 
 use super::codes::{NOT_ACTIVATED, Refusal};

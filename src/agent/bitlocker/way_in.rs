@@ -4,7 +4,7 @@
 //! gone with the last installation of Windows, and after a recovery the user may have forgotten everything.
 
 use strongroom_dialog::Topic;
-use strongroom_domain::compliance::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
+use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
 
 use super::volume::{WITH_PIN, WITH_TPM};
 use super::work::{Stop, Work};

@@ -1,8 +1,8 @@
 //! The work of one round on one volume: the order of its steps.
 
 use strongroom_dialog::{Question, SecretRule, Topic};
-use strongroom_domain::compliance::words::{Conversion, Protection, VolumeKind};
 use strongroom_domain::latest::HardwareTest;
+use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::codes::Refusal;

@@ -1,8 +1,8 @@
 //! What the cluster allows the agent to change, and what the agent holds back for that reason.
 
-use strongroom_domain::compliance::facts::TEXT_MAX_BYTES;
 use strongroom_domain::latest::MayChange;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::machines::reported::facts::TEXT_MAX_BYTES;
+use strongroom_domain::values::tally::DAY_MS;
 
 use crate::AgentErrorKind::Denied;
 use crate::report::reportable;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use strongroom_domain::ids::KeyId;
+use strongroom_domain::values::ids::KeyId;
 use tokio::process::Command;
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic};
 use strongroom_domain::latest::MayChange;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_util::mutex::lock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

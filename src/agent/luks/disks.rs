@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use strongroom_domain::compliance::words::VolumeKind;
+use strongroom_domain::machines::reported::words::VolumeKind;
 
 use super::program;
 use crate::error::AgentError;

@@ -8,9 +8,9 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::process::geteuid;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::luks;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::luks;
 use strongroom_util::private_file;
 use uuid::Uuid;
 

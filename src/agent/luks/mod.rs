@@ -35,7 +35,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_dialog::{Outcome, Topic};
 use strongroom_domain::latest::MayChange;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::secret::Secret;
 use uuid::Uuid;
 
 pub use self::asking::Asking;

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, IFlags, XattrFlags};
 use rustix::process::geteuid;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secret::Secret;
 use strongroom_util::private_file;
 use uuid::Uuid;
 use zeroize::Zeroizing;

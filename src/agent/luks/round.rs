@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_config::AgentSettings;
-use strongroom_domain::compliance::words::VolumeKind;
-use strongroom_domain::ids::UserName;
 use strongroom_domain::latest::{MayChange, Requirements};
+use strongroom_domain::machines::reported::words::VolumeKind;
+use strongroom_domain::values::ids::UserName;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use strongroom_dialog::Topic;
-use strongroom_domain::ids::KeyId;
+use strongroom_domain::values::ids::KeyId;
 use uuid::Uuid;
 
 use crate::Recovery;
@@ -114,7 +114,7 @@ impl AgentKey {
 mod tests {
     use std::path::Path;
 
-    use strongroom_domain::ids::Timestamp;
+    use strongroom_domain::values::ids::Timestamp;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use strongroom_client::{ClientError, Deposit, ENDPOINTS_MAX};
 use strongroom_domain::compliance::ComplianceDocument;
-use strongroom_domain::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_domain::latest::{AgentReport, Requirements};
-use strongroom_domain::records::KeyState;
+use strongroom_domain::state::records::KeyState;
+use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_protocol::proto::RotationKey;
 use strongroom_protocol::signed::receipt::Receipt;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use strongroom_client::ClientError;
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
 

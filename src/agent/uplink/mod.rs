@@ -10,10 +10,10 @@ mod enrolment;
 use std::sync::OnceLock;
 
 use strongroom_client::{Client, ClientError, Deposit};
-use strongroom_domain::ids::{KeyId, MachineId, Role, UserName, VolumeId};
-use strongroom_domain::records::KeyState;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::state::records::KeyState;
+use strongroom_domain::values::ids::{KeyId, MachineId, Role, UserName, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::Directory;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::tls::{Tls, TlsPaths};
@@ -213,8 +213,8 @@ fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use strongroom_domain::command::Escrowed;
-    use strongroom_domain::ids::{ClusterId, Timestamp};
-    use strongroom_domain::records::{Fingerprint, LogPosition};
+    use strongroom_domain::state::records::{Fingerprint, LogPosition};
+    use strongroom_domain::values::ids::{ClusterId, Timestamp};
     use strongroom_protocol::clock::unix_now;
     use strongroom_protocol::tls::ca::{Authority, IssueRequest};
     use uuid::Uuid;

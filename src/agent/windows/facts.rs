@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use strongroom_domain::compliance::words::{MachineType, VolumeKind};
-use strongroom_domain::ids::{MachineId, UserName};
+use strongroom_domain::machines::reported::words::{MachineType, VolumeKind};
+use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::tls::{CertificateFacts, computer_of};
 
 /// The `BusType` of a mounted VHD.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto::DeviceCertificate;
 
 use super::remove_file;

@@ -3,9 +3,9 @@
 use serde::Serialize;
 use serde_json::json;
 use strongroom_agent::{AgentErrorKind, AgentState, ManagedVolume, OtherKey};
-use strongroom_domain::compliance::words::{Conversion, Protection};
-use strongroom_domain::ids::{KeyId, Timestamp, VolumeId};
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::words::{Conversion, Protection};
+use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
 use crate::cli::output::{facts, wrapped};
 use crate::cli::{Failure, Printer};

@@ -9,7 +9,7 @@ use serde_json::json;
 use strongroom_agent::bitlocker::{self, Order};
 use strongroom_agent::windows::{self, Computer, Installation};
 use strongroom_agent::{AgentErrorKind, RoundOutcome};
-use strongroom_domain::ids::MachineId;
+use strongroom_domain::values::ids::MachineId;
 
 use super::{finish, status};
 use crate::cli::output::{OutputFormat, line};

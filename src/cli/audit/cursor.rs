@@ -6,7 +6,7 @@ use std::{fs, io};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::ChainHead;
-use strongroom_domain::ids::ClusterId;
+use strongroom_domain::values::ids::ClusterId;
 
 use super::file::unreadable;
 use crate::cli::output::shown_path;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Value, json};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::EvidenceRequest;
 use strongroom_protocol::signed::evidence::{EVIDENCE_MAX_BYTES, EvidenceFile};
 use strongroom_protocol::tls::TrustAnchors;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::expiry::last_expired_in;
 use strongroom_domain::audit::line::{LINE_MAX_BYTES, RECORD_TYPE, link};
-use strongroom_domain::ids::ClusterId;
+use strongroom_domain::values::ids::ClusterId;
 use strongroom_protocol::signed::checkpoint::{CHECKPOINT_TYPE, Checkpoint};
 
 use crate::cli::lines::FileLines;

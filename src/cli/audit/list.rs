@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome};
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto;
 
 use crate::cli::args::{ReadArgs, time};
@@ -68,7 +68,7 @@ pub(in crate::cli) struct ListCommand {
 }
 
 fn key_id(text: &str) -> Result<String, Invalid> {
-    text.parse::<strongroom_domain::lookup::KeyIdPrefix>().map(|_| text.to_owned())
+    text.parse::<strongroom_domain::reports::lookup::KeyIdPrefix>().map(|_| text.to_owned())
 }
 
 /// The listed records.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use strongroom_domain::ids::Identity;
+use strongroom_domain::values::ids::Identity;
 use strongroom_protocol::clock::{calendar, unix_now};
 use strongroom_protocol::tls::CertificateFacts;
 use strongroom_protocol::tls::ca::index::IndexRecord;

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::{Client, ExemptionDecision};
-use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
 use uuid::Uuid;
 

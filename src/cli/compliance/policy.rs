@@ -4,9 +4,9 @@ use clap::Subcommand;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
-use strongroom_domain::compliance::words::{Cipher, VolumeKind};
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::latest::{self, MayChange};
+use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::latest as proto;
 

@@ -10,9 +10,9 @@ use serde::Serialize;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::compliance::ComplianceDocument;
-use strongroom_domain::compliance::facts::DOCUMENT_MAX_BYTES;
-use strongroom_domain::ids::{Invalid, Timestamp};
-use strongroom_domain::text::Utf8;
+use strongroom_domain::machines::reported::facts::DOCUMENT_MAX_BYTES;
+use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto;
 
 use crate::cli::lines::FileLines;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, EndpointAddress, Preference};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 

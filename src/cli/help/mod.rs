@@ -7,8 +7,8 @@ mod reference;
 mod tests;
 
 use clap::{Arg, Command};
-use strongroom_domain::ids::Role;
 use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::values::ids::Role;
 
 use self::examples::{AGENT_EXAMPLES, EXAMPLES};
 use super::global;

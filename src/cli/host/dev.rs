@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::ids::ClusterName;
+use strongroom_domain::values::ids::ClusterName;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster, NODES_MAX};
 use strongroom_node::service::sessions::LINK_LIFETIME_MS;
 use tokio_util::sync::CancellationToken;

@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use age::secrecy::SecretString;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::text::Utf8;
 use strongroom_node::seal::{OfflineIdentity, SealError};
 use strongroom_util::error::chain;
 use strongroom_util::private_file::PermissionRule;

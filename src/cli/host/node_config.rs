@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_config::{Config, ConfigError, Loaded, Overrides};
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};

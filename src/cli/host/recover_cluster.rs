@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::json;
 use strongroom_config::Config;
-use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_node::raft::recovery::{Allowed, Loss, Survey, Survivor};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::recover::{self, RecoverError, RecoveredCluster, RecoveryOrder, RecoveryPlan};
@@ -350,7 +350,7 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::records::LogPosition;
+    use strongroom_domain::state::records::LogPosition;
     use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
     use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;

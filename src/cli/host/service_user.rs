@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
 use strongroom_config::Config;
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 use super::setup::DATA_DIR;
 use crate::install::{account, tool};

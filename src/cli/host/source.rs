@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::ids::ClusterId;
-use strongroom_domain::lineage::{Fork, Lineage};
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::cluster::lineage::{Fork, Lineage};
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::ClusterId;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
 use strongroom_protocol::signed::Manifest;
 
@@ -151,7 +151,7 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::{Identity, Role, Timestamp};
+    use strongroom_domain::values::ids::{Identity, Role, Timestamp};
     use uuid::Uuid;
 
     use super::*;

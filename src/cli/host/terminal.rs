@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use strongroom_dialog::{read_line, without_echo};
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::secret::Secret;
 
 use crate::cli::input::stdin_unbuffered;
 

@@ -1,7 +1,7 @@
 //! The summary of an import.
 
 use serde::Serialize;
-use strongroom_domain::ids::RequestId;
+use strongroom_domain::values::ids::RequestId;
 
 use super::run::Purpose;
 use crate::cli::output::facts;

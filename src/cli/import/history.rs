@@ -1,7 +1,7 @@
 //! `strongroom import list` and `import undo`.
 
 use strongroom_client::Client;
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::ImportFacts;
 
 use crate::cli::find::minute;

@@ -12,8 +12,8 @@ mod surprises;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use strongroom_domain::ids::VolumeId;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::ids::VolumeId;
+use strongroom_domain::values::secrets::SecretKind;
 
 use self::run::{ImportRun, Purpose};
 use self::source::SourceFile;

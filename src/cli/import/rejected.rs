@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use strongroom_client::BulkRefused;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId};
 use tonic::Code;
 
 use crate::cli::{Exit, Failure};

@@ -16,9 +16,9 @@ use indicatif::ProgressBar;
 use strongroom_client::{
     BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
 };
-use strongroom_domain::filing::{Renaming, RowNotes};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, RequestId};
-use strongroom_domain::inventory::ImportedMachine;
+use strongroom_domain::command::filing::{Renaming, RowNotes};
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;

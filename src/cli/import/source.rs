@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use strongroom_domain::ids::RequestId;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::ids::RequestId;
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::metadata::TraceId;
 use zeroize::Zeroizing;
 

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher as _};
 
 use strongroom_client::Deposit;
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::secrets::SecretKind;
-use strongroom_domain::typed::lower;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::typed::lower;
 
 /// Most volumes and machines that are compared. Further ones in a large file are not.
 const COMPARED_MAX: usize = 1_000_000;
@@ -63,7 +63,7 @@ fn hash(value: &impl std::hash::Hash) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::secret::Secret;
+    use strongroom_domain::values::secret::Secret;
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
-use strongroom_domain::ids::{Invalid, MachineId};
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::ids::{Invalid, MachineId};
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
 
 use super::text::print;

@@ -6,7 +6,7 @@ pub(super) mod text;
 use clap::Subcommand;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::ids::{MachineId, UserName};
+use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
 
 use self::many::Machines;

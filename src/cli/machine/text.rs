@@ -1,6 +1,6 @@
 //! A machine, in words and tables.
 
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::{AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts};
 
 use crate::cli::output::{facts, table};

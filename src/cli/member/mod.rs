@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, EndpointAddress};
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{

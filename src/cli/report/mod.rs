@@ -9,10 +9,10 @@ pub(super) mod render;
 mod terminal;
 
 use clap::{Args, Subcommand, ValueEnum};
-use strongroom_domain::compliance::words::Status;
-use strongroom_domain::ids::{MachineId, Timestamp, UserName};
 use strongroom_domain::latest::FindingKind;
+use strongroom_domain::machines::reported::words::Status;
 use strongroom_domain::reports::{MachinePattern, ReportKind};
+use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto;
 
 use self::render::Render;
@@ -159,7 +159,7 @@ pub(super) enum ReportFormat {
     Json,
 }
 
-fn pattern(text: &str) -> Result<String, strongroom_domain::ids::Invalid> {
+fn pattern(text: &str) -> Result<String, strongroom_domain::values::ids::Invalid> {
     text.parse::<MachinePattern>().map(|_| text.to_owned())
 }
 

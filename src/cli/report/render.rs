@@ -3,8 +3,8 @@
 use std::io::{self, BufWriter, Stdout, Write};
 
 use serde_json::{Map, Value, json};
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::csv::{LIST_JOIN, csv_line};
 use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRows, ReportTotals};
 

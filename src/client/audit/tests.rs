@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use futures_util::{Stream, StreamExt as _};
-use strongroom_domain::ids::Role;
+use strongroom_domain::values::ids::Role;
 use strongroom_protocol::proto::audit_service_server::{AuditService, AuditServiceServer};
 use strongroom_protocol::proto::{
     AuditLine, EvidenceResponse, ForgetReceiverRequest, ForgottenReceiver, ReceiverTests,

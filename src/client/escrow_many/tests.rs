@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use futures_util::stream;
-use strongroom_domain::ids::Role;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::ids::Role;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::escrow_service_server::{EscrowService, EscrowServiceServer};
 use strongroom_protocol::proto::{KeptRecord, RefusedRecord};
 use tonic::Request;

@@ -6,15 +6,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use crate::compliance::facts::USERS_MAX;
-use crate::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
-use crate::lookup;
+use crate::machines::reported::facts::USERS_MAX;
 use crate::mutation::Mutation;
-use crate::named::named;
 use crate::policy::document::UserRules;
-use crate::records::USERS_PER_MACHINE_MAX;
+use crate::reports::lookup;
+use crate::state::records::USERS_PER_MACHINE_MAX;
 use crate::state::{Rows, StateError};
-use crate::tally::DAY_MS;
+use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
+use crate::values::named::named;
+use crate::values::tally::DAY_MS;
 
 /// Most assignments of a machine, the ended ones included.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::labels::MachineLabel;
-use crate::ids::{DeviceId, MachineId, UserName};
+use crate::values::ids::{DeviceId, MachineId, UserName};
 
 /// A command about people, devices or names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,17 +9,17 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::disks::{is_in_use, made_at};
-use crate::enrolment::{DeviceRecord, EnrolmentScope};
-use crate::features::FeatureLevel;
-use crate::growth::AddedRow as _;
-use crate::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
+use super::enrolment::{DeviceRecord, EnrolmentScope};
+use crate::keys::rotation::MachineKeyState;
 use crate::latest::LevelFields;
 use crate::mutation::Mutation;
-use crate::named::named;
-use crate::records::{FeatureLevelRecord, KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::rotation::MachineKeyState;
-use crate::rows::ONLY_ROW;
+use crate::state::features::FeatureLevel;
+use crate::state::growth::AddedRow as _;
+use crate::state::records::{FeatureLevelRecord, KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
+use crate::values::named::named;
 
 /// Most devices of a machine. The one that has not called for longest loses its slot, and can prove its keys again.
 pub const DEVICES_MAX: usize = 16;

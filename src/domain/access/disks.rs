@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::imports::dated_users;
-use crate::compliance::words::VolumeKind;
 use crate::compliance::{MachineReport, VolumeReport};
-use crate::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
-use crate::lookup;
+use crate::keys::rotation::{MachineKeyState, keys_of, older_keys_of};
+use crate::machines::reported::words::VolumeKind;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
-use crate::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
-use crate::rotation::{MachineKeyState, keys_of, older_keys_of};
-use crate::rows::MachineKey;
+use crate::reports::lookup;
+use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
+use crate::state::rows::MachineKey;
 use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
 
 /// Most keys that were set aside, and are read for a first report, or for a change of owner in an import.
 const OLDER_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;

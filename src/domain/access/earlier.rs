@@ -6,13 +6,13 @@
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment};
 use super::disks::{SystemVolume, system_volume_of};
+use super::enrolment::devices_of;
 use super::imports::UNRECORDED;
-use crate::enrolment::devices_of;
-use crate::ids::{Identity, Role, Timestamp};
-use crate::lookup;
-use crate::records::MachineRecord;
-use crate::rotation::keys_of;
+use crate::keys::rotation::keys_of;
+use crate::reports::lookup;
+use crate::state::records::MachineRecord;
 use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, Role, Timestamp};
 
 /// The time that older releases gave to the users in a table of machines.
 const NEVER_SEEN: Timestamp = Timestamp(0);

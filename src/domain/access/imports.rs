@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
-use crate::ids::{RequestId, Timestamp, UserName};
+use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// Most statements about a machine. Those that say the least go first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;

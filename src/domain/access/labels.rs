@@ -6,17 +6,17 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use crate::compliance::facts::{TEXT_MAX_BYTES, check_text};
-use crate::compliance::words::TpmState;
-use crate::ids::{DeviceId, Invalid, MachineId};
-use crate::lookup;
+use super::names::{NamedMachine, names_of, resolve};
+use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
+use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
-use crate::names::{NamedMachine, names_of, resolve};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::secrets::check_is_none;
+use crate::reports::lookup;
 use crate::state::{Rows, StateError};
-use crate::typed::lower;
+use crate::values::ids::{DeviceId, Invalid, MachineId};
+use crate::values::secrets::check_is_none;
+use crate::values::typed::lower;
 
 /// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;

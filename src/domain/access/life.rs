@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::EndCause;
-use crate::ids::{Identity, Timestamp};
-use crate::named::named;
-use crate::tally::DAY_MS;
+use crate::values::ids::{Identity, Timestamp};
+use crate::values::named::named;
+use crate::values::tally::DAY_MS;
 
 /// Most retirements that are remembered of a machine, for reports on the past.
 const RETIREMENTS_MAX: usize = 8;

@@ -2,10 +2,10 @@
 
 use super::MachineAccess;
 use super::devices::{Standing, remember};
-use crate::ids::{DeviceId, KeyId, Role, Timestamp};
-use crate::records::{KeyRecord, KeyState};
-use crate::rotation::MachineKeyState;
-use crate::tally::DAY_MS;
+use crate::keys::rotation::MachineKeyState;
+use crate::state::records::{KeyRecord, KeyState};
+use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
+use crate::values::tally::DAY_MS;
 
 /// Two replaced keys that are in use within this time are on clones of one disk. A single one may be on a restored image.
 const CLONE_DAYS: u64 = 30;

@@ -13,17 +13,27 @@
 //! | `earlier` | the users that older releases stored, as assignments |
 //! | [`changes`] | the commands of officers, importers and the sign-in |
 //!
-//! [`FeatureLevel::VERSION_0_2`]: super::features::FeatureLevel::VERSION_0_2
+//! [`FeatureLevel::VERSION_0_2`]: crate::state::features::FeatureLevel::VERSION_0_2
 
 pub mod assignments;
 pub mod changes;
+pub mod credential;
 pub mod devices;
+pub mod disclosure;
 pub mod disks;
 mod earlier;
+pub mod enrolment;
 pub mod imports;
+pub mod invitations;
 pub mod labels;
+#[doc(hidden)]
+pub mod latest;
 pub mod life;
 mod marks;
+pub mod names;
+pub mod people;
+pub mod revocation;
+pub mod scope;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,14 +43,14 @@ use self::disks::{ClosedKey, SystemVolume};
 use self::imports::ImportStatement;
 use self::life::MachineLife;
 pub(crate) use self::marks::counts_as_clone_until;
-use super::compliance::words::TpmState;
-use super::ids::{DeviceId, KeyId, MachineId, Timestamp};
-use super::lookup;
-use super::people::UserNames;
-use super::records::{KeyState, MachineRecord};
-use super::rotation::{MachineKeyState, is_listed};
-use super::state::{Rows, StateError};
+use self::people::UserNames;
+use crate::keys::rotation::{MachineKeyState, is_listed};
+use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
+use crate::reports::lookup;
+use crate::state::records::{KeyState, MachineRecord};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 
 /// Most former ids that are remembered of a machine; the oldest is forgotten first.
 const FORMER_IDS_MAX: usize = 8;

@@ -10,87 +10,62 @@
 //! second record.
 //!
 //! Replicas of two releases run side by side. A release that changes what a command does, or the text of a
-//! refusal that is stored, needs a new [feature level](super::features). The old rule then goes into `legacy.rs`.
+//! refusal that is stored, needs a new [feature level](crate::state::features). The old rule then goes into `legacy.rs`.
 
 mod access;
-mod agents;
-mod approval;
-mod audit_expiry;
-mod backup;
-mod batch;
-mod capacity;
+mod audit;
+mod cluster;
 mod compliance;
-mod computers;
-mod copies;
-mod correction;
-mod denials;
-mod disputes;
-mod enrolment;
-mod erase;
-mod escrow;
-mod escrow_many;
-mod exemption;
-mod feature_level;
-mod imports;
-mod inventory;
-mod invitations;
-mod labels;
-mod life;
-mod machine;
-mod machine_change;
-mod merge;
-mod nodes;
-mod notify;
-mod people;
-mod policy;
-mod recipients;
-mod reconcile;
-mod refile;
+mod keys;
+mod machines;
 mod requests;
-mod reseal;
-mod reveal;
-mod review;
-mod revocation;
-mod rotation;
 mod salvage;
-mod sign_in;
-mod sign_out;
-mod undo;
+pub mod unapplied;
 
-pub use approval::{APPROVALS_MAX, gone};
-pub use compliance::COMPLIANCE_BATCH_MAX;
-pub use computers::CERTIFICATE_NAME_MAX_BYTES;
-pub use disputes::DISPUTED_MAX;
-pub use escrow::{SEALED_OVERHEAD_MAX_BYTES, package_bytes, sealed_bytes};
-pub use escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
-pub use exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
-pub use feature_level::too_new;
-pub use inventory::MACHINES_PER_ENTRY_MAX;
-pub use nodes::{KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, NODES_MAX, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES};
-pub use people::PEOPLE_PER_ENTRY_MAX;
-pub use reconcile::check as check_entry;
-pub use reseal::{RESEAL_ROWS_MAX, sealed_digest};
-pub use reveal::{REASON_MAX_BYTES, check_reason};
-pub use review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
-pub use revocation::check_room as check_list_fits;
-pub use salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
-pub use sign_in::SIGN_INS_PER_HOUR_MAX;
+pub use self::access::approval::{APPROVALS_MAX, gone};
+pub use self::access::computers::CERTIFICATE_NAME_MAX_BYTES;
+pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
+pub use self::access::reveal::{REASON_MAX_BYTES, check_reason};
+pub use self::access::revocation::check_room as check_list_fits;
+pub use self::access::sign_in::SIGN_INS_PER_HOUR_MAX;
+pub use self::audit::reconcile::check as check_entry;
+pub use self::cluster::feature_level::too_new;
+pub use self::cluster::nodes::{
+    KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, NODES_MAX, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
+};
+pub use self::compliance::COMPLIANCE_BATCH_MAX;
+pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
+pub use self::keys::disputes::DISPUTED_MAX;
+pub use self::keys::escrow::{SEALED_OVERHEAD_MAX_BYTES, package_bytes, sealed_bytes};
+pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
+pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
+pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
+pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
+pub use self::salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
 
-use self::escrow::Offer;
-use super::access::changes::AccessAction;
-use super::command::{Action, Refusal, Reply};
-use super::credential::SUBJECT_MAX_BYTES;
-use super::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use super::growth::{Cascading, Grown};
-use super::ids::{Identity, Invalid, RequestId, Timestamp};
-use super::latest::{AddedAction, Answer, AuditRecord, Command, Credential, Denial, Event, Source};
-use super::legacy;
-use super::policy::{Operation, allows};
-use super::records::{ClusterRecord, KeyState, LogPosition};
-use super::rows::{Heads, ONLY_ROW};
-use super::state::{State, StateError};
-use crate::lookup;
+use self::access::{
+    approval, enrolment, invitations, machine_change, people, policy, reveal, revocation, sign_in, sign_out,
+};
+use self::audit::{audit_expiry, notify, reconcile};
+use self::cluster::{backup, feature_level, nodes, recipients};
+use self::compliance::{agents, exemption};
+use self::keys::escrow::{self, Offer};
+use self::keys::{batch, copies, escrow_many, reseal, rotation};
+use self::machines::{correction, inventory, labels, review};
+use crate::access::changes::AccessAction;
+use crate::access::credential::SUBJECT_MAX_BYTES;
+use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
+use crate::command::{Action, Refusal, Reply};
+use crate::latest::{AddedAction, Answer, AuditRecord, Command, Credential, Denial, Event, Source};
+use crate::legacy;
+use crate::policy::{Operation, allows};
 pub use crate::released::command::apply;
+use crate::reports::lookup;
+use crate::state::growth::{Cascading, Grown};
+use crate::state::records::{ClusterRecord, KeyState, LogPosition};
+use crate::state::rows::{Heads, ONLY_ROW};
+use crate::state::{State, StateError};
+use crate::values::ids::{Identity, Invalid, RequestId, Timestamp};
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
@@ -121,7 +96,7 @@ impl Command {
 }
 
 /// One command while it is applied.
-struct ApplyContext<'a, S> {
+pub(crate) struct ApplyContext<'a, S> {
     state: &'a mut S,
     command: &'a Command,
     position: LogPosition,
@@ -342,7 +317,7 @@ fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
 }
 
 /// Why applying a command ended early.
-enum ApplyError {
+pub(crate) enum ApplyError {
     /// The storage failed: the replica stops.
     Failed(StateError),
     /// The command is refused: every replica answers so.

@@ -5,16 +5,16 @@
 //! forget when the slot is used again.
 
 use super::{ApplyContext, ApplyError};
+use crate::command::filing::Filing;
 use crate::command::{Action, Refusal, Reply};
-use crate::digest::Canonical;
-use crate::filing::Filing;
-use crate::growth::{AddedRow as _, Grown};
 use crate::latest::{Command, Denial, RequestFields};
 use crate::legacy;
 use crate::mutation::Mutation;
-use crate::records::KeyState;
-use crate::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::records::KeyState;
+use crate::state::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
 use crate::state::{State, StateError};
+use crate::values::digest::Canonical;
 
 /// Names what is hashed and the version of its layout. If it changes, a retry across the upgrade is refused;
 /// nothing else depends on it.
@@ -25,7 +25,7 @@ const REQUEST_LABEL: &str = "strongroom request v1";
 /// # Errors
 /// [`Refusal::Conflict`] if the id was used for another request. The caller is part of a request, so nobody
 /// gets an answer that was given to someone else. A [remembered denial](remember_denial) is an error again.
-pub(super) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
+pub(crate) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
     if Mutation::ForgetRequests.is_active() {
         return Ok(None);
     }
@@ -45,7 +45,7 @@ pub(super) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option
 }
 
 /// The remembered answer to `command`, which is not the one being applied.
-pub(super) fn remembered<S: State>(
+pub(crate) fn remembered<S: State>(
     context: &ApplyContext<'_, S>,
     command: &Command,
 ) -> Result<Option<Reply>, StateError> {
@@ -54,7 +54,7 @@ pub(super) fn remembered<S: State>(
 }
 
 /// Remembers the answer to this request. If there are too many, the oldest is forgotten.
-pub(super) fn remember<S: State>(
+pub(crate) fn remember<S: State>(
     context: &mut ApplyContext<'_, S>,
     reply: Reply,
 ) -> Result<Reply, ApplyError> {
@@ -64,7 +64,7 @@ pub(super) fn remember<S: State>(
 }
 
 /// Remembers that this request is denied, and returns that error.
-pub(super) fn remember_denial<S: State>(
+pub(crate) fn remember_denial<S: State>(
     context: &mut ApplyContext<'_, S>,
     denial: Denial,
 ) -> Result<Reply, ApplyError> {
@@ -76,7 +76,7 @@ pub(super) fn remember_denial<S: State>(
 }
 
 /// Remembers an answer to `command`, which is not the one being applied, unless its id has one.
-pub(super) fn remember_as<S: State>(
+pub(crate) fn remember_as<S: State>(
     context: &mut ApplyContext<'_, S>,
     command: &Command,
     reply: Reply,
@@ -89,7 +89,7 @@ pub(super) fn remember_as<S: State>(
 
 /// Whether `reply` is not the answer to a reveal, but the note that its denial without a quorum is on record.
 /// When the reveal is committed, it is decided anew and leaves no second denial.
-pub(super) fn is_note(reply: &Reply) -> bool {
+pub(crate) fn is_note(reply: &Reply) -> bool {
     matches!(reply, Reply::Reconciled { .. })
 }
 

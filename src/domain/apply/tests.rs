@@ -4,24 +4,23 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
 use crate::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
 use crate::compliance::MachineReport;
-use crate::compliance::facts::TEXT_MAX_BYTES;
-use crate::compliance::history::CHANGES_MAX;
-use crate::disclosure::DENIALS_PER_HOUR_MAX;
-use crate::features::FeatureLevel;
-use crate::ids::{KeyId, Role};
-use crate::inventory::{Description, ImportedMachine};
-use crate::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
-use crate::records::AuditEvent;
-use crate::records::{
-    Approval, KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord, USERS_PER_MACHINE_MAX,
+use crate::keys::rotation::all_keys_of;
+use crate::machines::inventory::{Description, ImportedMachine};
+use crate::machines::reported::facts::TEXT_MAX_BYTES;
+use crate::machines::reported::history::CHANGES_MAX;
+use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
+use crate::state::features::FeatureLevel;
+use crate::state::records::{
+    Approval, AuditEvent, KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord, USERS_PER_MACHINE_MAX,
 };
-use crate::rotation::all_keys_of;
-use crate::rows::{MachineKey, OlderKey, REQUESTS_MAX};
+use crate::state::rows::{MachineKey, OlderKey, REQUESTS_MAX};
 use crate::state::{Row as _, Table};
-use crate::tally::DAY_MS;
 use crate::testing::{TestReplica, command, escrow, machine, report, reveal};
+use crate::values::ids::{KeyId, Role};
+use crate::values::tally::DAY_MS;
 
 /// An escrow that names a user of the machine.
 fn seen(user: String) -> Action {

@@ -2,11 +2,11 @@
 
 use super::AuditEvent;
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
-use crate::ids::{Identity, RequestId};
 use crate::latest::{AuditRecord, CompliancePolicy, Event, Policy};
 pub use crate::released::audit::approver;
-use crate::rows::number_key;
+use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, RequestId};
 
 /// Stands for the approver of a reveal if the record of the approval was not found.
 pub const APPROVER_UNKNOWN: &str = "unknown";
@@ -109,8 +109,8 @@ impl PolicyVersion {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event, reveal};
-    use crate::memory::Memory;
     use crate::state::State as _;
+    use crate::state::memory::Memory;
 
     const OLGA: &str = "spiffe://acme/officer/olga";
 

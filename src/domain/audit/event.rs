@@ -2,19 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
+use crate::access::enrolment::EnrolmentScope;
+use crate::access::invitations::Invitee;
 use crate::access::life::RetiredBy;
 use crate::command::SignInWay;
 use crate::compliance::ExemptionRuling;
-use crate::enrolment::EnrolmentScope;
-use crate::features::FeatureLevel;
-use crate::ids::{
+pub use crate::released::audit::AuditRecord;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{KeyState, LogPosition};
+use crate::values::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp,
     UserName,
 };
-use crate::invitations::Invitee;
-use crate::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
-use crate::records::{KeyState, LogPosition};
-pub use crate::released::audit::AuditRecord;
 
 /// What an audit record is about.
 ///

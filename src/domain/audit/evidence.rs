@@ -13,10 +13,10 @@ use super::context::approver_of;
 use super::facts::AnsweredBy;
 use super::kind::EventKind;
 use crate::compliance::Exemption;
-use crate::ids::{Invalid, Timestamp};
 use crate::latest::AuditRecord;
 use crate::state::{Rows, StateError};
-use crate::tally::DAY_MS;
+use crate::values::ids::{Invalid, Timestamp};
+use crate::values::tally::DAY_MS;
 
 /// The length of a period without a given beginning.
 pub const PERIOD_DAYS_DEFAULT: u64 = 90;
@@ -112,7 +112,7 @@ impl<T: Serialize> BoundedList<T> {
 pub struct ListedRecord {
     /// The fields of its line in an export.
     pub record: Value,
-    /// See [`approver`](super::context::approver).
+    /// See [`approver`](crate::audit::context::approver).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approver: Option<String>,
     /// The policy that it replaced, if the trail still has that.
@@ -219,8 +219,8 @@ impl HeldExemption {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event};
-    use crate::memory::Memory;
     use crate::state::State as _;
+    use crate::state::memory::Memory;
 
     #[test]
     fn a_period_is_ninety_days_by_default_and_never_reaches_into_the_future() {

@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use super::query::{Window, last_before};
 use super::{AuditEvent, ChainHead, line};
-use crate::ids::Timestamp;
 use crate::latest::{AuditRecord, Event};
-use crate::lookup;
 pub use crate::released::audit::due;
-use crate::rows::number_key;
+use crate::reports::lookup;
+use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
-use crate::tally::DAY_MS;
+use crate::values::ids::Timestamp;
+use crate::values::tally::DAY_MS;
 
 /// Days in which nothing expires after the period was shortened, so that a mistake can be taken back.
 pub const GRACE_DAYS: u64 = 7;

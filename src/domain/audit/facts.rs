@@ -1,10 +1,10 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
+use crate::access::enrolment::EnrolmentScope;
 use crate::compliance::ExemptionRuling;
-use crate::enrolment::EnrolmentScope;
-use crate::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
-use crate::named::named;
-use crate::records::{AuditEvent, Source};
+use crate::state::records::{AuditEvent, Source};
+use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
+use crate::values::named::named;
 
 /// The outcome of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,13 +5,13 @@
 
 use super::event::AuditEvent;
 use super::facts::Facts;
+use super::journal::JournalPlace;
 use super::line;
-use crate::digest::Canonical;
-use crate::enrolment::EnrolmentScope;
-use crate::ids::Identity;
-use crate::journal::JournalPlace;
+use crate::access::enrolment::EnrolmentScope;
 use crate::latest::AuditRecord;
 pub use crate::released::audit::record_hash;
+use crate::values::digest::Canonical;
+use crate::values::ids::Identity;
 
 /// Names what is hashed and the version of its layout. A changed layout gets a new version; records hashed
 /// with the old one must still verify.

@@ -1,7 +1,7 @@
 //! The kinds of events that auditors ask for. Every event has exactly one.
 
 use super::AuditEvent;
-use crate::named::named;
+use crate::values::named::named;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,12 +14,12 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::credential::Subject;
-use crate::ids::{Identity, Invalid};
-use crate::json;
+use crate::access::credential::Subject;
 use crate::latest::{AuditRecord, Event};
-use crate::records::{LogPosition, Source};
 pub use crate::released::audit::{StatedRecord, parse, render};
+use crate::state::records::{LogPosition, Source};
+use crate::values::ids::{Identity, Invalid};
+use crate::values::json;
 
 /// Longest line, in bytes: tens of times the length of a reveal with the longest reason.
 pub const LINE_MAX_BYTES: usize = 256 * 1024;
@@ -260,7 +260,7 @@ mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event, reveal};
     use crate::audit::{AuditEvent, record_hash};
-    use crate::ids::Timestamp;
+    use crate::values::ids::Timestamp;
 
     #[test]
     fn a_stamp_beyond_the_calendar_comes_back() {

@@ -5,12 +5,12 @@
 
 use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
-use crate::ids::{Identity, Timestamp, UserName};
 use crate::latest::AuditRecord;
-use crate::lookup::{self, KeyIdPrefix};
-use crate::rows::number_key;
+use crate::reports::lookup::{self, KeyIdPrefix};
+use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
-use crate::typed::lower;
+use crate::values::ids::{Identity, Timestamp, UserName};
+use crate::values::typed::lower;
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
@@ -169,12 +169,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::audit::AuditRecord;
-    use crate::audit::ChainHead;
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
-    use crate::memory::Memory;
-    use crate::records::AuditEvent;
+    use crate::audit::{AuditRecord, ChainHead};
     use crate::state::State as _;
+    use crate::state::memory::Memory;
+    use crate::state::records::AuditEvent;
 
     /// A trail whose stamps never go back, as apply makes them.
     fn trail(events: &[AuditEvent]) -> (Memory, Vec<AuditRecord>) {

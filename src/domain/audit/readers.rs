@@ -53,7 +53,7 @@ fn needs_second_release(event: &AuditEvent) -> bool {
 mod tests {
     use super::*;
     use crate::audit::tests::{chain, every_event, reveal};
-    use crate::ids::{Identity, MachineId, Role, UserName};
+    use crate::values::ids::{Identity, MachineId, Role, UserName};
 
     /// The golden export only grows, so its first lines are those of the releases. This test fails if a new
     /// event is hashed field by field.

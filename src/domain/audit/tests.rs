@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::line::{StatedRecord, parse, render};
 use super::*;
-use crate::ids::{Role, Timestamp};
-use crate::records::{LogPosition, Source};
+use crate::state::records::{LogPosition, Source};
 use crate::testing::identity;
+use crate::values::ids::{Role, Timestamp};
 
 /// An export with a record of every event. Its lines and hashes must never change.
 const EXPORT: &str = include_str!("testdata/export.jsonl");
@@ -213,8 +213,8 @@ fn a_stored_chain_is_broken_wherever_a_record_is_altered() {
 
     let records = chain(&every_event()[..3]);
     for (place, broken_at) in [(None, None), (Some(0), Some(2)), (Some(2), Some(3))] {
-        let mut state = crate::memory::Memory::default();
-        state.put(&crate::rows::Heads { audit: head(&records), ..Default::default() });
+        let mut state = crate::state::memory::Memory::default();
+        state.put(&crate::state::rows::Heads { audit: head(&records), ..Default::default() });
         records
             .iter()
             .cloned()

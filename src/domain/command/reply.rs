@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::filing::SealingRequest;
+use crate::access::disclosure::RepeatLimit;
 use crate::compliance::Merged;
-use crate::disclosure::RepeatLimit;
-use crate::features::FeatureLevel;
-use crate::filing::SealingRequest;
-use crate::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, VolumeId};
-use crate::records::{Fingerprint, KeyState, LogPosition, ResealRecord};
+use crate::state::features::FeatureLevel;
+use crate::state::records::{Fingerprint, KeyState, LogPosition, ResealRecord};
+use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, VolumeId};
 
 /// The answer of apply to a command. It is the same on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

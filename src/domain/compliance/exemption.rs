@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
 
 /// The exemption of one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,13 +5,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::facts::DeviceError;
 use super::verdict::{Evidence, is_longer_than};
-use super::words::FindingKind;
 use crate::access::MachineAccess;
-use crate::ids::{KeyId, Timestamp, VolumeId};
-use crate::records::{KeyRecord, KeyState};
-use crate::rotation::MachineKeyState;
+use crate::keys::rotation::MachineKeyState;
+use crate::machines::reported::facts::DeviceError;
+use crate::machines::reported::words::FindingKind;
+use crate::state::records::{KeyRecord, KeyState};
+use crate::values::ids::{KeyId, Timestamp, VolumeId};
 
 /// A finding.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::policy::{CompliancePolicy, check_cipher, check_days, check_set};
-use super::words::{Cipher, Protector, VolumeKind};
-use crate::ids::Invalid;
 use crate::latest::MayChange;
+use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
+use crate::values::ids::Invalid;
 
 /// Most groups with settings of their own.
 pub const GROUPS_MAX: usize = 64;

@@ -24,37 +24,31 @@
 //! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
 //! | [`findings`](mod@findings) | conflicts between keys and compliance |
 
-pub mod codes;
-pub mod contact;
-mod document;
 pub mod exemption;
-pub mod facts;
 pub mod findings;
 pub mod groups;
-pub mod history;
-mod lenient;
+#[doc(hidden)]
+pub mod latest;
 pub mod policy;
-pub mod record;
 mod requirements;
-pub mod state;
-pub mod state_at;
 pub mod verdict;
-pub mod waiting;
-pub mod words;
 
-pub use codes::Code;
-pub use contact::{LastContact, LastReport};
-pub use document::ComplianceDocument;
-pub use exemption::{
+pub use self::exemption::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
 };
-pub use facts::{DeviceError, DevicePolicy, MachineReport, VolumeReport};
-pub use findings::{Finding, findings};
-pub use history::{ComplianceChange, ComplianceHistory, HistoryIndex, Moment, ReportTime};
-pub use policy::{CompliancePolicy, CompliancePolicyRecord};
-pub use record::{ComplianceRecord, Merged, ReportMerger};
-pub use requirements::Requirements;
-pub use state::{MachineState, VolumeState};
-pub use state_at::StateAt;
-pub use verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
-pub use words::{FindingKind, ReasonKind, Status};
+pub use self::findings::{Finding, findings};
+pub use self::policy::{CompliancePolicy, CompliancePolicyRecord};
+pub use self::requirements::Requirements;
+pub use self::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
+pub use crate::machines::reported::codes::Code;
+pub use crate::machines::reported::contact::{LastContact, LastReport};
+pub use crate::machines::reported::document::ComplianceDocument;
+pub use crate::machines::reported::facts::{DeviceError, DevicePolicy, MachineReport, VolumeReport};
+pub use crate::machines::reported::history::{
+    ComplianceChange, ComplianceHistory, HistoryIndex, Moment, ReportTime,
+};
+pub use crate::machines::reported::record::{ComplianceRecord, Merged, ReportMerger};
+pub use crate::machines::reported::state::{MachineState, VolumeState};
+pub use crate::machines::reported::state_at::StateAt;
+pub use crate::machines::reported::words::{FindingKind, ReasonKind, Status};
+pub use crate::released::paths::compliance::*;

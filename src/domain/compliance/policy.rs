@@ -7,12 +7,12 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::codes::Code;
 use super::groups::{self, GroupSettings};
-use super::words::{Cipher, Protector, VolumeKind};
-use crate::growth::Document;
-use crate::ids::{Identity, Invalid, Timestamp, is_plain};
+use crate::machines::reported::codes::Code;
+use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::state::StateError;
+use crate::state::growth::Document;
+use crate::values::ids::{Identity, Invalid, Timestamp, is_plain};
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
 pub const POLICY_MAX_BYTES: usize = 16 * 1_024;

@@ -1,11 +1,12 @@
 //! What the cluster tells the agent of one machine: the settings of the compliance policy that apply to it.
 
 use super::policy::{CompliancePolicy, DriveSetting};
-use super::words::{Cipher, Protector};
-use crate::ids::{MachineId, Timestamp};
+use crate::latest;
+use crate::machines::reported::words::{Cipher, Protector};
 use crate::policy::patterns::PatternTargets;
+use crate::reports::lookup;
 use crate::state::{Rows, StateError};
-use crate::{latest, lookup};
+use crate::values::ids::{MachineId, Timestamp};
 
 /// The requirements for one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]

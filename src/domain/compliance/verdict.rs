@@ -16,15 +16,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::codes::Code;
 use super::exemption::Exemption;
 use super::policy::CompliancePolicy;
-use super::state::{MachineState, VolumeState};
-use super::state_at::StateAt;
-use super::words::{Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind};
-use crate::ids::{KeyId, Timestamp, VolumeId};
-use crate::records::{KeyRecord, KeyState};
-use crate::tally::DAY_MS;
+use crate::machines::reported::codes::Code;
+use crate::machines::reported::state::{MachineState, VolumeState};
+use crate::machines::reported::state_at::StateAt;
+use crate::machines::reported::words::{
+    Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind,
+};
+use crate::state::records::{KeyRecord, KeyState};
+use crate::values::ids::{KeyId, Timestamp, VolumeId};
+use crate::values::tally::DAY_MS;
 
 /// Everything that a verdict or a finding depends on.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +37,7 @@ pub struct Evidence<'a> {
     pub policy: &'a CompliancePolicy,
     /// The state of the machine at that time.
     pub state_at: &'a StateAt,
-    /// Whether the machine [runs our agent](super::MachineReport::is_from_own_agent).
+    /// Whether the machine [runs our agent](crate::compliance::MachineReport::is_from_own_agent).
     pub has_own_agent: bool,
     /// When the cluster first learned of the machine.
     pub first_seen: Timestamp,

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::Denial;
-use crate::growth::AddedRow;
-use crate::ids::Timestamp;
 use crate::state::Table;
+use crate::state::growth::AddedRow;
+use crate::values::ids::Timestamp;
 
-/// Added to an [`AuditRecord`](super::AuditRecord). The chain does not cover these fields, so they may only restate what
-/// the record says. New evidence needs an [added event](super::AddedEvent).
+/// Added to an [`AuditRecord`](crate::latest::AuditRecord). The chain does not cover these fields, so they may only restate what
+/// the record says. New evidence needs an [added event](crate::latest::AddedEvent).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditFields {
@@ -21,7 +21,7 @@ impl AddedRow for AuditFields {
     const TABLE: u8 = Table::Audit as u8;
 }
 
-/// Added to the [`FeatureLevelRecord`](crate::records::FeatureLevelRecord).
+/// Added to the [`FeatureLevelRecord`](crate::state::records::FeatureLevelRecord).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LevelFields {
@@ -33,7 +33,7 @@ impl AddedRow for LevelFields {
     const TABLE: u8 = Table::FeatureLevel as u8;
 }
 
-/// Added to a [`RequestRow`](crate::rows::RequestRow).
+/// Added to a [`RequestRow`](crate::state::rows::RequestRow).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RequestFields {

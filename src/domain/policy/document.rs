@@ -13,13 +13,13 @@ use wildmatch::WildMatchPattern;
 use super::retention::Retention;
 use super::{Domains, patterns, ticket};
 use crate::command::Refusal;
-use crate::features::FeatureLevel;
-use crate::growth::Document;
-use crate::ids::{Identity, Invalid, MachineId, Role};
 use crate::legacy;
-use crate::records::Approval;
-use crate::secrets::SecretKind;
 use crate::state::StateError;
+use crate::state::features::FeatureLevel;
+use crate::state::growth::Document;
+use crate::state::records::Approval;
+use crate::values::ids::{Identity, Invalid, MachineId, Role};
+use crate::values::secrets::SecretKind;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
 pub const POLICY_MAX_BYTES: usize = 64 * 1_024;
@@ -303,7 +303,8 @@ impl Policy {
         let role = by.role;
         let why = if by.person() == person {
             "nobody approves what they asked for themselves".to_owned()
-        } else if !super::allows(role, super::Operation::Approve) || !self.approval.approvers.contains(&role)
+        } else if !crate::policy::allows(role, crate::policy::Operation::Approve)
+            || !self.approval.approvers.contains(&role)
         {
             format!("role {role} does not approve reveals by the policy")
         } else {
@@ -406,7 +407,7 @@ impl ApprovalRule {
             let expected = "the name of a group in policy.groups";
             return Err(Invalid::new(format!("policy.approval.groups[{index}]"), expected));
         }
-        let can = |role: &Role| super::allows(*role, super::Operation::Approve);
+        let can = |role: &Role| crate::policy::allows(*role, crate::policy::Operation::Approve);
         if self.approvers.is_empty() || !self.approvers.iter().all(can) {
             let can: Vec<&str> =
                 Role::ALL.iter().filter(|role| can(role)).map(|role| role.as_str()).collect();

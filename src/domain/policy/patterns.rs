@@ -9,13 +9,13 @@ use wildmatch::WildMatchPattern;
 use super::document::{PATTERN_MAX_BYTES, Policy};
 use crate::access::MachineAccess;
 use crate::access::labels::UNIT_MAX_BYTES;
-use crate::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
-use crate::inventory::InventoryRecord;
-use crate::lookup;
-use crate::names::real_domain;
-use crate::people::UserNames;
+use crate::access::names::real_domain;
+use crate::access::people::UserNames;
+use crate::machines::inventory::InventoryRecord;
+use crate::reports::lookup;
 use crate::state::{Rows, StateError};
-use crate::typed::{composed, lower};
+use crate::values::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
+use crate::values::typed::{composed, lower};
 
 /// Longest pattern for people, in bytes.
 const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::Invalid;
+use crate::values::ids::Invalid;
 
 /// Shortest period for audit records, in days, so that one officer cannot erase the recent past.
 pub const AUDIT_DAYS_MIN: u32 = 30;

@@ -1,8 +1,8 @@
 //! The number of a help desk's ticket. A stored reveal has no field for it, so it ends the reason:
 //! `Forgotten PIN [ticket INC0012345]`.
 
-use crate::ids::Invalid;
-use crate::secrets::check_is_none;
+use crate::values::ids::Invalid;
+use crate::values::secrets::check_is_none;
 
 /// Longest ticket number, in bytes.
 pub const TICKET_MAX_BYTES: usize = 40;
@@ -39,8 +39,8 @@ fn is_ticket(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::features::FeatureLevel;
     use crate::policy::document::Reasons;
+    use crate::state::features::FeatureLevel;
 
     #[test]
     fn a_ticket_is_one_short_word_and_no_key() {

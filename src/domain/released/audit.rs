@@ -7,12 +7,12 @@ use crate::audit::evidence::PeriodRecords;
 use crate::audit::query::{Filter, Window};
 use crate::audit::readers::Reader;
 use crate::audit::{AuditEvent, BrokenChain, ChainHead, expiry, line};
-use crate::ids::{Identity, Invalid, Timestamp};
 use crate::latest;
-use crate::lookup::AUDIT_PAGE_MAX;
-use crate::records::{LogPosition, Source};
 use crate::reports::AuditedRequest;
+use crate::reports::lookup::AUDIT_PAGE_MAX;
+use crate::state::records::{LogPosition, Source};
 use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, Invalid, Timestamp};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

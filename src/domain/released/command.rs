@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::apply::unapplied::Unapplied;
 use crate::command::{Action, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::{Identity, RequestId, Timestamp};
 use crate::latest;
-use crate::records::{LogPosition, Source};
+use crate::state::features::FeatureLevel;
+use crate::state::records::{LogPosition, Source};
 use crate::state::{State, StateError};
-use crate::unapplied::Unapplied;
+use crate::values::ids::{Identity, RequestId, Timestamp};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,15 +1,19 @@
 //! Decisions about reveals whose denials are only text.
 
+use crate::access::disclosure::{
+    DenialCause, Disclosure, RevealGrounds, RevealRequest, judge, limit_denials,
+};
 use crate::audit::AuditEvent;
+use crate::audit::journal::JournalEvent;
+use crate::audit::journal::degraded::{
+    DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal,
+};
 use crate::command::{DecideApproval, Refusal};
-use crate::disclosure::{DenialCause, Disclosure, RevealGrounds, RevealRequest, judge, limit_denials};
-use crate::ids::{Identity, RequestId, Timestamp};
-use crate::journal::JournalEvent;
-use crate::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal};
 use crate::latest;
-use crate::records::{LogPosition, Source};
+use crate::state::records::{LogPosition, Source};
 use crate::state::{Rows, StateError};
-use crate::tally::Slots;
+use crate::values::ids::{Identity, RequestId, Timestamp};
+use crate::values::tally::Slots;
 
 impl DenialCause {
     /// The cause in the answer of a node. One before 0.3.0 sends no `code`, only the `message`.

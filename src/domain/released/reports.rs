@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::access::scope::Scope;
 use crate::compliance::{CompliancePolicy, Finding};
 use crate::latest;
 use crate::policy::document::Policy;
 use crate::reports::census::{MachineLine, MachinePortrait};
 use crate::reports::kept::{CensusKeeper, Figures, KeptCensus, KeptRows, Selection};
 use crate::reports::{Bundle, Cell, MachineFilter, MachineQuery, ReportBuilder};
-use crate::scope::Scope;
 
 impl ReportBuilder {
     /// Adds the next machine, and returns its rows.

@@ -3,14 +3,14 @@
 //! Audit records and journal entries name an account in this form at every level, because released programs hash it.
 //! No right follows from those.
 
-use crate::credential::Subject;
-use crate::features::FeatureLevel;
-use crate::ids::DeviceId;
+use crate::access::credential::Subject;
+use crate::access::scope::{Members, Scope};
 use crate::latest::{self, Credential};
 use crate::legacy;
-use crate::records::Source;
-use crate::scope::{Members, Scope};
+use crate::state::features::FeatureLevel;
+use crate::state::records::Source;
 use crate::state::{Rows, StateError};
+use crate::values::ids::DeviceId;
 
 const DEVICE_MARK: &str = " device=";
 const PROFILE_MARK: &str = " profile=";
@@ -103,7 +103,7 @@ impl Source {
         self.credential(DEVICE_MARK)?.parse().ok().map(DeviceId)
     }
 
-    /// The caller's [profile](crate::invitations::ProfileRecord), if the cluster issued its certificate.
+    /// The caller's [profile](crate::access::invitations::ProfileRecord), if the cluster issued its certificate.
     pub fn profile(&self) -> Option<DeviceId> {
         self.credential(PROFILE_MARK)?.parse().ok().map(DeviceId)
     }
@@ -168,7 +168,7 @@ impl Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::credential::SUBJECT_MAX_BYTES;
+    use crate::access::credential::SUBJECT_MAX_BYTES;
 
     #[test]
     fn a_subject_cannot_pass_for_a_device() {

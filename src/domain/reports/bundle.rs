@@ -1,14 +1,14 @@
 //! The rows of one machine. Reports take one machine at a time, so that memory does not limit the number of
 //! machines.
 
+use super::lookup;
 use crate::access::MachineAccess;
-use crate::compliance::history::CHANGES_MAX;
 use crate::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
-use crate::inventory::InventoryRecord;
-use crate::lookup;
+use crate::keys::rotation::{MachineKeyState, all_keys_of};
+use crate::machines::inventory::InventoryRecord;
+use crate::machines::reported::history::CHANGES_MAX;
 use crate::policy::patterns::PatternTargets;
-use crate::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
-use crate::rotation::{MachineKeyState, all_keys_of};
+use crate::state::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
 use crate::state::{Rows, StateError};
 
 /// Everything known of one machine.
@@ -29,7 +29,7 @@ pub struct Bundle {
     /// The keys in the order of their ids, [without their secrets](without_secrets).
     pub keys: Vec<MachineKeyState>,
     /// The changes of state, oldest first. For a report on the past, those
-    /// [around](crate::compliance::history::around) that time are enough.
+    /// [around](crate::machines::reported::history::around) that time are enough.
     pub changes: Vec<ComplianceChange>,
 }
 

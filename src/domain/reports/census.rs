@@ -8,12 +8,12 @@ use super::judged::JudgedMachine;
 use super::kept::mark::Mark;
 use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
 use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, ReasonKind, Status, Verdict};
-use crate::ids::{MachineId, Timestamp, UserName};
-use crate::inventory::Description;
 use crate::latest;
-use crate::named::named;
-use crate::records::{KeyRecord, KeyState};
-use crate::tally::DAY_MS;
+use crate::machines::inventory::Description;
+use crate::state::records::{KeyRecord, KeyState};
+use crate::values::ids::{MachineId, Timestamp, UserName};
+use crate::values::named::named;
+use crate::values::tally::DAY_MS;
 
 /// Weeks that the course of the fleet goes back.
 pub const COURSE_WEEKS: u64 = 12;
@@ -36,7 +36,7 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
 pub const UNPROTECTED: [ReasonKind; 2] = [ReasonKind::NotEncrypted, ReasonKind::ProtectionOff];
 
 /// Counts machines at one time, and at the end of the same day of each week before. A node does not count like this: it
-/// [keeps](super::kept) the same figures.
+/// [keeps](crate::reports::kept) the same figures.
 #[derive(Clone)]
 pub struct Census {
     /// The policy that judges them.

@@ -3,10 +3,10 @@
 
 use super::judged::{JudgedMachine, short_reason};
 use super::row::{Cell, Column, columns};
-use crate::compliance::words::VolumeKind;
 use crate::compliance::{Reason, VolumeState};
-use crate::ids::VolumeId;
-use crate::records::KeyState;
+use crate::machines::reported::words::VolumeKind;
+use crate::state::records::KeyState;
+use crate::values::ids::VolumeId;
 
 columns! {
     /// The columns that describe the machine.

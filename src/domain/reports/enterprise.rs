@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
 use crate::compliance::Status;
-use crate::compliance::words::VolumeKind;
+use crate::machines::reported::words::VolumeKind;
 
 columns! {
     /// The columns of the overview.

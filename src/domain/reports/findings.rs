@@ -3,7 +3,7 @@
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
 use crate::latest::{Finding, FindingKind};
-use crate::tally::DAY_MS;
+use crate::values::tally::DAY_MS;
 
 columns! {
     /// The columns of the report of findings.

@@ -3,16 +3,16 @@
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
-use crate::compliance::words::{ReasonKind, VolumeKind};
 use crate::compliance::{
     CompliancePolicy, ComplianceRecord, DevicePolicy, Evidence, Exemption, ExemptionGrant, KeyFacts,
     MachineState, Reason, StateAt, Verdict, VolumeReport, verdict,
 };
-use crate::ids::{Timestamp, UserName, VolumeId};
-use crate::inventory::Description;
+use crate::keys::rotation::MachineKeyState;
 use crate::latest::{AgentRecord, Bundle, Finding, FindingKind};
-use crate::records::KeyState;
-use crate::rotation::MachineKeyState;
+use crate::machines::inventory::Description;
+use crate::machines::reported::words::{ReasonKind, VolumeKind};
+use crate::state::records::KeyState;
+use crate::values::ids::{Timestamp, UserName, VolumeId};
 
 /// A machine with its verdict.
 pub(crate) struct JudgedMachine<'a> {
@@ -34,7 +34,7 @@ impl<'a> JudgedMachine<'a> {
     /// Judges a machine. `None` if the machine was not known at that time.
     pub fn new(bundle: &'a Bundle, query: &'a MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         let MachineQuery { at, as_of, .. } = *query;
-        let super::Bundle { machine, contact, compliance, exemption, .. } = &bundle.released;
+        let crate::reports::Bundle { machine, contact, compliance, exemption, .. } = &bundle.released;
         let state_at = match as_of {
             true => StateAt::then(&bundle.changes, contact.as_ref(), at),
             false => StateAt::now(compliance.as_ref(), contact.as_ref()),

@@ -3,8 +3,8 @@
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
 use crate::compliance::FindingKind;
-use crate::ids::Role;
-use crate::records::{KeyRecord, KeyState};
+use crate::state::records::{KeyRecord, KeyState};
+use crate::values::ids::Role;
 
 columns! {
     /// The columns of the report on a migration.

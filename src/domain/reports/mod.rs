@@ -30,19 +30,24 @@ mod enterprise;
 mod findings;
 pub(super) mod judged;
 pub mod kept;
+#[doc(hidden)]
+pub mod latest;
+pub mod lookup;
 mod migration;
 pub mod query;
 pub mod recovery;
 pub mod row;
+pub mod search;
+pub mod waiting;
 
 pub use self::bundle::{Bundle, without_secrets};
 use self::enterprise::Overview;
 use self::judged::JudgedMachine;
+use self::latest::FindingKind;
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
 pub use self::recovery::AuditedRequest;
 pub use self::row::{Cell, Column, ColumnKind, LIST_SEPARATOR};
-use super::compliance::CompliancePolicy;
-use super::latest::{self, FindingKind};
+use crate::compliance::CompliancePolicy;
 
 /// Builds a report on machines.
 pub struct ReportBuilder {

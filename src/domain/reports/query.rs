@@ -7,12 +7,12 @@ use wildmatch::WildMatchPattern;
 
 use super::row::Column;
 use super::{computer, enterprise, findings, migration, recovery};
+use crate::access::names::is_same_domain;
 use crate::compliance::policy::DAYS_MAX;
 use crate::compliance::{FindingKind, ReasonKind, Status, Verdict};
-use crate::ids::{Invalid, MachineId, Timestamp, UserName};
-use crate::named::named;
-use crate::names::is_same_domain;
 use crate::policy::Domains;
+use crate::values::ids::{Invalid, MachineId, Timestamp, UserName};
+use crate::values::named::named;
 
 /// Longest pattern of machines and longest domain in a filter, in bytes.
 pub const PATTERN_MAX_BYTES: usize = 128;

@@ -5,10 +5,10 @@ use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
 use crate::audit::facts::{AnsweredBy, Facts};
 use crate::audit::query::is_named;
-use crate::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
 use crate::latest::AuditRecord;
-use crate::records::{AuditEvent, Source};
-use crate::secrets::SecretKind;
+use crate::state::records::{AuditEvent, Source};
+use crate::values::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
+use crate::values::secrets::SecretKind;
 
 columns! {
     /// The columns of the report.

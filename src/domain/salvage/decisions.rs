@@ -3,15 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::LostChange;
-use crate::digest::Canonical;
-use crate::growth::AddedRow;
-use crate::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
-use crate::invitations::Invitee;
+use crate::access::invitations::Invitee;
 use crate::latest::Event;
-use crate::records::{AuditEvent, ClusterRecord, KeyState};
-use crate::rows::ONLY_ROW;
+use crate::state::growth::AddedRow;
+use crate::state::records::{AuditEvent, ClusterRecord, KeyState};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::typed::lower;
+use crate::values::digest::Canonical;
+use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::typed::lower;
 
 /// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
 /// `salvage`, and so the offline identity.

@@ -27,18 +27,18 @@ pub(crate) use self::decisions::{Cost, Subject};
 pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, Quota, is_ending};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
-use super::access::assignments::Assignment;
-use super::access::life::{Loss, RetiredBy};
-use super::audit::ChainHead;
-use super::enrolment::{DeviceRecord, EnrolmentKeyRecord};
-use super::ids::{
+use crate::access::assignments::Assignment;
+use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord};
+use crate::access::invitations::ProfileRecord;
+use crate::access::life::{Loss, RetiredBy};
+use crate::access::revocation::ListHeading;
+use crate::audit::ChainHead;
+use crate::audit::journal::JournalEntry;
+use crate::state::records::Fingerprint;
+use crate::values::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp,
     UserName,
 };
-use super::invitations::ProfileRecord;
-use super::journal::JournalEntry;
-use super::records::Fingerprint;
-use super::revocation::ListHeading;
 
 /// Most changes in one command or message.
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;

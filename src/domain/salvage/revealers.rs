@@ -4,11 +4,11 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::ids::Role;
-use crate::invitations::{PROFILES_MAX, ProfileRecord};
+use crate::access::invitations::{PROFILES_MAX, ProfileRecord};
+use crate::cluster::recipients::OfflineRecipients;
 use crate::policy::{Operation, allows};
-use crate::recipients::OfflineRecipients;
 use crate::state::{Rows, StateError};
+use crate::values::ids::Role;
 
 /// Most people in the text. The JSON has all.
 const SHOWN_MAX: usize = 50;

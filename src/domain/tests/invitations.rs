@@ -3,18 +3,18 @@
 use uuid::Uuid;
 
 use crate::access::changes::AccessAction;
-use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::command::{Action, AdmitNode, Command, Refusal, RemoveNode, Reply};
-use crate::features::FeatureLevel;
-use crate::filing::{Correction, Filing};
-use crate::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
-use crate::invitations::{
+use crate::access::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
     ProfileRecord, Seat,
 };
-use crate::records::{AuditEvent, AuditRecord, KeyringRecord};
+use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::command::filing::{Correction, Filing};
+use crate::command::{Action, AdmitNode, Command, Refusal, RemoveNode, Reply};
 use crate::state::Rows as _;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{AuditEvent, AuditRecord, KeyringRecord};
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
+use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
 
 fn id(number: u128) -> RequestId {
     RequestId(Uuid::from_u128(number))

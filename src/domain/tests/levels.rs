@@ -7,20 +7,20 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 use uuid::Uuid;
 
+use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::names::{duplicate_of, sealed_for};
 use crate::command::{
     Action, BatchedEscrow, Command, ConfirmKey, Escrow, ImportedKey, Reveal, ReviewedMachine, SalvagedKey,
     SetPolicy,
 };
 use crate::compliance::MachineReport;
-use crate::digest::Canonical;
-use crate::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::features::FeatureLevel;
-use crate::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
-use crate::lookup;
-use crate::memory::Memory;
-use crate::names::{duplicate_of, sealed_for};
-use crate::records::{Fingerprint, KeyState, KeyringRecord, LogPosition, Sealed};
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{Fingerprint, KeyState, KeyringRecord, LogPosition, Sealed};
 use crate::testing::{self, TestReplica, identity};
+use crate::values::digest::Canonical;
+use crate::values::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
 
 /// The digest of each level from 1 on.
 const DIGESTS: [&str; 11] = [

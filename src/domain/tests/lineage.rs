@@ -2,14 +2,14 @@
 
 use uuid::Uuid;
 
-use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
 use crate::command::{Action, AdmitNode, RecoverCluster, RemoveNode, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::{ClusterId, NodeId, Role, Timestamp};
-use crate::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
-use crate::lookup;
-use crate::records::KeyringRecord;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::KeyringRecord;
 use crate::testing::{TestReplica, keyring, node};
+use crate::values::ids::{ClusterId, NodeId, Role, Timestamp};
 
 /// Applies the action that `make` builds around the next keyring, at a time of its own.
 fn change(replica: &mut TestReplica, role: Role, make: impl FnOnce(KeyringRecord) -> Action) {

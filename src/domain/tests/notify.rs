@@ -1,13 +1,13 @@
 //! The positions of receivers, and the records of sign-ins.
 
 use crate::apply::SIGN_INS_PER_HOUR_MAX;
+use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};
 use crate::command::{Action, NoteSignIn, Refusal, Reply, SignInWay};
-use crate::features::FeatureLevel;
-use crate::ids::{Role, Timestamp};
-use crate::lookup;
-use crate::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};
-use crate::records::AuditEvent;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::AuditEvent;
 use crate::testing::{TestReplica, command, day};
+use crate::values::ids::{Role, Timestamp};
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))

@@ -2,15 +2,15 @@
 
 use uuid::Uuid;
 
-use crate::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
 use crate::command::{Action, Command, Refusal, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::{ClusterId, Role, Timestamp};
-use crate::lookup;
-use crate::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
-use crate::records::KeyringRecord;
-use crate::tally::DAY_MS;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::KeyringRecord;
 use crate::testing::{TestReplica, command, identity, keyring, node};
+use crate::values::ids::{ClusterId, Role, Timestamp};
+use crate::values::tally::DAY_MS;
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {
     Action::ChangeRecipients(RecipientChange::Add(recipient.to_owned()), keyring)

@@ -1,11 +1,11 @@
 //! Revocation lists in the state.
 
+use crate::access::revocation::*;
 use crate::command::{Action, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::{Role, Timestamp};
-use crate::records::{AuditEvent, AuditRecord};
-use crate::revocation::*;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{AuditEvent, AuditRecord};
 use crate::testing::TestReplica;
+use crate::values::ids::{Role, Timestamp};
 
 /// A list of three parts. One with a larger number was made earlier, as after a fast clock was corrected.
 fn list(number: u8) -> (ListHeading, Vec<u8>) {

@@ -1,6 +1,6 @@
 //! Lines that tools print around the rows of a table: rulers and row counts of `sqlcmd`, `psql` and the like.
 
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::values::secrets::check_is_none;
 
 use crate::import::table::RowValues;
 

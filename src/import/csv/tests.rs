@@ -3,11 +3,11 @@
 use std::io;
 
 use proptest::prelude::*;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::secrets::SecretKind;
 
-use crate::import::tests::{described, noted, password, read_file, secrets};
+use crate::import::tests::{self, described, noted, password, read_file, secrets};
 use crate::import::{
-    ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows, tests,
+    ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRow, LINE_MAX_BYTES, rows,
 };
 
 fn read(text: impl AsRef<[u8]>) -> Result<Vec<ImportRow>, ImportError> {

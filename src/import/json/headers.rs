@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 use super::record::JsonRecord;
 use crate::import::columns::{ColumnMapping, TableHeader};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 
 /// Most references that are remembered.
 const REFERENCES_MAX: usize = 1_000_000;

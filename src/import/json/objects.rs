@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use zeroize::Zeroizing;
 
 use crate::import::ImportError;

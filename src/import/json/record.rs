@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::ids::{Invalid, MachineId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{check_is_none, kind_of};
-use strongroom_domain::typed::letters;
+use strongroom_domain::values::ids::{Invalid, MachineId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{check_is_none, kind_of};
+use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::machines::ReferredMachine;

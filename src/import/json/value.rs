@@ -4,9 +4,9 @@
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
-use strongroom_domain::ids::Invalid;
-use strongroom_domain::json::fault;
-use strongroom_domain::typed::letters;
+use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::json::fault;
+use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::record::JsonRecord;

@@ -1,10 +1,10 @@
 //! Reads a row of a table of keys. It may hold several: the keys in its cell, and the hash of a TPM.
 
-use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{self, SecretKind, check_is_no_type_name, check_is_none};
-use strongroom_domain::typed::letters;
+use strongroom_domain::machines::reported::words::Protector;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{self, SecretKind, check_is_no_type_name, check_is_none};
+use strongroom_domain::values::typed::letters;
 
 use super::{FileHabits, RowReader, binary};
 use crate::import::cells::{self, CellKey};

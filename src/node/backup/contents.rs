@@ -1,13 +1,13 @@
 //! The state in a backup: checked, and read straight from the file.
 
 use strongroom_domain::audit::{self, ChainHead};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::lookup;
-use strongroom_domain::recipients::OfflineRecipients;
-use strongroom_domain::records::{ClusterRecord, KeyRecord, KeyringRecord};
-use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{ClusterRecord, KeyRecord, KeyringRecord};
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::KeyId;
 use strongroom_store::snapshot::SnapshotRows;
 
 use super::{Backup, BackupError};

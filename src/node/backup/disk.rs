@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use strongroom_domain::ids::{Identity, Role};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;

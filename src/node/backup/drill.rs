@@ -5,11 +5,11 @@
 use std::path::Path;
 
 use strongroom_domain::audit::ChainHead;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::lookup;
-use strongroom_domain::records::KeyRecord;
-use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::records::KeyRecord;
+use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows as _, Table};
+use strongroom_domain::values::ids::KeyId;
 use strongroom_store::directory::DataDir;
 use strongroom_store::view::View;
 use uuid::Uuid;

@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_config::{BackupSettings, Config};
-use strongroom_domain::backup::{BackupAction, DrillOutcome};
-use strongroom_domain::command;
-use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::cluster::backup::{BackupAction, DrillOutcome};
+use strongroom_domain::command::{self, Action, Reply};
 use strongroom_domain::latest::Command;
 use strongroom_protocol::signed::Manifest;
 use strongroom_protocol::tls::Tls;

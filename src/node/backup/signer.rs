@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::invitations::NodeKeyRecord;
-use strongroom_domain::lineage::{Lineage, may_speak_for_kin};
-use strongroom_domain::rows::number_key;
+use strongroom_domain::access::invitations::NodeKeyRecord;
+use strongroom_domain::cluster::lineage::{Lineage, may_speak_for_kin};
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;
 use strongroom_protocol::tls::ca::ClusterAuthority;
 use strongroom_util::private_file::directory_of;

@@ -2,8 +2,8 @@
 
 use std::sync::Once;
 
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::lineage::may_speak_for_kin;
+use strongroom_domain::cluster::lineage::may_speak_for_kin;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use tonic::Request;
 

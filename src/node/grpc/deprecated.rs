@@ -1,7 +1,7 @@
 //! The released names of the methods that authorise a gRPC request.
 
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::NodeId;
 use tonic::{Request, Status};
 
 use super::authz::PeerCaller;

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::records::Source;
+use strongroom_domain::state::records::Source;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;
 use strongroom_protocol::proto::peer::peer_service_server::PeerService;
@@ -283,7 +283,7 @@ where
 mod tests {
     use std::time::Duration;
 
-    use strongroom_domain::ids::Role;
+    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::ca::{IssueRequest, Selector};
     use strongroom_protocol::tls::testing::TestCa;
     use strongroom_protocol::tls::{ExpectedPeer, RevocationFile, Tls};

@@ -16,7 +16,7 @@ use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use strongroom_config::provider_url;
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::tls::{TlsError, read_private};
 use strongroom_util::error::chain;
 use strongroom_util::task::spawn;

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings};
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::people::UserNames;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AuditOutcome, Facts};
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::latest::AuditRecord;
-use strongroom_domain::lookup;
-use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::Timestamp;
 
 use super::message::Message;
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
+use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::latest::AuditRecord;
-use strongroom_domain::lookup;
-use strongroom_domain::notify::{GivenUp, NotifyAction, ReceiverRecord};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;

@@ -6,8 +6,8 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::latest::{AddedEvent, AuditRecord, Event, RecoveryCause};
+use strongroom_domain::values::ids::Timestamp;
 use uuid::Uuid;
 
 use crate::raft::now;

@@ -2,15 +2,15 @@
 
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
+use strongroom_domain::audit::notify::NotifyAction;
 use strongroom_domain::audit::{AuditEvent, line};
 use strongroom_domain::command::Action;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Role, Timestamp};
 use strongroom_domain::latest::{AuditRecord, Event};
-use strongroom_domain::lookup;
-use strongroom_domain::notify::NotifyAction;
 use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::testing::{TestReplica, day};
+use strongroom_domain::values::ids::{Role, Timestamp};
 
 use super::courier::Batch;
 use super::message::{Message, plain};
@@ -82,11 +82,14 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
     let event = Event::Added(AddedEvent::UnusualRecovery {
         machine: "PC-7".parse().unwrap(),
         cause: RecoveryCause::AfterChange,
-        recovered_at: strongroom_domain::ids::Timestamp(1),
+        recovered_at: strongroom_domain::values::ids::Timestamp(1),
         group: Some("pilot".to_owned()),
     });
     let message = Message::of(&AuditRecord { event, ..records().next().unwrap() });
-    assert!(message.is_about("unusual-recovery") && strongroom_domain::notify::is_event("unusual-recovery"));
+    assert!(
+        message.is_about("unusual-recovery")
+            && strongroom_domain::audit::notify::is_event("unusual-recovery")
+    );
     let text = webhook::body(WebhookFormat::Slack, &sender(), &message);
     for part in ["PC-7", "its agent changed it", "set may_change to nothing for the group pilot"] {
         assert!(text.contains(part), "{text}");

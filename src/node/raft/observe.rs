@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::digest::Digest;
 
 use super::node::Node;

@@ -1,6 +1,6 @@
 //! Why a node refuses to start, or cannot go on.
 
-use strongroom_domain::features::FeatureLevel;
+use strongroom_domain::state::features::FeatureLevel;
 
 use super::storage::HeldLog;
 

@@ -6,9 +6,9 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::latest::{Answer, Command};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::{self, Payload};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use strongroom_domain::ids::ClusterName;
+use strongroom_domain::values::ids::ClusterName;
 use strongroom_protocol::tls::ca::ClusterAuthority;
 use zeroize::Zeroizing;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use strongroom_domain::ids::KeyId;
+use strongroom_domain::values::ids::KeyId;
 
 /// An error of this module. No variant holds or prints a secret.
 #[derive(Debug, thiserror::Error)]

@@ -15,9 +15,9 @@
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use strongroom_domain::ids::{ClusterId, KeyId, NodeId, RequestId};
-use strongroom_domain::records::Fingerprint;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::state::records::Fingerprint;
+use strongroom_domain::values::ids::{ClusterId, KeyId, NodeId, RequestId};
+use strongroom_domain::values::secret::Secret;
 use zeroize::Zeroizing;
 
 use super::keyring::Keyring;
@@ -80,7 +80,7 @@ impl Keyring {
     }
 
     /// Proves that `node` of `cluster` has opened a keyring with this [mark](Keyring::mark), and knows the
-    /// [token](strongroom_domain::lineage::Lineage::tokens). The receiver takes `node` from the certificate, so that no other
+    /// [token](strongroom_domain::cluster::lineage::Lineage::tokens). The receiver takes `node` from the certificate, so that no other
     /// node can use the proof.
     pub fn prove_kinship(&self, node: NodeId, cluster: ClusterId, token: Option<RequestId>) -> [u8; 32] {
         let token = token.map(|token| token.0).unwrap_or_default();

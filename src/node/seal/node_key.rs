@@ -9,7 +9,7 @@ use std::sync::Arc;
 use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
 use aws_lc_rs::hmac;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::tls::DeviceKey;
 use strongroom_util::private_file::{self, PermissionRule};
 use zeroize::Zeroizing;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::Timestamp;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::CertificateKind;
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 

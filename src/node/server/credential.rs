@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use strongroom_config::Config;
-use strongroom_domain::ids::{Identity, Role};
+use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::Credential;
 use strongroom_protocol::tls::ca::is_root_certificate;
 use strongroom_protocol::tls::{CertificateFacts, DeviceKey, Replicated, Tls, TlsError, pem};

@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use strongroom_domain::ids::Role;
+use strongroom_domain::values::ids::Role;
 use tonic::Status;
 use tonic::server::NamedService;
 use tower::Service;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use strongroom_client::Client;
 use strongroom_config::Config;
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::latest::Source;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
 use tempfile::TempDir;
 use tokio::sync::mpsc;

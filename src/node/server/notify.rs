@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use sd_notify::NotifyState;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_util::task::{spawn, spawn_blocking};
 use tokio_util::task::AbortOnDropHandle;
 

@@ -25,7 +25,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use strongroom_config::TrustedProxies;
-use strongroom_domain::ids::{Identity, Role};
+use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate, Tls, WebTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 use strongroom_config::Config;
-use strongroom_domain::ids::{Invalid, Role};
+use strongroom_domain::values::ids::{Invalid, Role};
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{CertificateKind, CredentialFile, Tls, TlsError, certificates_in};
 use strongroom_store::directory::{DataDir, Inspection, Owner};

@@ -18,10 +18,10 @@ mod damaged;
 use std::collections::BTreeMap;
 
 use strongroom_config::Config;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{ClusterId, NodeId};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, holds_data};
 use strongroom_store::recovery::RecoveryNote;

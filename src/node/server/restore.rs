@@ -9,14 +9,14 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_config::Config;
+use strongroom_domain::access::invitations::NodeKeyRecord;
 use strongroom_domain::apply::NODES_MAX;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
-use strongroom_domain::invitations::NodeKeyRecord;
-use strongroom_domain::lineage::{Lineage, Origin, Standing};
-use strongroom_domain::lookup;
-use strongroom_domain::records::{MachineRecord, NodeRecord};
+use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{MachineRecord, NodeRecord};
 use strongroom_domain::state::{Rows as _, StateError};
+use strongroom_domain::values::ids::{ClusterId, MachineId, NodeId};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_store::staging::Staging;
 use strongroom_util::error::chain;
@@ -123,7 +123,7 @@ pub async fn plan_with(
 }
 
 /// Restores a backup, whose `keyring` is open and whose [`plan`] has no objections. Returns the id of the new
-/// cluster, which descends from the old one: see [`lineage`](strongroom_domain::lineage).
+/// cluster, which descends from the old one: see [`lineage`](strongroom_domain::cluster::lineage).
 ///
 /// # Errors
 /// [`ServerError::Store`], [`ServerError::Backup`] if the disk fails; [`ServerError::Seal`] if the node's identity

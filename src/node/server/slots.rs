@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::ids::Identity;
+use strongroom_domain::values::ids::Identity;
 use strongroom_util::mutex::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

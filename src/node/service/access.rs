@@ -4,17 +4,17 @@ pub(super) mod facts;
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::names::find_by_name;
+use strongroom_domain::access::people::Person;
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
+use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::filing::{Correction, Filing};
-use strongroom_domain::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_domain::latest::Command;
-use strongroom_domain::lookup;
-use strongroom_domain::names::find_by_name;
-use strongroom_domain::people::Person;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::scope::Members;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_protocol::proto::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,

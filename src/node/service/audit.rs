@@ -10,17 +10,17 @@ mod released;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::context::{PolicyVersion, approver_of};
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::audit::readers::Reader;
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Invalid, NodeId, Timestamp, UserName};
 use strongroom_domain::latest::AuditRecord;
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
+use strongroom_domain::values::ids::{Invalid, NodeId, Timestamp, UserName};
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::latest::audit_part::Part;
 use strongroom_protocol::proto::latest::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,

@@ -6,18 +6,18 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use prost::Message as _;
-use strongroom_domain::apply::NODES_MAX;
-use strongroom_domain::command::Action;
-use strongroom_domain::enrolment::DeviceRecord;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, RequestId};
-use strongroom_domain::invitations::{
+use strongroom_domain::access::enrolment::DeviceRecord;
+use strongroom_domain::access::invitations::{
     InvitationAction, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord,
 };
-use strongroom_domain::lookup;
+use strongroom_domain::apply::NODES_MAX;
+use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::recipients::OfflineRecipients;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{DeviceId, RequestId};
 use strongroom_protocol::proto::{
     AdoptAuthorityRequest, AuthorityStatus, Credential, Directory, DirectoryRequest, ShowAuthorityRequest,
 };

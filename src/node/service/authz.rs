@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::access::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Action;
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Identity, RequestId, Role};
 use strongroom_domain::latest::{AnyAction, Command, Credential, Source};
 use strongroom_domain::policy::{self, Operation};
-use strongroom_domain::scope::{Members, SCOPED_ROLES};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Identity, RequestId, Role};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use strongroom_store::quarantine::Cause;

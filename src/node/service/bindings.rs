@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::changes::AccessAction;
+use strongroom_domain::access::credential::Subject;
+use strongroom_domain::access::people::{Person, taken};
+use strongroom_domain::access::scope::Scope;
 use strongroom_domain::command::{Action, Refusal, Reply};
-use strongroom_domain::credential::Subject;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Role, UserName};
 use strongroom_domain::latest::Credential;
-use strongroom_domain::people::{Person, taken};
-use strongroom_domain::scope::Scope;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Role, UserName};
 use strongroom_util::mutex::lock;
 
 use super::authz::Caller;

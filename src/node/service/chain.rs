@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::{self, BrokenChain, ChainHead};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use strongroom_protocol::proto::CheckpointsRequest;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_store::view::View;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{NodeId, Role};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{NodeId, Role};
 use strongroom_protocol::proto::latest::{
     self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, OriginRequest, RotateKeyringRequest,
     RoundTrip, StatusAdditions, WarningStep,

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 pub use guesses::Guesses;
-use strongroom_domain::ids::{KeyId, NodeId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets;
+use strongroom_domain::values::ids::{KeyId, NodeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets;
 use strongroom_protocol::proto::peer::{ProveCustodyRequest, ProveCustodyResponse};
 use strongroom_protocol::proto::{CustodyAnswer, CustodyRequest, CustodyResponse};
 use tokio::time::timeout;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use strongroom_domain::disclosure::assigned_since;
-use strongroom_domain::ids::{Identity, Role, VolumeId};
-use strongroom_domain::key_requests::{self, KeyRequest, RequestState};
-use strongroom_domain::lookup;
+use strongroom_domain::access::disclosure::assigned_since;
+use strongroom_domain::access::scope::Members;
+use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::scope::Members;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{Identity, Role, VolumeId};
+use strongroom_domain::values::tally::DAY_MS;
 use tokio::time::timeout;
 
 use super::authz::Caller;

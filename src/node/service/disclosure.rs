@@ -2,13 +2,13 @@
 //! receipt.
 
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::command::Reveal;
-use strongroom_domain::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
-use strongroom_domain::ids::{Identity, Role, Timestamp, UserName};
-use strongroom_domain::lookup;
-use strongroom_domain::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
-use strongroom_domain::rotation::MachineKeyState;
+use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
+use strongroom_domain::values::ids::{Identity, Role, Timestamp, UserName};
 use strongroom_protocol::proto::{Freshness, RecoverResponse};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,

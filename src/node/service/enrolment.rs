@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use strongroom_domain::command::{Action, Refusal};
-use strongroom_domain::enrolment::{
+use strongroom_domain::access::enrolment::{
     ComputerCertificate, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_domain::command::{Action, Refusal};
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::secret::Secret;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,
     EnrolledDevice, EnrolmentKeyFacts, ListDevicesRequest, ListDevicesResponse, ListEnrolmentKeysRequest,

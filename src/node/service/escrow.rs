@@ -1,12 +1,12 @@
 //! Escrow of single keys. Plaintext never leaves the node that receives it: the node seals a key before it
 //! forwards or replicates it.
 
+use strongroom_domain::access::names::domain_by;
+use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
-use strongroom_domain::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::ids::{KeyId, MachineId, RequestId};
-use strongroom_domain::lookup;
-use strongroom_domain::names::domain_by;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{KeyId, MachineId, RequestId};
 use strongroom_protocol::proto::{
     self, EscrowRequest, EscrowResponse, ImportMachinesRequest, ImportMachinesResponse, SalvageRequest,
     SalvageResponse,

@@ -16,8 +16,8 @@ use std::collections::VecDeque;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
-use strongroom_domain::features::FeatureLevel;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{EscrowManyAnswer, EscrowManyRequest, EscrowManyResponse, EscrowRequest};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};

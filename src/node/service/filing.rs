@@ -2,12 +2,12 @@
 //! again. A dry run does the same on a copy of the state.
 
 use strongroom_domain::apply::sealed_digest;
+use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
 use strongroom_domain::command::{Reply, ResealedKey};
-use strongroom_domain::filing::{SealedCopy, SealingRequest};
 use strongroom_domain::latest::Command;
-use strongroom_domain::lookup;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;
+use strongroom_domain::state::records::LogPosition;
 use strongroom_store::view::Transaction;
 use tokio::time::Instant;
 

@@ -1,19 +1,19 @@
 //! Invitations, and the certificates of the people and nodes that redeem them.
 
-use strongroom_domain::apply::NODES_MAX;
-use strongroom_domain::command::{Action, Refusal};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, Identity, Invalid, RequestId, Role};
-use strongroom_domain::invitations::{
+use strongroom_domain::access::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
     ProfileRecord, Seat,
 };
+use strongroom_domain::access::scope::Scope;
+use strongroom_domain::apply::NODES_MAX;
+use strongroom_domain::command::{Action, Refusal};
 use strongroom_domain::latest::Source;
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::rows::number_key;
-use strongroom_domain::scope::Scope;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::rows::number_key;
 use strongroom_domain::state::{Rows as _, StateError};
+use strongroom_domain::values::ids::{DeviceId, Identity, Invalid, RequestId, Role};
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{

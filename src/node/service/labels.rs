@@ -4,12 +4,12 @@
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::names::{domain_by, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::ids::{MachineId, Role};
-use strongroom_domain::lookup;
-use strongroom_domain::names::{domain_by, resolve};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{MachineId, Role};
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};

@@ -2,15 +2,15 @@
 
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::compliance::facts::USERS_MAX;
-use strongroom_domain::compliance::words::MachineType;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::filing::Filing;
-use strongroom_domain::ids::{Invalid, MachineId};
-use strongroom_domain::inventory::{Description, ImportedMachine};
-use strongroom_domain::lookup;
+use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::machines::reported::facts::USERS_MAX;
+use strongroom_domain::machines::reported::words::MachineType;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_protocol::proto::{self, ImportMachinesRequest, ImportMachinesResponse, MachineAnswer};
 
 use super::authz::Caller;

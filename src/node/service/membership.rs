@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::{MemberProgress, MembershipChange, peer};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::authz::Caller;
-use super::serving::ResponseStream;
-use super::serving::spawn;
+use super::serving::{ResponseStream, spawn};
 use super::{Service, ServiceError, error, now, wire};
 use crate::raft::NodeError;
 use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};

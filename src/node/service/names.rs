@@ -1,12 +1,12 @@
 //! Which machine and which user a caller means. Machines and users have several spellings; the cluster stores
 //! one.
 
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Invalid, MachineId, UserName};
-use strongroom_domain::lookup;
-use strongroom_domain::names::{resolve, sealed_for, speaks_for, with_domain};
+use strongroom_domain::access::names::{resolve, sealed_for, speaks_for, with_domain};
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::scope::Members;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
 
 use super::authz::Caller;
 use super::{Service, ServiceError};

@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{MachineId, is_plain};
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::Source;
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::values::ids::{MachineId, is_plain};
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 use strongroom_util::mutex::lock;
 

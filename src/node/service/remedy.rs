@@ -1,7 +1,7 @@
 //! What to do about each warning of the status. The commands are those of a node that runs under systemd.
 
 use serde::Serialize;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::NodeStatus;
 pub use strongroom_protocol::proto::plain_identity;
 use utoipa::ToSchema;

@@ -1,13 +1,13 @@
-//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::revocation) in step: it enforces
+//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::access::revocation) in step: it enforces
 //! the stored ones, and proposes those of its files that are newer.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use strongroom_domain::access::revocation::{ListHeading, ListRecord};
 use strongroom_domain::apply::check_list_fits;
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::revocation::{ListHeading, ListRecord};
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
 use strongroom_store::view::View;
 use strongroom_util::mutex::lock;

@@ -7,16 +7,16 @@
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use strongroom_domain::access::names::sealed_for;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
+use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
-use strongroom_domain::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
-use strongroom_domain::lookup;
-use strongroom_domain::names::sealed_for;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
 use strongroom_protocol::proto::latest::{
     ChangeAnswer, ChangeOutcome, SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest,
     SalvageKeyringResponse,

@@ -1,9 +1,9 @@
-//! The forgiving search. [`strongroom_domain::search`] has the rules.
+//! The forgiving search. [`strongroom_domain::reports::search`] has the rules.
 
-use strongroom_domain::lookup::{self, Query};
 use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::search::term::Term;
-use strongroom_domain::search::{FoundMachine, search};
+use strongroom_domain::reports::lookup::{self, Query};
+use strongroom_domain::reports::search::term::Term;
+use strongroom_domain::reports::search::{FoundMachine, search};
 use strongroom_protocol::proto::{self, SearchRequest, SearchResponse};
 
 use super::authz::Caller;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::command::Action;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, Identity, Timestamp};
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{DeviceId, Identity, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_util::mutex::lock;
 
@@ -91,7 +91,7 @@ impl Service {
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
 
-    /// The [generation](strongroom_domain::records::SessionGeneration) of a session that `identity` begins now.
+    /// The [generation](strongroom_domain::state::records::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
     /// # Errors

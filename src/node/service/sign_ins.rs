@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_domain::command::{Action, NoteSignIn, SignInWay};
-use strongroom_domain::ids::Role;
 use strongroom_domain::latest::Command;
+use strongroom_domain::values::ids::Role;
 use strongroom_util::mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};

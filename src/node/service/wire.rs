@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
 use strongroom_domain::command::Reveal;
-use strongroom_domain::compliance::facts::{TEXT_MAX_BYTES, check_text};
-use strongroom_domain::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::filing::{Renaming, RowNotes};
-use strongroom_domain::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
-use strongroom_domain::lookup::{self, FoundKey, Query};
+use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::command::filing::{Renaming, RowNotes};
+use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use strongroom_domain::policy::Domains;
-use strongroom_domain::records::{KeyringRecord, ResealRecord};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{self, SecretKind};
+use strongroom_domain::reports::lookup::{self, FoundKey, Query};
+use strongroom_domain::state::records::{KeyringRecord, ResealRecord};
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{self, SecretKind};
 use strongroom_protocol::proto;
 use uuid::Uuid;
 

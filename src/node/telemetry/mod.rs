@@ -1,7 +1,7 @@
 //! Logs: to standard error, as readable lines on a terminal and as JSON otherwise.
 //!
 //! Standard output is for results. Log lines contain ids and positions, never whole requests, so that no
-//! secret gets into them (see [`Secret`](strongroom_domain::secret::Secret)).
+//! secret gets into them (see [`Secret`](strongroom_domain::values::secret::Secret)).
 //!
 //! All log lines of a request carry its [trace id](strongroom_protocol::metadata). Actions of people, refusals and new
 //! leaders are logged at `info`, the routine of agents at `debug`.

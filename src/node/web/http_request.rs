@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use strongroom_domain::ids::{Identity, Invalid};
+use strongroom_domain::access::scope::Scope;
 use strongroom_domain::latest::{Credential, Source};
-use strongroom_domain::scope::Scope;
+use strongroom_domain::values::ids::{Identity, Invalid};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
 
 use super::Web;

@@ -1,6 +1,6 @@
 //! The notes of an imported row, as a message.
 
-use strongroom_domain::filing::{Renaming, RowNotes};
+use strongroom_domain::command::filing::{Renaming, RowNotes};
 
 use super::ImportNotes;
 

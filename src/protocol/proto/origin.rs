@@ -1,7 +1,7 @@
 //! The origin of a cluster on the wire.
 
-use strongroom_domain::ids::{ClusterId, Invalid, Timestamp};
-use strongroom_domain::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
+use strongroom_domain::cluster::lineage::{Fork, Origin, PREDECESSORS_MAX, Standing};
+use strongroom_domain::values::ids::{ClusterId, Invalid, Timestamp};
 
 use super::{ClusterFork, ClusterOrigin, latest};
 

@@ -5,8 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::{ChainHead, check};
-use strongroom_domain::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 
 use super::json::{hash, text};
 #[doc(hidden)]

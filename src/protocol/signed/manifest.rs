@@ -1,8 +1,8 @@
 //! The manifest of a backup: a node signs which state the file holds.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::backup::BackupPoint;
-use strongroom_domain::ids::{ClusterId, ClusterName, Identity, Timestamp};
+use strongroom_domain::cluster::backup::BackupPoint;
+use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Timestamp};
 
 use super::json::{hash, text};
 use super::statement::{SignedBytes, Statement};

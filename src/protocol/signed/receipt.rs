@@ -6,8 +6,10 @@ mod wire;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::command::Escrowed;
-use strongroom_domain::ids::{ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId};
-use strongroom_domain::records::{Fingerprint, LogPosition};
+use strongroom_domain::state::records::{Fingerprint, LogPosition};
+use strongroom_domain::values::ids::{
+    ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId,
+};
 
 use self::flat::flat_receipt;
 use super::json::{fingerprint, text};

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::ids::Invalid;
+use strongroom_domain::values::ids::Invalid;
 use strongroom_util::private_file::directory_of;
 
 use super::ca::{FileNames, cluster_of};

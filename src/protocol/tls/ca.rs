@@ -29,8 +29,8 @@ pub(super) use params::{cluster_of, generate_key, key_of_seed};
 use rcgen::{CertificateRevocationListParams, Issuer, KeyPair, RevokedCertParams, SerialNumber};
 #[doc(hidden)]
 pub use roots::is_root_certificate;
-use strongroom_domain::ids::{ClusterName, Identity, Invalid, Role};
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role};
+use strongroom_domain::values::secret::Secret;
 
 use super::certificate::CertificateFacts;
 use super::credentials::certificates;

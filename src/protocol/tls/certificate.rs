@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::ids::{Identity, Invalid};
+use strongroom_domain::values::ids::{Identity, Invalid};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::error::CertificateFault;
@@ -38,7 +38,7 @@ pub struct CertificateFacts {
 impl CertificateFacts {
     /// The hash of its public key, as the state has it.
     #[doc(hidden)]
-    pub fn key_hash(&self) -> strongroom_domain::enrolment::PublicKeyHash {
+    pub fn key_hash(&self) -> strongroom_domain::access::enrolment::PublicKeyHash {
         super::ca::devices::public_key_hash(&self.public_key)
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustls::{AlertDescription, CertificateError};
-use strongroom_domain::ids::{ClusterName, Identity, Invalid, NodeId};
+use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, NodeId};
 use strongroom_util::error::causes;
 
 use super::calendar;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::enrolment::ComputerCertificate;
-use strongroom_domain::ids::DeviceId;
+use strongroom_domain::access::enrolment::ComputerCertificate;
+use strongroom_domain::values::ids::DeviceId;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
 use x509_parser::prelude::{FromDer as _, X509Certificate};

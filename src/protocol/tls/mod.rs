@@ -69,7 +69,7 @@ pub use replicated::Replicated;
 pub use revocation::RevocationList;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::ServerName;
-use strongroom_domain::ids::{Identity, NodeId};
+use strongroom_domain::values::ids::{Identity, NodeId};
 use strongroom_util::mutex::lock;
 pub use token::Token;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rustls::CommonState;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::enrolment::{ComputerCertificate, PublicKeyHash};
-use strongroom_domain::ids::{ClusterName, DeviceId, Identity, Role};
+use strongroom_domain::access::enrolment::{ComputerCertificate, PublicKeyHash};
+use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, Role};
 use tokio::sync::Notify;
 
 use super::certificate::leaf_facts;
-use super::computer;
 use super::error::{CertificateFault, TlsError};
 use super::trust::TrustAnchors;
-use super::unix_now;
 use super::verifier::PeerVerifier;
+use super::{computer, unix_now};
 
 /// The certificate of the other end. Clones share what was last judged of it.
 #[derive(Clone)]

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::enrolment::PublicKeyHash;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::access::enrolment::PublicKeyHash;
+use strongroom_domain::values::ids::NodeId;
 
 use super::{Replicated, Tls, TrustAnchors};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::ids::Identity;
+use strongroom_domain::values::ids::Identity;
 
 use super::credentials::Credentials;
 use super::{SigningTime, Tls, TlsError, TrustAnchors, unix_now};
@@ -58,7 +58,7 @@ impl From<Option<u64>> for SigningTime {
 #[cfg(test)]
 #[allow(deprecated)]
 mod tests {
-    use strongroom_domain::ids::Role;
+    use strongroom_domain::values::ids::Role;
 
     use crate::tls::testing::TestCa;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::enrolment::PublicKeyHash;
-use strongroom_domain::ids::{Identity, NodeId, Role};
+use strongroom_domain::access::enrolment::PublicKeyHash;
+use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
 
 use super::credentials::{Credentials, Files};

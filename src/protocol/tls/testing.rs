@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use strongroom_domain::ids::Role;
+use strongroom_domain::values::ids::Role;
 use tempfile::TempDir;
 
 use super::ca::{Authority, CA_CERTIFICATE_FILE, IssueRequest, Issued};

@@ -12,7 +12,7 @@
 //! - While a process runs, a list is only ever replaced by a newer one of the same issuer and scope. So a
 //!   file that was cut short, restored from a backup or overwritten with another CA's list makes no revoked
 //!   certificate valid again.
-//! - The lists of the [cluster's state](strongroom_domain::revocation) count like those of the file.
+//! - The lists of the [cluster's state](strongroom_domain::access::revocation) count like those of the file.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -21,8 +21,8 @@ use std::time::Duration;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use strongroom_domain::enrolment::PublicKeyHash;
-use strongroom_domain::ids::{DeviceId, Identity, Role};
+use strongroom_domain::access::enrolment::PublicKeyHash;
+use strongroom_domain::values::ids::{DeviceId, Identity, Role};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::ca::devices::{is_device_authority, public_key_hash};

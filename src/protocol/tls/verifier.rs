@@ -20,16 +20,15 @@ use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use strongroom_domain::enrolment::ComputerCertificate;
-use strongroom_domain::ids::{ClusterName, Role};
+use strongroom_domain::access::enrolment::ComputerCertificate;
+use strongroom_domain::values::ids::{ClusterName, Role};
 use strongroom_util::mutex::lock;
 
 use super::certificate::leaf_facts;
-use super::computer;
 use super::error::{CertificateFault, TlsError};
 use super::tickets::TicketKey;
 use super::trust::{Purpose, TrustAnchors, Verified, supported_algorithms};
-use super::{ExpectedPeer, ForeignDevice};
+use super::{ExpectedPeer, ForeignDevice, computer};
 
 /// The protocols of a server, the preferred one first.
 const SERVER_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];

@@ -6,10 +6,10 @@ use proptest::option;
 use proptest::prelude::*;
 use strongroom_domain::apply::apply;
 use strongroom_domain::command::{Action, Escrow, Reply};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::Role;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::LogPosition;
 use strongroom_domain::testing;
+use strongroom_domain::values::ids::Role;
 use tempfile::TempDir;
 
 use super::*;

@@ -19,8 +19,17 @@ mod revocation;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use strongroom_domain::access::enrolment::{
+    DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
+};
+use strongroom_domain::access::names::MachineName;
 use strongroom_domain::audit::ChainHead;
-use strongroom_domain::backup::{BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
+use strongroom_domain::audit::journal::{
+    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
+};
+use strongroom_domain::cluster::backup::{
+    BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster,
+};
 use strongroom_domain::command::{
     Action, AdmitNode, ApprovalAsked, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow,
     EscrowAnswer, Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, Refusal, RemoveNode,
@@ -28,20 +37,15 @@ use strongroom_domain::command::{
     UploadOutcome,
 };
 use strongroom_domain::compliance::Merged;
-use strongroom_domain::enrolment::{DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::*;
+use strongroom_domain::state::rows::{Heads, MachineKey, OlderKey, RequestRow, RequestSlot, UserMachine};
+use strongroom_domain::state::{Row, Table};
+use strongroom_domain::values::ids::{
     ClusterId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp,
 };
-use strongroom_domain::journal::{
-    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
-};
-use strongroom_domain::names::MachineName;
-use strongroom_domain::records::*;
-use strongroom_domain::rows::{Heads, MachineKey, OlderKey, RequestRow, RequestSlot, UserMachine};
-use strongroom_domain::secrets::SecretKind;
-use strongroom_domain::state::{Row, Table};
-use strongroom_domain::tally::Slots;
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::tally::Slots;
 use uuid::Uuid;
 
 use super::*;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::journal::JournalEntry;
+use strongroom_domain::audit::journal::JournalEntry;
+use strongroom_domain::values::ids::NodeId;
 
 use super::{FILE_MAX_BYTES, JournalError, TOLD_ENTRIES_MAX};
 use crate::format;

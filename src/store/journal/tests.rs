@@ -1,10 +1,10 @@
 use std::fs;
 
 use proptest::prelude::*;
+use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
 use strongroom_domain::command::Refusal;
-use strongroom_domain::ids::{KeyId, RequestId};
-use strongroom_domain::journal::{DegradedAsk, DegradedReveal, Knowledge};
-use strongroom_domain::records::{LogPosition, Source};
+use strongroom_domain::state::records::{LogPosition, Source};
+use strongroom_domain::values::ids::{KeyId, RequestId};
 use tempfile::TempDir;
 
 use super::*;

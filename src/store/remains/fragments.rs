@@ -8,10 +8,10 @@ use std::io;
 use std::path::Path;
 
 use bytes::Buf as _;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::records::{ClusterRecord, Fingerprint, KeyRecord, KeyringRecord};
-use strongroom_domain::sources::{KeySources, SecretRecord};
+use strongroom_domain::keys::sources::{KeySources, SecretRecord};
+use strongroom_domain::state::records::{ClusterRecord, Fingerprint, KeyRecord, KeyringRecord};
 use strongroom_domain::state::{Row, Table};
+use strongroom_domain::values::ids::KeyId;
 
 use super::sectors::search;
 use crate::block::Block;

@@ -23,10 +23,10 @@ mod states;
 
 use std::path::Path;
 
-use strongroom_domain::lookup;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::unapplied::Unapplied;
+use strongroom_domain::state::records::LogPosition;
 
 pub use self::fragments::Fragments;
 use self::states::States;

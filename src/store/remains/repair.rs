@@ -13,9 +13,9 @@
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use strongroom_domain::lookup;
-use strongroom_domain::records::LogPosition;
-use strongroom_domain::unapplied::Unapplied;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::records::LogPosition;
 use uuid::Uuid;
 
 use super::Remains;

@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use tempfile::TempDir;
 
 use super::fragments::Fragments;

@@ -27,7 +27,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
 use strongroom_util::mutex::lock;
 use tokio::sync::watch;
 
@@ -35,10 +35,9 @@ pub use self::file::SnapshotFile;
 use self::file::TemporaryPath;
 pub use self::receive::{SnapshotHash, SnapshotReceiver};
 pub use self::rows::SnapshotRows;
-use super::StoreError;
 use super::directory::free_bytes;
 use super::files::{create_dir, entries, sync_dir, unless_gone};
-use super::removal;
+use super::{StoreError, removal};
 
 const MAGIC: &[u8; 8] = b"STRGSNAP";
 const HASH_BYTES: u64 = 32;

@@ -10,24 +10,23 @@ use std::iter::Peekable;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use strongroom_domain::compliance::history::AROUND_MAX;
 use strongroom_domain::compliance::{ComplianceChange, CompliancePolicyRecord};
-use strongroom_domain::growth::{AddedRow as _, Hosted};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::latest::{self, AgentRecord};
+use strongroom_domain::machines::reported::history::AROUND_MAX;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::records::{KeyHistory, KeyRecord, PolicyRecord};
 use strongroom_domain::reports::{Bundle, without_secrets};
-use strongroom_domain::rotation::MachineKeyState;
-use strongroom_domain::rows::MachineKey;
+use strongroom_domain::state::growth::{AddedRow as _, Hosted};
+use strongroom_domain::state::records::{KeyHistory, KeyRecord, PolicyRecord};
+use strongroom_domain::state::rows::MachineKey;
 use strongroom_domain::state::{StateError, Table};
+use strongroom_domain::values::ids::Timestamp;
 
 use super::file::SpoolRecord;
 use super::sort::{Sorted, Sorter};
 use super::{Spool, SpoolFile, SpoolReader, SpoolWriter};
-use crate::StoreError;
 use crate::export::RowSink;
-use crate::format;
+use crate::{StoreError, format};
 
 /// The tables for a [`MachineSink`] that reports on a time in the past.
 pub const TABLES_WITH_CHANGES: &[Table] = &[
@@ -93,7 +92,7 @@ impl RowSink for MachineSink {
 }
 
 impl MachineSink {
-    /// An empty sink. Of the changes it takes those [around](strongroom_domain::compliance::history::around)
+    /// An empty sink. Of the changes it takes those [around](strongroom_domain::machines::reported::history::around)
     /// `as_of`.
     pub fn new(spool: Spool, as_of: Option<Timestamp>) -> Result<Self, StoreError> {
         Ok(Self {

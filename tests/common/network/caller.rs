@@ -4,7 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::Layout;
 
 /// The columns of the kernel's table of connections that are looked at: its own end, the other end, the socket.

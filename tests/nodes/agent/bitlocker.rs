@@ -9,8 +9,8 @@ use serde_json::Value;
 use strongroom::agent::Agent;
 use strongroom::agent::bitlocker::{DirectoryBackup, Mode, Setup, round};
 use strongroom::config::AgentSettings;
-use strongroom::domain::compliance::words::VolumeKind;
-use strongroom::domain::ids::Role;
+use strongroom::domain::machines::reported::words::VolumeKind;
+use strongroom::domain::values::ids::Role;
 use strongroom::tls::ca::{Authority, IssueRequest};
 use tempfile::TempDir;
 

@@ -1,6 +1,6 @@
 //! Computers with the certificates of AD CS: RSA, an empty subject, and one DNS name. The domain's tests cover the rules.
 
-use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::state::features::FeatureLevel;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::StatusResponse;
 

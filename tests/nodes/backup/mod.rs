@@ -12,8 +12,8 @@ use std::process::Command;
 
 use serde_json::Value;
 use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::StatusResponse;
 

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom::client::Deposit;
-use strongroom::domain::ids::Role;
+use strongroom::domain::values::ids::Role;
 use strongroom::proto::{FindRequest, StatusResponse};
 use strongroom::tls::ca::{Authority, IssueRequest};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use strongroom::client::{Client, Deposit};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::seal::{Part, SealError};
 
 use crate::common::*;

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use strongroom::domain::audit::{AuditEvent, ChainHead};
-use strongroom::domain::features::FeatureLevel;
+use strongroom::domain::state::features::FeatureLevel;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::StatusResponse;
 use strongroom::seal::NodeKey;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{KeyringStatus, StatusResponse};
 use strongroom::seal::{Part, SealError};
 

@@ -1,7 +1,7 @@
 //! The leader is killed in the middle of a membership change, under load. No acknowledged key is lost, and reads and
 //! writes continue. The cluster finishes or undoes the change by itself.
 
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 use strongroom::proto::membership_change::Change;
 

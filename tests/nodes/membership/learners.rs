@@ -1,7 +1,7 @@
 //! Learners, such as a read replica for a branch office.
 
 use serde_json::Value;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 
 use crate::common::*;

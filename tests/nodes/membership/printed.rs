@@ -1,7 +1,7 @@
 //! The result that a membership change prints for the operator.
 
 use serde_json::{Value, json};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 
 use crate::common::*;
 use crate::membership::steps::*;

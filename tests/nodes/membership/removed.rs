@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use strongroom::client::ClientError;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 use tonic::Code;
 

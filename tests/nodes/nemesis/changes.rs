@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use strongroom::client::{Client, ClientError};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::membership_change;
 use strongroom::proto::replace_member::Replacement;
 use strongroom::proto::{

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use strongroom::client::{Client, ClientError, RecoveredKey};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::metadata::DEGRADED_KEY;
 use strongroom::proto::{Consistency, FindRequest, FindResponse};
 use tokio::task::JoinSet;

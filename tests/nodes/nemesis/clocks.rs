@@ -6,7 +6,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use strongroom::domain::ids::Timestamp;
+use strongroom::domain::values::ids::Timestamp;
 use strongroom::raft::admission::clock_skew::CLOCK_BOUND;
 
 use crate::common::*;

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use strongroom::client::{BulkAnswer, ClientError, Deposit};
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::ids::NodeId;
-use strongroom::domain::records::AuditRecord;
+use strongroom::domain::state::records::AuditRecord;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::LocalClusterError;
 use strongroom::proto::{Consistency, FindRequest};
 use strongroom::secret::Secret;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use rustix::process::{Pid, Signal, kill_process};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::LocalClusterError;
 
 use crate::nemesis::changes;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use strongroom::client::{Client, ClientError};
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 use tokio::time::{sleep, timeout};
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use strongroom::domain::ids::{KeyId, NodeId};
+use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{FindResponse, Freshness};
 
 use crate::common::{Judging, Kept, key};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::ClusterPlan;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

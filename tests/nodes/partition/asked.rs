@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use strongroom::domain::ids::KeyId;
-use strongroom::domain::journal::JournalPlace;
+use strongroom::domain::audit::journal::JournalPlace;
+use strongroom::domain::values::ids::KeyId;
 
 use crate::common::Kept;
 

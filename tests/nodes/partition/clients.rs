@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use strongroom::client::{Client, ClientError, RecoveredKey};
-use strongroom::domain::ids::{KeyId, NodeId};
+use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{Consistency, FindRequest};
 use tokio::task::JoinSet;
 

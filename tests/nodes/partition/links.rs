@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use strongroom::client::ClientError;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::metadata::DEGRADED_KEY;
 use strongroom::proto::recovery_service_client::RecoveryServiceClient;
 use strongroom::proto::{Consistency, FindRequest, FindResponse, RecoverRequest};

@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::membership_change::Change;
 use strongroom::proto::{MembershipChange, TransferLeader};
 use tokio::time::{Instant, sleep_until};

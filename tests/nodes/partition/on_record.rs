@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom::domain::audit::{self, ChainHead};
-use strongroom::domain::ids::{Identity, KeyId, NodeId};
-use strongroom::domain::records::{AuditEvent, AuditRecord};
+use strongroom::domain::state::records::{AuditEvent, AuditRecord};
+use strongroom::domain::values::ids::{Identity, KeyId, NodeId};
 use strongroom::proto::FindRequest;
 
 use crate::common::trail::{named, settled_audit_after};

@@ -14,7 +14,7 @@ use hyper_util::service::TowerToHyperService;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use strongroom::domain::audit::ChainHead;
-use strongroom::domain::ids::{ClusterId, Timestamp};
+use strongroom::domain::values::ids::{ClusterId, Timestamp};
 use strongroom::metadata::{HINT_KEY, REQUEST_ID_KEY};
 use strongroom::proto::audit_part::Part;
 use strongroom::proto::audit_service_client::AuditServiceClient;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
-use strongroom::domain::features::FeatureLevel;
-use strongroom::domain::ids::NodeId;
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
 use crate::agent::device::{Device, KEY_FILE};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use strongroom::backup::{Backup, BackupContents};
-use strongroom::domain::ids::{Identity, Timestamp};
+use strongroom::domain::values::ids::{Identity, Timestamp};
 use strongroom::seal::{Keyring, NodeKey};
 use strongroom::signed::{Manifest, Signed};
 use strongroom::tls::{DeviceKey, Replicated, Tls, TlsPaths};

@@ -12,9 +12,9 @@ mod start_up;
 mod tpm;
 mod unlock;
 
-use strongroom_domain::compliance::words::{Protector, VolumeKind};
-use strongroom_domain::ids::KeyId;
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::words::{Protector, VolumeKind};
+use strongroom_domain::values::ids::KeyId;
 use uuid::Uuid;
 
 pub(super) use self::recovery::rule_of;

@@ -2,21 +2,20 @@
 //! be all that the user knows.
 
 use strongroom_dialog::{Outcome, SecretRule, Topic};
-use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::ids::KeyId;
 use strongroom_domain::latest::MayChange;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{SecretKind, canonical};
+use strongroom_domain::machines::reported::words::Protector;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{SecretKind, canonical};
 
 use super::{VolumeWork, kill_switch};
-use crate::Recovery;
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::Failed;
 use crate::luks::cryptsetup::Unlocker;
 use crate::luks::header::LuksHeader;
 use crate::luks::key_files::KeyFile;
-use crate::now;
 use crate::uplink::Cluster as _;
+use crate::{Recovery, now};
 
 /// What the new secret of this topic must look like, if it has one. A passphrase must withstand guessing by a thief,
 /// and the TPM limits the guesses of a PIN.

@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::Value;
 use strongroom_dialog::Topic;
-use strongroom_domain::compliance::words::Protector;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::machines::reported::words::Protector;
+use strongroom_domain::values::secret::Secret;
 
 use super::{VolumeWork, kill_switch};
 use crate::error::AgentError;

@@ -5,9 +5,9 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use strongroom_dialog::Topic;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{SecretKind, canonical};
-use strongroom_domain::text::Utf8;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{SecretKind, canonical};
+use strongroom_domain::values::text::Utf8;
 use zeroize::Zeroizing;
 
 use super::VolumeWork;

@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 use strongroom_agent::bitlocker::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
-use strongroom_domain::compliance::words::{TpmState, VolumeKind};
-use strongroom_domain::ids::{KeyId, Timestamp};
-use strongroom_domain::secrets::bitlocker::from_halves;
+use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
+use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::values::secrets::bitlocker::from_halves;
 use uuid::Uuid;
 
 pub const FVE: &str = r"SOFTWARE\Policies\Microsoft\FVE";

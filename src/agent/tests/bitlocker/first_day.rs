@@ -1,8 +1,8 @@
 //! What a site meets on its first day: MBAM's policy, leftovers, reinstalled computers, bad firmware, and an officer's brake.
 
 use strongroom_agent::bitlocker::print_drives;
-use strongroom_domain::compliance::words::TpmState;
 use strongroom_domain::latest::{HardwareTest, SecureBootBinding};
+use strongroom_domain::machines::reported::words::TpmState;
 
 use super::policy::ENCRYPTION;
 use super::*;

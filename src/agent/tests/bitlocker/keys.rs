@@ -2,7 +2,7 @@
 
 use strongroom_agent::bitlocker::self_test;
 use strongroom_domain::compliance::DeviceError;
-use strongroom_domain::compliance::words::VolumeKind;
+use strongroom_domain::machines::reported::words::VolumeKind;
 
 use super::*;
 

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use strongroom_domain::ids::KeyId;
+use strongroom_domain::values::ids::KeyId;
 
 use super::mishaps::{POLICIES, Policy, at_rest, computers, typed_for, work};
 use super::*;

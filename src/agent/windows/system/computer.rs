@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use std::os::windows::fs::OpenOptionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use strongroom_domain::compliance::words::{TpmState, VolumeKind};
-use strongroom_domain::ids::UserName;
+use strongroom_domain::machines::reported::words::{TpmState, VolumeKind};
+use strongroom_domain::values::ids::UserName;
 use uuid::Uuid;
 use windows_permissions::constants::SeObjectType::SE_FILE_OBJECT;
 use windows_permissions::constants::SecurityInformation;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use strongroom_client::EndpointAddress;
 use strongroom_config::AgentSettings;
-use strongroom_domain::ids::MachineId;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::tls::Tls;
 use strongroom_util::private_file;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 use strongroom_config::Config;
-use strongroom_domain::ids::{ClusterId, MachineId, NodeId};
+use strongroom_domain::values::ids::{ClusterId, MachineId, NodeId};
 use strongroom_node::backup::BackupContents;
 use strongroom_node::seal::{Keyring, missing_plugins};
 use strongroom_node::server::restore::{self, OldMember, RestorePlan};

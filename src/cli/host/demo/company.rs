@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, Deposit, ExemptionDecision};
-use strongroom_domain::ids::{NodeId, Timestamp};
 use strongroom_domain::policy::ticket;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
 use strongroom_protocol::clock::now;
 use strongroom_protocol::proto::{

@@ -7,7 +7,7 @@ use std::time::Duration;
 use strongroom_agent::{Agent, AgentErrorKind, Asking, RoundOutcome};
 use strongroom_client::CALL_TIMEOUT;
 use strongroom_config::AgentSettings;
-use strongroom_domain::ids::{KeyId, NodeId};
+use strongroom_domain::values::ids::{KeyId, NodeId};
 use strongroom_local_cluster::{AGENT_MACHINE, LocalCluster};
 use tempfile::TempDir;
 

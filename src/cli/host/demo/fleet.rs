@@ -8,11 +8,13 @@ use futures_util::stream;
 use serde_json::json;
 use strongroom_client::{BulkAnswer, Client, Deposit, ImportedDeposit, Label, MachineNoted};
 use strongroom_domain::compliance::DeviceError;
-use strongroom_domain::compliance::words::MachineType::{self, Desktop, Portable};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
-use strongroom_domain::inventory::{Description, ImportedMachine};
-use strongroom_domain::secrets::SecretKind::{self, BitlockerPassword, FilevaultRecovery, LuksRecovery};
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::machines::reported::words::MachineType::{self, Desktop, Portable};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::values::secrets::SecretKind::{
+    self, BitlockerPassword, FilevaultRecovery, LuksRecovery,
+};
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::clock::now;
 use uuid::Builder;
 

@@ -6,9 +6,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::lookup::{self, FoundKey, FoundKeys, Query};
-use strongroom_domain::records::{ClusterRecord, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::reports::lookup::{self, FoundKey, FoundKeys, Query};
+use strongroom_domain::state::records::{ClusterRecord, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::values::ids::KeyId;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::raft::NodeError;
 use strongroom_node::seal::{Keyring, OfflineIdentity, SealError};
@@ -220,7 +220,7 @@ fn facts_of(key: &KeyRecord) -> String {
     ])
 }
 
-fn text(secret: &strongroom_domain::secret::Secret, key: KeyId) -> Result<&str, Failure> {
+fn text(secret: &strongroom_domain::values::secret::Secret, key: KeyId) -> Result<&str, Failure> {
     secret.expose_text().ok_or_else(|| Failure::failed(format!("the secret of key {key} is not text")))
 }
 

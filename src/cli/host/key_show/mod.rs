@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::lookup::{FoundKeys, KeyIdPrefix, Query};
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::reports::lookup::{FoundKeys, KeyIdPrefix, Query};
+use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_node::backup::Backup;
 use strongroom_node::raft::now;
 use strongroom_node::seal::OfflineIdentity;

@@ -1,7 +1,7 @@
 //! `strongroom keyring recipient`: the offline recipients, whose identities open backups and disks.
 
 use clap::Subcommand;
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_node::seal::offline_recipient;
 use strongroom_protocol::proto::{RecipientFacts, RecipientList};
 

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use strongroom_config::{Config, IdentityFile};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, DiskState};
 use strongroom_node::seal::Keyring;

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use strongroom_config::Config;
-use strongroom_domain::ids::{ClusterName, NodeId};
+use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_store::aside;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::discard;

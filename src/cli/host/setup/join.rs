@@ -10,7 +10,7 @@ use rustix::fs::Mode;
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
 use strongroom_config::Config;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_node::raft::now;
 use strongroom_node::server::{ServerError, credential, identity, load_tls};
 use strongroom_protocol::proto::{Credential, StatusResponse};

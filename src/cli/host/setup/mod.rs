@@ -15,7 +15,7 @@ mod welcome;
 
 use clap::Args;
 use strongroom_config::Config;
-use strongroom_domain::ids::{ClusterName, NodeId};
+use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_node::server::{self, ServerError};
 
 use self::host::{Host, Purpose, Work, conflict};

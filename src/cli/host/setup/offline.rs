@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::secret::Secret;
 use strongroom_node::seal::{NodeKey, offline_identity, offline_recipient};
 
 use super::host::{Host, Purpose, Work};

@@ -7,17 +7,17 @@ use uuid::Uuid;
 use super::*;
 use crate::apply::apply;
 use crate::command::{Action, Command};
-use crate::compliance::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
-use crate::compliance::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
-use crate::compliance::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
 use crate::compliance::{HistoryIndex, StateAt, VolumeReport};
-use crate::features::FeatureLevel;
-use crate::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
-use crate::memory::Memory;
-use crate::records::{FeatureLevelRecord, LogPosition, MachineRecord};
+use crate::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
+use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
+use crate::machines::reported::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{FeatureLevelRecord, LogPosition, MachineRecord};
 use crate::state::{Row, Rows, Table};
-use crate::tally::DAY_MS;
 use crate::testing::{command, initialize, report};
+use crate::values::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
+use crate::values::tally::DAY_MS;
 
 /// Rows that every command reads or writes: the cluster, the heads, the feature level.
 const OF_EVERY_COMMAND: usize = 4;

@@ -2,22 +2,25 @@
 
 use super::{devices, machines, people, policy};
 use crate::access::assignments::EndCause;
-use crate::apply::{ApplyContext, ApplyError, approval, check_count, reconcile, undo};
+use crate::access::revocation::ListRecord;
+use crate::apply::access::approval;
+use crate::apply::audit::reconcile;
+use crate::apply::machines::undo;
+use crate::apply::{ApplyContext, ApplyError, check_count};
+use crate::cluster::recipients::OfflineRecipients;
 use crate::command::{Refusal, Reply, SalvageOutcome};
-use crate::growth::{AddedRow as _, Grown};
-use crate::ids::{Invalid, is_plain};
+use crate::keys::sources::ImportLog;
 use crate::latest::AddedEvent;
-use crate::lookup;
 use crate::policy::Operation;
 use crate::policy::document::POLICY_MAX_BYTES;
-use crate::recipients::OfflineRecipients;
-use crate::revocation::ListRecord;
-use crate::rows::ONLY_ROW;
+use crate::reports::lookup;
 use crate::salvage::{
     CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HandedOver, LostChange, Subject,
 };
-use crate::sources::ImportLog;
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
+use crate::values::ids::{Invalid, is_plain};
 
 /// Answers [`SalvageOutcome::Differs`] for a change that a person must still repeat.
 pub(in crate::apply) fn apply<S: State>(

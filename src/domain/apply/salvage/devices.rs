@@ -7,14 +7,15 @@ use data_encoding::HEXLOWER;
 
 use super::machines;
 use crate::access::devices::{Standing, proofs_since};
-use crate::apply::enrolment::{self, namesakes, replace_computer, revoke_device};
-use crate::apply::{ApplyContext, ApplyError, machine_change};
-use crate::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
-use crate::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
-use crate::lookup;
-use crate::records::AuditEvent;
+use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use crate::apply::access::enrolment::{self, namesakes, replace_computer, revoke_device};
+use crate::apply::access::machine_change;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::reports::lookup;
 use crate::salvage::Cost;
+use crate::state::records::AuditEvent;
 use crate::state::{Row as _, State, StateError};
+use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
 /// Stores `device`, which the lost history had at the time `at`, in the place of older ones.
 pub(super) fn enrol<S: State>(

@@ -3,15 +3,17 @@
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
 use crate::access::life::{Loss, RetiredBy};
+use crate::access::names::resolve;
 use crate::apply::access::{AccessEdit, edit, edit_id};
-use crate::apply::refile::{self, Verdict};
-use crate::apply::{ApplyContext, ApplyError, check_reason, copies, life};
-use crate::ids::{Invalid, KeyId, MachineId, Timestamp};
-use crate::lookup;
-use crate::names::resolve;
-use crate::records::{AuditEvent, Fingerprint, KeyRecord, KeyState, MachineRecord};
-use crate::sources::Withdrawal;
+use crate::apply::keys::copies;
+use crate::apply::keys::refile::{self, Verdict};
+use crate::apply::machines::life;
+use crate::apply::{ApplyContext, ApplyError, check_reason};
+use crate::keys::sources::Withdrawal;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, Fingerprint, KeyRecord, KeyState, MachineRecord};
 use crate::state::{State, StateError};
+use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 
 /// The machine that `name` means.
 pub(super) fn known<S: State>(

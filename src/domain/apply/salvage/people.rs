@@ -1,20 +1,22 @@
 //! Lost endings of the access of people and nodes. Each spares the rights that began after it.
 
 use crate::access::MachineAccess;
-use crate::apply::invitations::{self, end_access, is_token_of};
-use crate::apply::{ApplyContext, ApplyError, erase, people};
-use crate::filing::REFILED_PER_ENTRY_MAX;
-use crate::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
-use crate::invitations::{
+use crate::access::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
 };
-use crate::lookup;
-use crate::people::{Person, UserNames};
-use crate::records::{AuditEvent, MachineRecord, SessionGeneration};
-use crate::rows::{UserMachine, number_key};
+use crate::access::people::{Person, UserNames};
+use crate::access::scope::Scope;
+use crate::apply::access::invitations::{self, end_access, is_token_of};
+use crate::apply::access::people;
+use crate::apply::machines::erase;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::filing::REFILED_PER_ENTRY_MAX;
+use crate::reports::lookup;
 use crate::salvage::Cost;
-use crate::scope::Scope;
+use crate::state::records::{AuditEvent, MachineRecord, SessionGeneration};
+use crate::state::rows::{UserMachine, number_key};
 use crate::state::{Row as _, State, StateError};
+use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
 
 /// Ends the access that `name` had at the time `at`, and the access that they have got from it since.
 pub(super) fn revoke<S: State>(

@@ -1,11 +1,12 @@
 //! A lost policy of reveals. Its restrictions come back; the rest would give rights, so an officer sets it.
 
-use crate::apply::{ApplyContext, ApplyError, policy};
-use crate::ids::Timestamp;
+use crate::apply::access::policy;
+use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::Policy;
-use crate::lookup;
-use crate::records::PolicyRecord;
+use crate::reports::lookup;
+use crate::state::records::PolicyRecord;
 use crate::state::{State, StateError};
+use crate::values::ids::Timestamp;
 
 /// Whether the policy `lost`, which was set at the time `at`, is later than the one in force, and differs from it.
 pub(super) fn is_lost<S: State>(

@@ -4,7 +4,7 @@ use proptest::sample::Index;
 use super::*;
 use crate::audit::line::render;
 use crate::audit::tests::{altered, chain, events, every_event, head};
-use crate::records::AuditRecord;
+use crate::state::records::AuditRecord;
 
 /// The checkpoint of a node that has this trail.
 fn signed(records: &[AuditRecord]) -> Vec<SignedHead> {
@@ -173,7 +173,7 @@ proptest! {
         let forgery = AuditRecord {
             sequence: before.sequence + 1,
             previous: before.hash,
-            at: crate::ids::Timestamp(u64::MAX),
+            at: crate::values::ids::Timestamp(u64::MAX),
             ..records[0].clone()
         };
         forged.insert(at, render(&forgery));

@@ -1,8 +1,8 @@
 //! The changed rows that a census depends on, as the store notes them.
 
-use crate::growth::AddedRow as _;
 use crate::latest::AgentRecord;
 use crate::state::Table;
+use crate::state::growth::AddedRow as _;
 
 /// Most bytes that are noted. Beyond that, all rows count as changed.
 const NOTED_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -6,18 +6,18 @@ use std::io::Write as _;
 use super::mark::Mark;
 use super::turns::turning_points;
 use crate::compliance::CompliancePolicy;
-use crate::compliance::history::HISTORY_MAX_DAYS;
-use crate::ids::Timestamp;
 use crate::latest::Bundle;
+use crate::machines::reported::history::HISTORY_MAX_DAYS;
 use crate::policy::document::Policy;
 use crate::policy::patterns::MachinePatterns;
 use crate::reports::census::COURSE_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
 use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
+use crate::reports::search::names::search_lines;
 use crate::reports::{Cell, Column, MachineQuery};
-use crate::search::names::search_lines;
-use crate::tally::DAY_MS;
+use crate::values::ids::Timestamp;
+use crate::values::tally::DAY_MS;
 
 /// A day in UTC, counted from 1970.
 pub(super) type Day = u32;

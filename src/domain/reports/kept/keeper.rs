@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use super::entry::{NewEntry, Rules};
 use super::{ChangedRows, KeptCensus};
-use crate::ids::Timestamp;
 use crate::latest::Bundle;
-use crate::lookup;
-use crate::records::{KeyRecord, LogPosition, MachineRecord};
-use crate::reports::MachineQuery;
+use crate::reports::{MachineQuery, lookup};
+use crate::state::records::{KeyRecord, LogPosition, MachineRecord};
 use crate::state::{Rows, StateError};
+use crate::values::ids::Timestamp;
 
 /// Most machines that one step reads for each purpose: some milliseconds.
 pub const STEP_MACHINES: usize = 128;

@@ -7,8 +7,8 @@ use std::cmp::Ordering;
 
 use super::entry::who_cells;
 use super::select::{Selection, admits};
-use crate::ids::MachineId;
 use crate::reports::census::{LineOrder, name_key};
+use crate::values::ids::MachineId;
 
 /// Most segments that are unpacked only to count the machines that pass a filter on names: some 50,000 machines.
 const COUNTED_SEGMENTS_MAX: usize = 800;

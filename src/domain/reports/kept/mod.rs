@@ -45,12 +45,12 @@ use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
 use super::census::COURSE_WEEKS;
+use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
-use crate::ids::Timestamp;
 use crate::latest::Bundle;
 use crate::policy::document::Policy;
-use crate::records::LogPosition;
-use crate::search::term::{Field, Needle};
+use crate::state::records::LogPosition;
+use crate::values::ids::Timestamp;
 
 /// Most machines in a segment. A change packs the changed columns of its segment again.
 const SEGMENT_MACHINES_MAX: usize = 128;

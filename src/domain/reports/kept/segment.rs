@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, past_marks, who_cells};
 use super::mark::Mark;
 use super::signature::{Signature, of_parts, of_whole};
-use crate::ids::Timestamp;
 use crate::reports::census::{LineOrder, name_key};
+use crate::values::ids::Timestamp;
 
 /// A part of a census.
 #[derive(Debug, Serialize, Deserialize)]

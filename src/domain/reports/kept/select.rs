@@ -9,11 +9,11 @@ use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
 use super::signature::{of_parts, of_whole};
 use super::totals::Counts;
-use crate::ids::{Timestamp, UserName};
+use crate::access::scope::Scope;
 use crate::latest::{Figures, FindingKind};
 use crate::reports::enterprise::Overview;
 use crate::reports::{Cell, MachineFilter};
-use crate::scope::Scope;
+use crate::values::ids::{Timestamp, UserName};
 
 /// The machines of a scope at one time, and a filter on them.
 pub struct Selection<'a> {

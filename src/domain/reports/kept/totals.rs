@@ -1,4 +1,4 @@
-//! The figures of a census, for any [scope](crate::scope).
+//! The figures of a census, for any [scope](crate::access::scope).
 //!
 //! Groups may overlap. So machines are counted by the combination of groups that they are in, each once.
 
@@ -12,12 +12,12 @@ use super::KeptCensus;
 use super::entry::{Day, Entry, TextKind, day_of, past_marks};
 use super::mark::Mark;
 use super::select::Selection;
+use crate::access::scope::Scope;
 use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::ids::Timestamp;
 use crate::latest;
 use crate::reports::MachineQuery;
 use crate::reports::census::{COURSE_WEEKS, UNPROTECTED};
-use crate::scope::Scope;
+use crate::values::ids::Timestamp;
 
 /// Most combinations of groups that are counted apart. The machines of further ones count only for the whole fleet.
 pub const COMBINATIONS_MAX: usize = 4_096;

@@ -5,10 +5,10 @@
 
 use crate::access::counts_as_clone_until;
 use crate::compliance::{ComplianceChange, CompliancePolicy, Exemption};
-use crate::ids::Timestamp;
 use crate::latest::{self, AgentRecord};
 use crate::reports::Bundle;
-use crate::tally::DAY_MS;
+use crate::values::ids::Timestamp;
+use crate::values::tally::DAY_MS;
 
 /// The times, in any order. `policy` is that of the machine's group.
 pub(super) fn turning_points(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {

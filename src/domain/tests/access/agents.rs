@@ -1,16 +1,16 @@
 //! What agents say of their own work, and the recoveries that may be their fault.
 
 use super::*;
+use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_reveal};
+use crate::audit::journal::{JournalEntry, JournalPlace};
 use crate::command::Contact;
 use crate::compliance::DeviceError;
-use crate::growth::{AddedRow as _, Grown};
-use crate::journal::degraded::{Circumstances, PendingEntries, decide_reveal};
-use crate::journal::{JournalEntry, JournalPlace};
-use crate::latest::RecoveryCause::{AfterChange, TwiceInAWeek};
-use crate::latest::{self, AddedAction, AddedEvent, AgentRecord, AgentReport, RecoveryCause};
-use crate::records::LogPosition;
+use crate::latest::RecoveryCause::{self, AfterChange, TwiceInAWeek};
+use crate::latest::{self, AddedAction, AddedEvent, AgentRecord, AgentReport};
 use crate::reports::MachineQuery;
-use crate::tally::HOUR_MS;
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::records::LogPosition;
+use crate::values::tally::HOUR_MS;
 
 const UNUSUAL: &str = "unusual-recovery";
 
@@ -116,7 +116,7 @@ fn a_change_is_audited_once_and_a_flood_of_them_once_in_ten_minutes() {
     assert_eq!(audited(&fleet), 2);
 
     fleet.import_users("PC-9", &[]);
-    let join = crate::filing::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
+    let join = crate::command::filing::Correction::Merge { machine: id("PC-1"), into: id("PC-9") };
     fleet.correct(join);
     assert!(fleet.agent("PC-9").is_some());
     assert_eq!(audited(&fleet), 2);

@@ -1,11 +1,11 @@
 //! Typed credentials and denials, and the step from level 12 to 13.
 
 use super::*;
-use crate::disclosure::DenialCause;
-use crate::growth::AddedRow as _;
+use crate::access::disclosure::DenialCause;
+use crate::access::scope::Scope;
 use crate::latest::{self, Answer, AuditFields, AuditRecord, Credential, Denial, StoredCommand};
-use crate::records::LogPosition;
-use crate::scope::Scope;
+use crate::state::growth::AddedRow as _;
+use crate::state::records::LogPosition;
 use crate::testing::reveal;
 use crate::tests::pinned::{decode, encode};
 

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::access::devices::{DEVICES_MAX, Standing};
-use crate::records::FeatureLevelRecord;
 use crate::state::State as _;
+use crate::state::records::FeatureLevelRecord;
 
 /// `PC-1`, imported with key 1 and its owner Ada.
 fn imported() -> Fleet {
@@ -83,7 +83,7 @@ fn a_name_that_was_taken_before_the_import_gets_no_imported_key() {
     fleet.change("PC-1", MachineChange::RejectDevice(device(1)));
     fleet.report(&thief, &[THIEF], &[2]);
     assert_eq!((fleet.gets(THIEF), fleet.gets(ADA), fleet.unproved("PC-1")), (vec![], vec![1], vec![]));
-    assert!(!crate::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
+    assert!(!crate::access::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn a_disk_that_was_first_seen_elsewhere_can_come_home() {
         matches!(fleet.try_to(&named(machine), Action::Escrow(key)), Reply::Escrowed(_))
     };
     assert!(offer(&mut fleet, "PC-2", 1, "removable") && !offer(&mut fleet, "PC-1", 1, "data"));
-    let kept = crate::rotation::recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
+    let kept = crate::keys::rotation::recent_keys_of(&fleet.replica.state, &id("PC-1")).unwrap();
     assert!(kept.iter().map(|known| known.key.state).eq([KeyState::Disputed]));
 
     assert!(offer(&mut fleet, "PC-2", 2, "data"));

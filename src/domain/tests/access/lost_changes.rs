@@ -1,20 +1,20 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
 use super::*;
+use crate::access::enrolment::is_enrolled;
+use crate::access::invitations::{InvitationAction, Invitee};
+use crate::access::revocation::{ListHeading, ListVersion, list_digest};
+use crate::command::filing::{Correction, Filing};
 use crate::command::{SalvageOutcome, SalvagedKey};
-use crate::enrolment::is_enrolled;
-use crate::filing::{Correction, Filing};
-use crate::growth::{AddedRow as _, Grown};
-use crate::invitations::{InvitationAction, Invitee};
 use crate::latest::{self, AddedAction, AddedEvent, AuditRecord};
-use crate::memory::Memory;
 use crate::policy::document::WithoutQuorum;
-use crate::records::LogPosition;
-use crate::revocation::{ListHeading, ListVersion, list_digest};
-use crate::rows::ONLY_ROW;
 use crate::salvage::{
     Change, ChangeReader, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange, Quota, Revealers,
 };
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::memory::Memory;
+use crate::state::records::LogPosition;
+use crate::state::rows::ONLY_ROW;
 use crate::testing::day;
 
 fn changes_of(state: &Memory) -> Vec<LostChange> {

@@ -24,23 +24,23 @@ use uuid::Uuid;
 use super::census::Follower;
 use crate::access::MachineAccess;
 use crate::access::changes::{AccessAction, MachineChange};
+use crate::access::credential::Subject;
+use crate::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
+use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::names::{domain_by, sealed_for};
 use crate::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
 use crate::compliance::MachineReport;
-use crate::credential::Subject;
-use crate::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
-use crate::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::features::FeatureLevel;
-use crate::ids::{
+use crate::keys::rotation::keys_of;
+use crate::machines::inventory::{Description, ImportedMachine};
+use crate::reports::kept::KeptCensus;
+use crate::reports::lookup::{self, Query};
+use crate::state::features::FeatureLevel;
+use crate::state::records::{KeyState, RevealTally, Source};
+use crate::testing::{TestReplica, command, escrow, identity};
+use crate::values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,
 };
-use crate::inventory::{Description, ImportedMachine};
-use crate::lookup::{self, Query};
-use crate::names::{domain_by, sealed_for};
-use crate::records::{KeyState, RevealTally, Source};
-use crate::reports::kept::KeptCensus;
-use crate::rotation::keys_of;
-use crate::tally::DAY_MS;
-use crate::testing::{TestReplica, command, escrow, identity};
+use crate::values::tally::DAY_MS;
 
 const ADA: &str = r"CORP\ada";
 const BEN: &str = r"CORP\ben";

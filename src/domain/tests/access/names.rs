@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::labels::{MachineLabel, NAMES_MAX};
-use crate::names::{find_by_name, resolve};
+use crate::access::names::{find_by_name, resolve};
 
 impl Fleet {
     /// Stores a label, and returns the machine that an importer means by it.

@@ -1,9 +1,9 @@
 //! Accounts at the identity provider, and the names of a person.
 
 use super::*;
+use crate::access::people::Person;
 use crate::audit::line;
 use crate::command::ImportOutcome;
-use crate::people::Person;
 
 const UPN: &str = "ada@corp.example";
 const SID: &str = "S-1-5-21-1-2-3-1001";

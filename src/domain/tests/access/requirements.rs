@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::access::labels::MachineLabel;
-use crate::compliance::words::{
-    Cipher, Conversion, Enforcement, Protection, Protector, TpmState, VolumeKind,
-};
 use crate::compliance::{CompliancePolicy, DeviceError, FindingKind, Requirements, Status};
 use crate::latest::{self, MayChange};
+use crate::machines::reported::words::{
+    Cipher, Conversion, Enforcement, Protection, Protector, TpmState, VolumeKind,
+};
 use crate::reports::census::{Census, MachineLine};
 use crate::reports::{Bundle, MachineQuery};
 

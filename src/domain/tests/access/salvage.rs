@@ -1,13 +1,13 @@
 //! Keys that come back to a cluster which has lost the history around them.
 
 use super::*;
+use crate::access::names::domain_of;
 use crate::apply::salvaged;
+use crate::apply::unapplied::Unapplied;
 use crate::command::SalvagedKey;
-use crate::filing::{Correction, Filing};
-use crate::memory::Memory;
-use crate::names::domain_of;
-use crate::records::{AuditEvent, AuditRecord, LogPosition};
-use crate::unapplied::Unapplied;
+use crate::command::filing::{Correction, Filing};
+use crate::state::memory::Memory;
+use crate::state::records::{AuditEvent, AuditRecord, LogPosition};
 
 impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.

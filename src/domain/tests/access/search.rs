@@ -1,10 +1,10 @@
 //! The search finds what callers say, and tells no role more than it may know.
 
 use super::*;
+use crate::access::scope::{Members, Scope};
 use crate::policy::must_name_user;
-use crate::scope::{Members, Scope};
-use crate::search::summary::NoKey;
-use crate::search::{FoundBy, FoundMachine, SearchResult, search};
+use crate::reports::search::summary::NoKey;
+use crate::reports::search::{FoundBy, FoundMachine, SearchResult, search};
 
 const ANNA: &str = r"CORP\anna.schmidt";
 const LONDON: &str = "LON-LT-0001";

@@ -7,14 +7,14 @@ use proptest::sample::{select, subsequence};
 use super::*;
 use crate::command::SetPolicy;
 use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::features::FeatureLevel;
-use crate::ids::Role;
 use crate::reports::census::{LineOrder, MachineLine};
 use crate::reports::kept::STEP_MACHINES;
-use crate::search::term::{Field, Needle};
+use crate::reports::search::term::{Field, Needle};
+use crate::state::features::FeatureLevel;
 use crate::state::{State as _, Table};
 use crate::testing::{TestReplica, day};
 use crate::tests::properties::compliance::report;
+use crate::values::ids::Role;
 
 const MACHINES: u64 = 300;
 const TODAY: u64 = 2_000;

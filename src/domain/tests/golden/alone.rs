@@ -4,16 +4,17 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
-use crate::command::{Action, Command, DecideApproval};
-use crate::disclosure::RevealRequest;
-use crate::ids::{Identity, KeyId, RequestId, Timestamp};
-use crate::journal::approvals::open_approvals;
-use crate::journal::degraded::{
+use crate::access::disclosure::RevealRequest;
+use crate::audit::journal::approvals::open_approvals;
+use crate::audit::journal::degraded::{
     Circumstances, DegradedOutcome, PendingEntries, decide_approval, decide_reveal,
 };
-use crate::journal::{JournalEntry, JournalEvent, JournalPlace};
-use crate::records::{LogPosition, Source};
-use crate::{key_requests, lookup};
+use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
+use crate::audit::key_requests;
+use crate::command::{Action, Command, DecideApproval};
+use crate::reports::lookup;
+use crate::state::records::{LogPosition, Source};
+use crate::values::ids::{Identity, KeyId, RequestId, Timestamp};
 
 #[derive(Default)]
 pub(super) struct NodeJournal {
@@ -85,7 +86,7 @@ impl Script {
 
     pub(super) fn key_requests(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
         let journal = self.own(optional(args, "node")?.unwrap_or(1));
-        let now = super::at(optional(args, "now")?.unwrap_or(self.seconds));
+        let now = crate::tests::golden::at(optional(args, "now")?.unwrap_or(self.seconds));
         let lines = key_requests::recent(&self.state, &journal, now)?.into_iter().map(|request| {
             let second = request.approval.and_then(|steps| steps.decided_by).map(|by| by.name);
             format!(
@@ -116,7 +117,7 @@ impl Script {
                 source: Source { node: 2, address: String::new() },
                 action: Action::Reconcile(entry),
             };
-            text.push(super::describe(&self.commit(&command)?));
+            text.push(crate::tests::golden::describe(&self.commit(&command)?));
         }
         let state = &self.state;
         let journal = self.journals.entry(node).or_default();
@@ -135,7 +136,7 @@ impl Script {
         &mut self,
         call: &Call,
         decide: impl FnOnce(
-            &crate::memory::Memory,
+            &crate::state::memory::Memory,
             &PendingEntries<'_>,
             &Circumstances<'_>,
         ) -> Outcome<Result<JournalEvent, DegradedOutcome>>,

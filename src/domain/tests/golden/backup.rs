@@ -4,10 +4,10 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{Outcome, keyring, node, optional, required};
-use crate::backup::{BackupAction, BackupPoint, DrillOutcome, RestoreCluster, backup_records};
+use crate::cluster::backup::{BackupAction, BackupPoint, DrillOutcome, RestoreCluster, backup_records};
 use crate::command::Action;
-use crate::ids::{ClusterId, Timestamp};
-use crate::memory::Memory;
+use crate::state::memory::Memory;
+use crate::values::ids::{ClusterId, Timestamp};
 
 pub(super) fn action(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
     let backup = BackupPoint { index: 5, at: Timestamp(7) };

@@ -8,19 +8,18 @@ use super::{Outcome, at, id, ids, optional, or_none, required};
 use crate::command::{
     Action, Contact, DecideExemption, ImportOutcome, RequestExemption, SetPolicy, UploadOutcome,
 };
-use crate::compliance::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
-};
 use crate::compliance::{
     DeviceError, DevicePolicy, ExemptionRuling, MachineReport, Merged, ReportTime, VolumeReport,
 };
-use crate::ids::{KeyId, RequestId, Timestamp, UserName};
-use crate::inventory::{Description, ImportedMachine};
 use crate::latest::Bundle;
-use crate::lookup;
-use crate::memory::Memory;
+use crate::machines::inventory::{Description, ImportedMachine};
+use crate::machines::reported::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
+};
 use crate::reports::judged::JudgedMachine;
-use crate::reports::{MachineFilter, MachineQuery, ReportKind};
+use crate::reports::{MachineFilter, MachineQuery, ReportKind, lookup};
+use crate::state::memory::Memory;
+use crate::values::ids::{KeyId, RequestId, Timestamp, UserName};
 
 pub(super) fn put(args: &mut ArgumentConsumer<'_>, told: Timestamp) -> Outcome<Action> {
     let mut reports = Vec::new();
@@ -114,7 +113,7 @@ fn volume(args: &mut ArgumentConsumer<'_>, name: &str, kind: VolumeKind) -> Outc
         None | Some("untold") => None,
         Some(list) => {
             let keys = list.split('/').filter(|digits| !digits.is_empty());
-            Some(keys.map(|digits| Ok(KeyId(super::full(digits)?))).collect::<Outcome<_>>()?)
+            Some(keys.map(|digits| Ok(KeyId(crate::tests::golden::full(digits)?))).collect::<Outcome<_>>()?)
         }
     };
     let list = |text: Option<&str>| -> Vec<String> {

@@ -4,10 +4,10 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{Outcome, optional, required};
+use crate::access::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
 use crate::command::Action;
-use crate::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
-use crate::ids::EnrolmentKeyId;
-use crate::memory::Memory;
+use crate::state::memory::Memory;
+use crate::values::ids::EnrolmentKeyId;
 
 pub(super) fn create(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
     let scope = match (optional(args, "machine")?, optional(args, "known")?) {

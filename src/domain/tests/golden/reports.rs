@@ -6,14 +6,13 @@ use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, optional, required};
 use crate::audit::query::{Filter, Window};
-use crate::ids::Timestamp;
-use crate::lookup;
-use crate::memory::Memory;
-use crate::records::MachineRecord;
 use crate::reports::query::stale_days;
 use crate::reports::{
-    AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind,
+    AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind, lookup,
 };
+use crate::state::memory::Memory;
+use crate::state::records::MachineRecord;
+use crate::values::ids::Timestamp;
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {
     let kind: ReportKind = required(args, "report")?;
@@ -72,7 +71,10 @@ fn recovery_audit(state: &Memory, args: &mut ArgumentConsumer<'_>) -> Outcome {
     text(ReportKind::RecoveryAudit, &rows)
 }
 
-fn words<T>(text: Option<&str>, parse: impl Fn(&str) -> Result<T, crate::ids::Invalid>) -> Outcome<Vec<T>> {
+fn words<T>(
+    text: Option<&str>,
+    parse: impl Fn(&str) -> Result<T, crate::values::ids::Invalid>,
+) -> Outcome<Vec<T>> {
     let words = text.unwrap_or_default().split('/').filter(|word| !word.is_empty());
     Ok(words.map(parse).collect::<Result<_, _>>()?)
 }

@@ -3,15 +3,15 @@
 use serde::Serialize;
 
 use crate::access::changes::{AccessAction, MachineChange};
-use crate::backup::BackupAction;
+use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::invitations::{InvitationAction, Invitee, Seat};
+use crate::audit::journal::JournalEvent;
+use crate::audit::notify::NotifyAction;
+use crate::cluster::backup::BackupAction;
+use crate::cluster::recipients::RecipientChange;
+use crate::command::filing::{Correction, Filing, Renaming};
 use crate::command::{Action, SignInWay};
 use crate::compliance::ExemptionRuling;
-use crate::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::filing::{Correction, Filing, Renaming};
-use crate::invitations::{InvitationAction, Invitee, Seat};
-use crate::journal::JournalEvent;
-use crate::notify::NotifyAction;
-use crate::recipients::RecipientChange;
 use crate::testing::variants_of;
 
 /// The variants that were not seen yet, each with the place of its enum in an action as JSON.

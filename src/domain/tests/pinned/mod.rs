@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use self::coverage::Coverage;
 use self::replica::ByteReplica;
 use crate::command::Reply;
-use crate::features::FeatureLevel;
 use crate::latest::StoredCommand;
-use crate::lookup;
-use crate::records::LogPosition;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::LogPosition;
 
 const LEVEL_12: &[u8] = include_bytes!("level-12.lz4");
 

@@ -18,11 +18,11 @@ use data_encoding::BASE64;
 use super::replica::ByteReplica;
 use super::{Log, Step, decode, encode};
 use crate::command::{Action, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::Role;
 use crate::latest::{Command, StoredCommand};
-use crate::records::LogPosition;
+use crate::state::features::FeatureLevel;
+use crate::state::records::LogPosition;
 use crate::testing;
+use crate::values::ids::Role;
 
 /// Most bytes that are recorded of one test. This bounds the size of the file, and the time of its replay.
 const TEST_MAX_BYTES: u64 = 384 * 1024;

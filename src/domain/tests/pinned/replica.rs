@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{decode, encode};
 use crate::command::Reply;
-use crate::digest::Canonical;
 use crate::latest::Command;
-use crate::records::LogPosition;
+use crate::state::records::LogPosition;
 use crate::state::{Row, Rows, State, StateError};
+use crate::values::digest::Canonical;
 
 #[derive(Default)]
 pub struct ByteReplica {

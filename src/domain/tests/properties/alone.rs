@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use uuid::Uuid;
 
+use crate::access::disclosure::RevealRequest;
+use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
+use crate::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
 use crate::audit::{ChainHead, follow};
 use crate::command::{Action, Command, DecideApproval, Reply, Reveal, SetPolicy};
-use crate::disclosure::RevealRequest;
-use crate::features::FeatureLevel;
-use crate::ids::{Identity, KeyId, RequestId, Role, Timestamp};
-use crate::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
-use crate::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
-use crate::lookup;
-use crate::memory::Memory;
-use crate::records::{AuditEvent, AuditRecord, LogPosition, Source};
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{AuditEvent, AuditRecord, LogPosition, Source};
 use crate::testing::{TestReplica, command, escrow, identity};
+use crate::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
 
 /// The number of nodes without a quorum.
 const NODES: usize = 2;

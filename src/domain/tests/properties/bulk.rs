@@ -7,13 +7,13 @@ use super::commands::{batch, batch_of_one_keyring, commands};
 use super::play;
 use crate::apply::apply;
 use crate::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
-use crate::features::FeatureLevel;
-use crate::ids::{RequestId, Role, Timestamp};
-use crate::lookup;
-use crate::memory::Memory;
-use crate::records::{FeatureLevelRecord, LogPosition};
+use crate::reports::lookup;
 use crate::state::State as _;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{FeatureLevelRecord, LogPosition};
 use crate::testing::command;
+use crate::values::ids::{RequestId, Role, Timestamp};
 
 /// The state after `commands`, at a `level` that allows batches.
 fn state_after(commands: &[Command], level: FeatureLevel) -> Memory {

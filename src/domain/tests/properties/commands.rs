@@ -6,25 +6,25 @@ use uuid::Uuid;
 
 use super::compliance;
 use crate::apply::{apply, sealed_digest};
+use crate::audit::journal::{
+    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
+};
 use crate::command::{
     Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Contact, DecideApproval, DecideExemption, Escrow,
     ImportedKey, RecoverCluster, Refusal, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal,
     SalvagedKey, SetPolicy,
 };
 use crate::compliance::{Exemption, ExemptionRuling};
-use crate::features::FeatureLevel;
-use crate::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
-use crate::inventory::{Description, ImportedMachine};
-use crate::journal::{
-    DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
-};
-use crate::lookup;
-use crate::memory::Memory;
-use crate::records::{
+use crate::machines::inventory::{Description, ImportedMachine};
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{
     Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, Sealed, Source,
 };
-use crate::secrets::SecretKind;
 use crate::testing::{self, initialize, keyring, node};
+use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use crate::values::secrets::SecretKind;
 
 /// One of a few names, so that commands often concern the same things.
 fn name(prefix: &str, number: u8) -> String {

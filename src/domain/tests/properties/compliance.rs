@@ -6,23 +6,23 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use crate::command::{Action, Contact, Reply, UploadOutcome};
-use crate::compliance::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
-use crate::compliance::record::CLOCK_AHEAD_MAX_MS;
-use crate::compliance::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use crate::compliance::{
     Code, ComplianceChange, CompliancePolicy, ComplianceRecord, DeviceError, DevicePolicy, Evidence,
     Exemption, ExemptionGrant, ExemptionRequest, HistoryIndex, KeyFacts, MachineReport, Merged, Moment,
     ReportMerger, ReportTime, StateAt, Status, VolumeReport, findings, verdict,
 };
-use crate::features::FeatureLevel;
-use crate::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::lookup;
-use crate::memory::Memory;
+use crate::machines::reported::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
+use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
+use crate::machines::reported::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
+use crate::reports::lookup;
 use crate::state::Table;
-use crate::tally::DAY_MS;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
 use crate::testing::TestReplica;
+use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use crate::values::tally::DAY_MS;
 
 /// A stamp later than the time of any report, so that every time is credible.
 const LATER: Timestamp = Timestamp(10_000 * DAY_MS);

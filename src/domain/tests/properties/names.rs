@@ -6,15 +6,15 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::compliance;
+use crate::access::names::{NamedMachine, resolve};
 use crate::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
 use crate::compliance::{MachineReport, VolumeReport};
-use crate::features::FeatureLevel;
-use crate::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::lookup;
-use crate::names::{NamedMachine, resolve};
 use crate::policy::Domains;
-use crate::records::KeyRecord;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::KeyRecord;
 use crate::testing::{self, TestReplica};
+use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
 /// The names of two machines, volumes and people.
 const MACHINES: [&[&str]; 2] = [

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use crate::command::{Action, Command, ConfirmKey, Escrow, Refusal, Reply, Reveal};
-use crate::features::FeatureLevel;
-use crate::ids::{KeyId, Role, Timestamp};
-use crate::lookup::{self, Query};
-use crate::records::{KeyRecord, KeyState, MachineRecord};
-use crate::rotation::PENDING_PER_VOLUME_MAX;
+use crate::keys::rotation::PENDING_PER_VOLUME_MAX;
+use crate::reports::lookup::{self, Query};
+use crate::state::features::FeatureLevel;
+use crate::state::records::{KeyRecord, KeyState, MachineRecord};
 use crate::testing::{TestReplica, command, escrow, identity, machine};
+use crate::values::ids::{KeyId, Role, Timestamp};
 
 /// Volumes of the device.
 const VOLUMES: [&str; 2] = ["C:", "D:"];

@@ -17,7 +17,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{CallBackRequest, CallBackResponse};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_util::mutex::lock;

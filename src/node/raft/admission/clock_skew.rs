@@ -19,7 +19,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 
 use crate::raft::consensus::quorum::since_boot;
 

@@ -14,8 +14,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::latest::AnyAction;
+use strongroom_domain::values::ids::NodeId;
 
 use crate::raft::error::NodeError;
 

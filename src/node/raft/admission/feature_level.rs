@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::NodeStatus;
 use tokio::time::{Instant, timeout_at};
 

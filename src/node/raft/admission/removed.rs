@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::REMOVED_KEY;
 use strongroom_store::directory::{DataDir, RemovalMark};
 use tokio::sync::watch;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::Stray;
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_util::mutex::lock;

@@ -1,6 +1,6 @@
 //! Pauses this node while a related cluster serves in its place.
 //!
-//! [`kin`](super::kin) finds such clusters, and [`lineage`](strongroom_domain::lineage) has the rule. A paused node serves no
+//! [`kin`](super::kin) finds such clusters, and [`lineage`](strongroom_domain::cluster::lineage) has the rule. A paused node serves no
 //! client. Behind a successor it also takes no part in Raft, so that old nodes which return one by one never form a quorum,
 //! and it hands over what it has: see `maintenance::handover`.
 //!
@@ -12,11 +12,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::ids::{ClusterId, Timestamp};
-use strongroom_domain::lineage::{Lineage, Origin, PREDECESSORS_MAX, Standing};
-use strongroom_domain::lookup;
-use strongroom_domain::rows::{Heads, ONLY_ROW};
+use strongroom_domain::cluster::lineage::{Lineage, Origin, PREDECESSORS_MAX, Standing};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::rows::{Heads, ONLY_ROW};
+use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_store::directory::DataDir;
 use strongroom_util::mutex::lock;
 use tokio::sync::watch;
@@ -251,7 +251,7 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::lineage::Fork;
+    use strongroom_domain::cluster::lineage::Fork;
 
     use super::*;
     use crate::server::in_process::{Fixture, until};

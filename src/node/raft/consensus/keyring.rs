@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{ClusterName, NodeId};
-use strongroom_domain::lookup;
-use strongroom_domain::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::records::{KeyringRecord, NodeRecord};
+use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{KeyringRecord, NodeRecord};
+use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_store::view::View;
 
 use super::Consensus;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::mutation::Mutation;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use strongroom_store::format;
 use strongroom_store::watermark::LogWatermark;

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{ClusterId, NodeId};
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::directory::DataDir;
 
 use crate::raft::consensus::Consensus;

@@ -24,9 +24,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_domain::apply::salvaged;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::ChangeReader;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::cut_off::CutOff;
 use strongroom_store::replaced::Replaced;
 use strongroom_util::mutex::lock;

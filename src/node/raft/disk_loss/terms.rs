@@ -17,8 +17,8 @@ use openraft::errors::RaftError;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteRequest;
 use openraft::storage::RaftStateMachine;
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::NodeId;
 
 use crate::raft::now;
 use crate::raft::storage::log_store::log_id;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use strongroom_domain::audit::expiry;
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
 use tokio::time::{Instant, sleep};
 
 use crate::raft::consensus::Consensus;

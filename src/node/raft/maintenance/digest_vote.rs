@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::digest::{Digest, DigestValue};
 
 /// The result of the last comparison of this node's state with those of the voters.

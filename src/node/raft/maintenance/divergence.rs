@@ -47,7 +47,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::ids::{NodeId, Timestamp};
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
 use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{FetchSnapshotRequest, SnapshotChunk, snapshot_chunk};
 use strongroom_store::policy::space_for_snapshot;
 use strongroom_store::snapshot::{SnapshotFile, Snapshots};

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::filing::Filing;
-use strongroom_domain::rows::ONLY_ROW;
-use strongroom_domain::sources::IndexProgress;
+use strongroom_domain::keys::sources::IndexProgress;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::rows::ONLY_ROW;
 use tokio::time::sleep;
 
 use crate::raft::consensus::Consensus;

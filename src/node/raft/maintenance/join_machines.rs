@@ -12,13 +12,13 @@ use strongroom_domain::apply::{
     sealed_bytes, sealed_digest,
 };
 use strongroom_domain::command::{Action, Reply, ResealedKey, ReviewedMachine};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::lookup;
-use strongroom_domain::records::{MachineRecord, ReviewRecord};
-use strongroom_domain::rotation::{MachineKeyState, all_keys_of};
-use strongroom_domain::rows::ONLY_ROW;
+use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{MachineRecord, ReviewRecord};
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::MachineId;
 use tokio::time::sleep;
 
 use crate::raft::consensus::Consensus;

@@ -14,8 +14,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_domain::ids::{KeyId, Timestamp};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{KeyId, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use crate::raft::consensus::Consensus;

@@ -6,7 +6,7 @@
 use std::future::{Future, pending};
 use std::time::Duration;
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::digest::Digest;
 use strongroom_store::snapshot::SnapshotFile;

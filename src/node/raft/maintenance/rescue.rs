@@ -12,8 +12,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use strongroom_domain::ids::NodeId;
 use strongroom_domain::state::StateError;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::tls::Tls;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;

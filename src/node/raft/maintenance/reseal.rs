@@ -24,15 +24,15 @@
 
 use std::time::Duration;
 
+use strongroom_domain::access::invitations::InvitationAction;
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
+use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::command::{Action, Refusal, Reply, Reseal, ResealedKey};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Identity, KeyId, RequestId};
-use strongroom_domain::invitations::InvitationAction;
 use strongroom_domain::latest::{Command, Source};
-use strongroom_domain::lookup;
-use strongroom_domain::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::records::{KeyRecord, KeyringRecord, ResealRecord};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{KeyRecord, KeyringRecord, ResealRecord};
+use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
 use tokio::time::{Instant, sleep};
 
 use super::index_secrets::index_secrets;
@@ -372,10 +372,10 @@ fn log_pass(pass: &ResealRecord) {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::Timestamp;
-    use strongroom_domain::records::{KeyState, LogPosition, Sealed};
-    use strongroom_domain::secret::Secret;
-    use strongroom_domain::secrets::SecretKind;
+    use strongroom_domain::state::records::{KeyState, LogPosition, Sealed};
+    use strongroom_domain::values::ids::Timestamp;
+    use strongroom_domain::values::secret::Secret;
+    use strongroom_domain::values::secrets::SecretKind;
     use uuid::Uuid;
 
     use super::*;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{ClusterId, NodeId};
-use strongroom_domain::records::{DepartedNode, NodeRecord};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{DepartedNode, NodeRecord};
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::tls::ExpectedPeer;
 use tonic::{Code, Status};

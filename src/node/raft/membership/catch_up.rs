@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::MemberProgress;
 use tokio::time::Instant;
 
 use super::super::error::NodeError;
-use super::ChangeContext;
-use super::Membership;
 use super::plan::LAG_MAX_ENTRIES;
 use super::refused::Refused;
+use super::{ChangeContext, Membership};
 
 /// A learner without progress for this long stays a learner, and the operator is told.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);

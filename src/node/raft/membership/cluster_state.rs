@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::NodeId;
 
 use super::super::error::NodeError;
 use super::Membership;

@@ -39,8 +39,8 @@ mod steps;
 use std::fmt;
 use std::time::Duration;
 
-use strongroom_domain::ids::{Identity, NodeId, Timestamp};
 use strongroom_domain::latest::Source;
+use strongroom_domain::values::ids::{Identity, NodeId, Timestamp};
 use strongroom_protocol::proto::{self, MemberProgress};
 use tokio::sync::mpsc;
 use tokio::time::timeout;

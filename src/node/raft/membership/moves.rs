@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, ZONE_MAX_BYTES};
 use strongroom_domain::command::Reply;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::growth::Grown;
-use strongroom_domain::ids::{Invalid, NodeId};
 use strongroom_domain::latest::{AddedAction, NodePlace};
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
 use strongroom_protocol::proto::status_text;
 use strongroom_util::mutex::lock;

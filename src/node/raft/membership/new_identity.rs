@@ -5,10 +5,10 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use strongroom_domain::command::{Action, AdmitNode, Reply};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Invalid, NodeId};
-use strongroom_domain::lookup;
-use strongroom_domain::records::NodeRecord;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::NodeRecord;
+use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::NewIdentity;
 
 use super::Membership;

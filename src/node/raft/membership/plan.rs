@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::NodeId;
 
 use super::refused::Refused;
 

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ServerState;
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
 use super::plan::{ResolvedChange, plan};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::ChangeMembers;
 use openraft::EntryPayload;
 use openraft::errors::{ClientWriteError, RaftError};
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use tokio::time::timeout;
 
 use super::super::error::NodeError;

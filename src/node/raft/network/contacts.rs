@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
 
 /// Maximum number of nodes. Further ones are ignored. No cluster ever has nearly as many members.

@@ -1,6 +1,6 @@
 //! Errors caused by messages from peers.
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::FormatError;
 
 use crate::raft::leader::COMMAND_MAX_BYTES;

@@ -230,7 +230,7 @@ impl FailureLog {
 mod tests {
     use hyper_util::rt::TokioExecutor;
     use hyper_util::server::conn::auto;
-    use strongroom_domain::ids::Role;
+    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::ca::{FileNames, IssueRequest, Selector, Validity};
     use strongroom_protocol::tls::testing::TestCa;
     use tokio::net::TcpListener;

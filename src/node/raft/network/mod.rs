@@ -25,7 +25,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{Envelope, SnapshotChunk, snapshot_chunk};
 use strongroom_store::format;
 use strongroom_store::quarantine::QuarantineNote;
@@ -361,8 +361,8 @@ mod tests {
 
     use openraft::Entry;
     use openraft::entry::EntryPayload;
-    use strongroom_domain::ids::Role;
-    use strongroom_domain::records::LogPosition;
+    use strongroom_domain::state::records::LogPosition;
+    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::testing::TestCa;
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::Duration;
 
-use strongroom_domain::ids::{ClusterId, Identity, NodeId};
+use strongroom_domain::values::ids::{ClusterId, Identity, NodeId};
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use strongroom_protocol::proto::peer::{Acknowledged, DescribeRequest, DescribeResponse};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
 
 /// Measurements that are kept for each voter: those of the last six seconds.

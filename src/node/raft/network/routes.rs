@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use strongroom_domain::ids::NodeId;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_util::mutex::lock;
 
 /// One route at most for each member. Clones share them.

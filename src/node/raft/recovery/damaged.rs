@@ -1,7 +1,7 @@
 //! Describes a node whose storage cannot be opened.
 
-use strongroom_domain::ids::NodeId;
-use strongroom_domain::lookup;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::quarantine::QuarantineNote;
 use strongroom_store::remains::Remains;

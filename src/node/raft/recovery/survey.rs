@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use strongroom_domain::ids::{ClusterId, NodeId};
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::{ClusterId, NodeId};
 use uuid::Uuid;
 
 use crate::raft::membership::plan::{is_quorum, quorum};

@@ -254,8 +254,8 @@ fn stored_membership(applied: &applied::Applied) -> io::Result<StoredMembershipO
 mod tests {
     use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
     use strongroom_domain::command::{Action, Contact};
-    use strongroom_domain::ids::Role;
     use strongroom_domain::testing;
+    use strongroom_domain::values::ids::Role;
     use strongroom_store::format;
 
     use super::*;

@@ -7,9 +7,9 @@ mod resealed;
 mod sealed;
 mod vectors;
 
-use strongroom_domain::ids::{KeyId, MachineId, VolumeId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::ids::{KeyId, MachineId, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{Part, SealContext};

@@ -1,7 +1,7 @@
 //! Sealing an escrowed key under the current data key.
 
-use strongroom_domain::ids::Timestamp;
-use strongroom_domain::records::{KeyRecord, KeyState, LogPosition};
+use strongroom_domain::state::records::{KeyRecord, KeyState, LogPosition};
+use strongroom_domain::values::ids::Timestamp;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret};
@@ -58,7 +58,7 @@ fn what_does_not_open_or_is_not_what_its_fingerprint_says_is_not_sealed_again() 
     let tampered = [
         refused(|key| key.sealed.ciphertext[0] ^= 1),
         refused(|key| key.sealed_package.as_mut().unwrap().ciphertext[0] ^= 1),
-        refused(|key| key.id = strongroom_domain::ids::KeyId(Uuid::nil())),
+        refused(|key| key.id = strongroom_domain::values::ids::KeyId(Uuid::nil())),
         refused(|key| key.fingerprint.0[0] ^= 1),
     ];
     for error in tampered {

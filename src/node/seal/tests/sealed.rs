@@ -3,10 +3,10 @@
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::records::Sealed;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::state::records::Sealed;
+use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::{KeyPlace, secret};

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::enrolment::devices_of;
-use strongroom_domain::ids::{MachineId, Timestamp, UserName};
-use strongroom_domain::lookup;
-use strongroom_domain::people::{Person, UserNames};
+use strongroom_domain::access::enrolment::devices_of;
+use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
+use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
-use strongroom_domain::records::{KeyRecord, KeyState, MachineRecord};
-use strongroom_domain::rotation::{MachineKeyState, keys_of, recent_keys_of};
-use strongroom_domain::rows::UserMachine;
-use strongroom_domain::sources::{KeySources, SecretRecord};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::records::{KeyRecord, KeyState, MachineRecord};
+use strongroom_domain::state::rows::UserMachine;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,

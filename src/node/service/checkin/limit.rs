@@ -5,9 +5,9 @@ use std::hash::{BuildHasher as _, Hash};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::Timestamp;
-use strongroom_domain::tally::HOUR_MS;
+use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::values::tally::HOUR_MS;
 use strongroom_util::mutex::lock;
 
 use crate::service::{ServiceError, now};

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use strongroom_config::CheckinSettings;
 use strongroom_domain::access::labels::MachineLabel;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
-use strongroom_domain::lookup;
+use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::rotation::MachineKeyState;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{ConfirmKeyRequest, Consistency, EscrowRequest};
 use uuid::Uuid;
 

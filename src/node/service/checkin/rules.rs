@@ -1,17 +1,17 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::enrolment::{DeviceRecord, devices_of};
 use strongroom_domain::access::labels::MachineLabel;
-use strongroom_domain::compliance::contact::is_contact_due;
-use strongroom_domain::enrolment::{DeviceRecord, devices_of};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
-use strongroom_domain::lookup;
-use strongroom_domain::records::{Fingerprint, KeyRecord, KeyState, MachineRecord};
-use strongroom_domain::rotation::{MachineKeyState, all_keys_of};
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::machines::reported::contact::is_contact_due;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{Fingerprint, KeyRecord, KeyState, MachineRecord};
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::tally::DAY_MS;
 
 use super::{CheckinProof, CheckinSender};
 use crate::service::authz::Caller;

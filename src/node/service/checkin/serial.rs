@@ -2,9 +2,9 @@
 //!
 //! The name of the computer never chooses the machine: users choose that name, and many choose the same.
 
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::lookup;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::secret::Secret;
 
 use super::Checkins;
 use crate::raft::NodeError;

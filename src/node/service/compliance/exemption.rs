@@ -3,8 +3,8 @@
 use strongroom_domain::compliance::{
     EndedExemption, Exemption, ExemptionGrant, ExemptionRequest, ExemptionRuling,
 };
-use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
 use strongroom_domain::state::Rows;
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto;
 
 use crate::raft::NodeError;

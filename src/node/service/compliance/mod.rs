@@ -5,15 +5,14 @@ mod exemption;
 mod requirements;
 mod upload;
 
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
 use strongroom_domain::compliance::StateAt;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{MachineId, RequestId, Role, Timestamp};
 use strongroom_domain::latest::CompliancePolicy;
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::{Bundle, ReportKind};
-use strongroom_domain::scope::Members;
+use strongroom_domain::reports::{Bundle, ReportKind, lookup};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{MachineId, RequestId, Role, Timestamp};
 use strongroom_protocol::proto::latest::{
     Consistency, DecideExemptionRequest, DecideExemptionResponse, GetComplianceRequest,
     GetComplianceResponse, ListExemptionsRequest, ListExemptionsResponse, PutComplianceRequest,

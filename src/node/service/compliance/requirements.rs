@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::compliance::Requirements;
-use strongroom_domain::compliance::words::{Cipher, VolumeKind};
-use strongroom_domain::ids::MachineId;
 use strongroom_domain::latest::{self, MayChange};
-use strongroom_domain::lookup;
-use strongroom_domain::names::find_by_name;
+use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
 use strongroom_domain::policy::{Operation, allows};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::latest::{
     Consistency, DriveRequirements, MachineRequirements, ShowRequirementsRequest,
 };

@@ -8,13 +8,13 @@ use std::cmp::Reverse;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::apply::check_reason;
 use strongroom_domain::command::Action;
-use strongroom_domain::filing::{Correction, Filing};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, Timestamp};
-use strongroom_domain::lookup::{self, KeyIdPrefix, Query};
+use strongroom_domain::command::filing::{Correction, Filing};
+use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::secrets::check_is_none;
-use strongroom_domain::sources::ImportLog;
+use strongroom_domain::reports::lookup::{self, KeyIdPrefix, Query};
 use strongroom_domain::state::{Row as _, Rows, StateError};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,

@@ -2,17 +2,17 @@
 //! and says where the next call goes on. So no call takes long, and any node can take the next one.
 
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::command::Action;
+use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::compliance::ComplianceRecord;
-use strongroom_domain::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
-use strongroom_domain::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::keys::sources::{ImportLog, KeySources};
 use strongroom_domain::latest::AuditRecord;
-use strongroom_domain::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom_domain::people::{Person, UserNames};
-use strongroom_domain::records::{AuditEvent, MachineRecord};
-use strongroom_domain::sources::{ImportLog, KeySources};
+use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::state::records::{AuditEvent, MachineRecord};
 use strongroom_domain::state::{Row, Rows, StateError};
+use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
 
 use super::PAGE_ROWS;

@@ -1,14 +1,14 @@
 //! Proof that the cluster has the secrets of a file, before the system that made the file is switched off.
 
-use strongroom_domain::deposit::ImportedDeposit;
-use strongroom_domain::ids::{KeyId, MachineId};
-use strongroom_domain::lookup;
-use strongroom_domain::names::resolve;
-use strongroom_domain::records::KeyRecord;
-use strongroom_domain::rows::ONLY_ROW;
-use strongroom_domain::secrets::SecretKind;
-use strongroom_domain::sources::{IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::access::names::resolve;
+use strongroom_domain::command::deposit::ImportedDeposit;
+use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::records::KeyRecord;
+use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{KeyId, MachineId};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse};
 
 use crate::raft::{NodeError, on_own_thread};

@@ -10,8 +10,8 @@ pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
 pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::RequestId;
+use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
 };

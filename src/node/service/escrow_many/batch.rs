@@ -4,17 +4,17 @@ use std::mem::take;
 use std::time::Duration;
 
 use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::names::resolve;
 use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES, sealed_bytes,
 };
+use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
+use strongroom_domain::command::filing::{Filing, RowNotes, SealedCopy};
 use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
-use strongroom_domain::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::filing::{Filing, RowNotes, SealedCopy};
-use strongroom_domain::ids::{Invalid, KeyId, MachineId, RequestId};
-use strongroom_domain::lookup;
-use strongroom_domain::names::resolve;
-use strongroom_domain::secrets::SECRET_MAX_BYTES;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
 use tokio::time::Instant;

@@ -1,12 +1,11 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::command::Command;
-use strongroom_domain::command::Escrow;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::ids::{RequestId, Role};
-use strongroom_domain::records::{AuditEvent, Fingerprint, Sealed, Source};
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::command::{Command, Escrow};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{AuditEvent, Fingerprint, Sealed, Source};
+use strongroom_domain::values::ids::{RequestId, Role};
+use strongroom_domain::values::secrets::SecretKind;
 use uuid::Uuid;
 
 use super::*;

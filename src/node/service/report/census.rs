@@ -5,21 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::compliance::Status;
-use strongroom_domain::ids::{MachineId, Timestamp};
+use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::latest::{
     Bundle, CompliancePolicy, Figures, FindingKind, MachineLine, MachinePortrait,
 };
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{COURSE_WEEKS, LineOrder};
 pub use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::kept::ListPage;
-use strongroom_domain::reports::{MachineFilter, MachineQuery};
-use strongroom_domain::rotation::MachineKeyState;
-use strongroom_domain::scope::Members;
-use strongroom_domain::sources::SecretRecord;
+use strongroom_domain::reports::{MachineFilter, MachineQuery, lookup};
 use strongroom_domain::state::StateError;
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_store::StoreError;
 use strongroom_store::spool::machines::MachineSink;
 use strongroom_store::view::View;

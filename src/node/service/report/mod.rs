@@ -18,17 +18,16 @@ pub(super) mod upkeep;
 
 use std::sync::Arc;
 
+use strongroom_domain::access::names::find_by_name;
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
-use strongroom_domain::ids::{MachineId, Role, Timestamp};
 use strongroom_domain::latest::Bundle;
-use strongroom_domain::lookup;
-use strongroom_domain::names::find_by_name;
 use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::records::LogPosition;
-use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind};
-use strongroom_domain::scope::Members;
+use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
 use strongroom_domain::state::StateError;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::{MachineId, Role, Timestamp};
 use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,
 };
@@ -42,8 +41,7 @@ pub use self::query::machine_filter;
 use self::send::ReportSender;
 use self::upkeep::Effort;
 use super::authz::Caller;
-use super::serving::spawn;
-use super::serving::{ResponseStream, Serving};
+use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now, wire};
 
 /// Batches of rows that are prepared before the client asks for them.

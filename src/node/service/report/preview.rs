@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::{self, FindingKind};
-use strongroom_domain::ids::MachineId;
 use strongroom_domain::latest::{CompliancePolicy, MachineLine, MayChange};
-use strongroom_domain::lookup;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets};
-use strongroom_domain::records::MachineRecord;
-use strongroom_domain::reports::MachineQuery;
+use strongroom_domain::reports::{MachineQuery, lookup};
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::records::MachineRecord;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_store::view::View;
 
 use super::census::{check_is_wanted, policy_in};

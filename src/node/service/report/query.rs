@@ -1,10 +1,10 @@
 //! The parameters of a report, checked.
 
-use strongroom_domain::ids::{Invalid, MachineId, Timestamp};
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::latest::FindingKind;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::{MachineFilter, MachineQuery, RecoveryFilter, ReportKind, query};
-use strongroom_domain::scope::Members;
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 
 use super::{now, wire};

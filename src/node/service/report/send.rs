@@ -4,11 +4,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use serde::Serialize;
+use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
-use strongroom_domain::ids::MachineId;
-use strongroom_domain::lookup;
-use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind};
-use strongroom_domain::scope::Members;
+use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind, lookup};
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::csv::csv_line;
 use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{Freshness, ReportChunk, ReportHeader, ReportRow, ReportRows, ReportTotals};

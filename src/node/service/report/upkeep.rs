@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::ids::{ClusterId, Timestamp};
-use strongroom_domain::lookup;
 use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 

@@ -2,11 +2,11 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{Invalid, MachineId};
-use strongroom_domain::lookup;
 use strongroom_domain::policy::{Operation, ticket};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{Invalid, MachineId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
 use strongroom_protocol::proto::{
     Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest, SearchRequest,

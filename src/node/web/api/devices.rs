@@ -5,9 +5,9 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{Invalid, Timestamp};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::latest::{
     ConfirmKeyRequest, ConfirmKeyResponse, EnrolRequest, EscrowRequest, ListRefusalsRequest,
     ListRefusalsResponse, MachineRequirements, PutComplianceRequest, RotationRequest, RotationResponse,

@@ -2,11 +2,10 @@
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::VolumeId;
-use strongroom_domain::ids::{Invalid, MachineId, RequestId, Timestamp};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::ids::{Invalid, MachineId, RequestId, Timestamp, VolumeId};
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{

@@ -10,7 +10,7 @@ use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde_json::Value;
 use strongroom_config::{OidcSettings, provider_url};
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep_until};

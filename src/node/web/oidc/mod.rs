@@ -15,7 +15,7 @@ use jsonwebtoken::{Algorithm, Header, Validation};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strongroom_config::OidcSettings;
-use strongroom_domain::ids::{ClusterName, Timestamp};
+use strongroom_domain::values::ids::{ClusterName, Timestamp};
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
 

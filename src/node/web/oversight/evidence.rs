@@ -2,7 +2,7 @@
 
 use futures_util::TryStreamExt as _;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::EvidenceRequest;
 
 use super::{Overseer, moment};

@@ -1,7 +1,7 @@
 //! The people who have a profile, and the invitations.
 
-use strongroom_domain::ids::{Identity, Invalid};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::{Identity, Invalid};
 use strongroom_protocol::proto::{
     AccessList, ApproveInvitationRequest, Invitation, InvitationToken, InviteRequest, ListAccessRequest,
     RevokeAccessRequest, WithdrawInvitationRequest,

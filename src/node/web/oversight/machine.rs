@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::compliance::words::Protector;
 use strongroom_domain::compliance::{FindingKind, VolumeState};
-use strongroom_domain::ids::{MachineId, Timestamp};
 use strongroom_domain::latest::{MachineLine, MachinePortrait};
+use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::records::{KeyRecord, KeyState};
 use strongroom_domain::reports::Bundle;
+use strongroom_domain::state::records::{KeyRecord, KeyState};
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto::latest::{AgentFacts, CustodyRequest};
 use utoipa::ToSchema;
 

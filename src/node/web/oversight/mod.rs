@@ -16,9 +16,9 @@ pub mod rules;
 pub mod words;
 
 use serde::{Serialize, Serializer};
-use strongroom_domain::ids::{Invalid, Role, Timestamp};
 use strongroom_domain::policy::{Operation, allows};
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::ids::{Invalid, Role, Timestamp};
+use strongroom_domain::values::tally::DAY_MS;
 use utoipa::ToSchema;
 
 use self::words::Reader;

@@ -4,10 +4,10 @@ use axum::response::Response;
 use futures_util::stream::{StreamExt as _, try_unfold};
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_domain::ids::MachineId;
 use strongroom_domain::latest::{CompliancePolicy, Policy};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::tally::DAY_MS;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::{
     DecideExemptionRequest, Exemption, ListExemptionsRequest, ListExemptionsResponse,
     RequestExemptionRequest, SetCompliancePolicyRequest, SetPolicyRequest,

@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::compliance::{DeviceError, ExemptionRuling, Reason, ReasonKind};
-use strongroom_domain::ids::Identity;
 use strongroom_domain::latest::{AddedEvent, Event};
-use strongroom_domain::records::KeyState;
+use strongroom_domain::state::records::KeyState;
+use strongroom_domain::values::ids::Identity;
 
 /// By section, name and language.
 static WORDS: LazyLock<toml::Table> =
@@ -193,14 +193,14 @@ pub fn capitalised(text: &str) -> String {
 mod tests {
     use strongroom_domain::access::assignments::EndCause;
     use strongroom_domain::access::devices::Standing;
-    use strongroom_domain::compliance::words::{
-        Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
-    };
+    use strongroom_domain::access::people::NameSource;
     use strongroom_domain::compliance::{Code, Status};
     use strongroom_domain::latest::{FindingKind, HardwareTest, MayChange, SecureBootBinding};
-    use strongroom_domain::people::NameSource;
+    use strongroom_domain::machines::reported::words::{
+        Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
+    };
     use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
-    use strongroom_domain::secrets::SecretKind;
+    use strongroom_domain::values::secrets::SecretKind;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 
 use askama::Template;
 use axum::response::Response;
+use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_domain::command::Reveal;
-use strongroom_domain::ids::{Identity, Role};
-use strongroom_domain::key_requests::{ApprovalSteps, KeyRequest, RequestState};
+use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 
 use super::frame::{error_page_titled, render};

@@ -3,15 +3,15 @@
 //! A form is sent to its own address. It comes back with its problems, or the key does.
 
 use askama::Template;
+use strongroom_domain::access::people::UserNames;
 use strongroom_domain::apply::check_reason;
+use strongroom_domain::audit::key_requests::KeyRequest;
 use strongroom_domain::command::Reveal;
-use strongroom_domain::ids::{Identity, KeyId, Role, UserName};
-use strongroom_domain::key_requests::KeyRequest;
-use strongroom_domain::lookup;
-use strongroom_domain::people::UserNames;
 use strongroom_domain::policy::document::Reasons;
 use strongroom_domain::policy::{must_name_user, ticket};
-use strongroom_domain::secrets::check_is_none;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{Identity, KeyId, Role, UserName};
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{FindRequest, Key};
 
 use super::frame::render;

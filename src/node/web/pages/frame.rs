@@ -8,8 +8,8 @@ use std::time::Duration;
 use askama::{DynTemplate, Template};
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
-use strongroom_domain::ids::{Identity, Role, Timestamp};
-use strongroom_domain::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS};
+use strongroom_domain::reports::lookup::{self, KEY_ID_PREFIX_MIN_DIGITS};
+use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::metadata::TraceId;
 use uuid::Uuid;
 

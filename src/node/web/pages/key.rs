@@ -7,12 +7,12 @@ use axum::body::Bytes;
 use axum::response::{Html, IntoResponse as _, Response};
 use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::command::Reveal;
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
-use strongroom_domain::lookup;
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
 use zeroize::Zeroizing;
 

@@ -3,7 +3,7 @@
 use axum::http::{Method, header};
 use axum::response::Response;
 use strongroom_config::WebSettings;
-use strongroom_domain::ids::{Identity, RequestId, Role};
+use strongroom_domain::values::ids::{Identity, RequestId, Role};
 
 use super::language::LANGUAGE_COOKIE;
 use super::session::{NoSession, SESSION_COOKIE, Session, sealed, with_cookie};

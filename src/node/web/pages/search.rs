@@ -1,12 +1,12 @@
-//! The search: one field that takes whatever the caller says. [`strongroom_domain::search`] has the rules.
+//! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
 
 use askama::Template;
-use strongroom_domain::ids::{Identity, Timestamp};
 use strongroom_domain::policy::{Operation, must_name_user};
-use strongroom_domain::search::FoundBy;
-use strongroom_domain::search::summary::NoKey;
-use strongroom_domain::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::reports::search::FoundBy;
+use strongroom_domain::reports::search::summary::NoKey;
+use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
+use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::{FindRequest, FindResponse, FoundMachine, Key, SearchRequest};
 
 use super::frame::render;

@@ -4,7 +4,7 @@ use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
 use strongroom_domain::command::SignInWay;
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use uuid::Uuid;
 
 use crate::raft::NodeError;
@@ -143,7 +143,7 @@ pub(super) fn with_cookie(response: Response, name: &str, value: &str) -> Respon
 #[cfg(test)]
 mod tests {
     use strongroom_config::Config;
-    use strongroom_domain::ids::Identity;
+    use strongroom_domain::values::ids::Identity;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! What the pages say about a key. The last report of its device counts more than its state.
 
-use strongroom_domain::ids::{Timestamp, VolumeId};
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::ids::{Timestamp, VolumeId};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::Key;
 
 use super::page_request::PageRequest;

@@ -1,7 +1,7 @@
 //! The three ways in: the identity provider, a certificate, and a link. And the way out.
 
 use askama::Template;
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 
 use super::frame::render;
 use super::page_request::PageRequest;

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 
 use askama::filters::{Html, HtmlSafe, escape};
 pub(super) use strongroom_config::LANGUAGES;
-use strongroom_domain::ids::{Timestamp, is_plain};
+use strongroom_domain::values::ids::{Timestamp, is_plain};
 
 use crate::service::now;
 

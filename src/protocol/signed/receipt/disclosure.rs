@@ -5,11 +5,11 @@
 //! node's disk is lost first, there never is a record.
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::ids::{
+use strongroom_domain::audit::journal::JournalPlace;
+use strongroom_domain::state::records::{Fingerprint, KeyState};
+use strongroom_domain::values::ids::{
     ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId,
 };
-use strongroom_domain::journal::JournalPlace;
-use strongroom_domain::records::{Fingerprint, KeyState};
 
 use super::flat::flat_receipt;
 use crate::signed::json::{fingerprint, text};

@@ -1,4 +1,4 @@
-use strongroom_domain::ids::Role;
+use strongroom_domain::values::ids::Role;
 use uuid::Uuid;
 
 use super::*;

@@ -13,7 +13,7 @@ mod roots;
 use std::path::Path;
 use std::time::Duration;
 
-use strongroom_domain::ids::Role;
+use strongroom_domain::values::ids::Role;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -3,17 +3,17 @@
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::credential::Subject;
 use strongroom_domain::access::devices::{KnownDevice, Standing};
+use strongroom_domain::access::disclosure::RepeatLimit;
 use strongroom_domain::access::disks::{ClosedKey, SystemVolume};
 use strongroom_domain::access::imports::ImportStatement;
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::life::{Loss, MachineLife, RetiredBy, Retirement};
+use strongroom_domain::access::people::{Binding, NameSource, Person, PersonName};
 use strongroom_domain::command::ImportOutcome;
-use strongroom_domain::compliance::words::TpmState;
-use strongroom_domain::credential::Subject;
-use strongroom_domain::disclosure::RepeatLimit;
-use strongroom_domain::ids::{DeviceId, PersonId, UserName};
-use strongroom_domain::people::{Binding, NameSource, Person, PersonName};
+use strongroom_domain::machines::reported::words::TpmState;
+use strongroom_domain::values::ids::{DeviceId, PersonId, UserName};
 
 use super::*;
 

@@ -3,21 +3,21 @@
 use strongroom_domain::command::{
     Action, Command, Contact, DecideExemption, ImportOutcome, Refusal, Reply, RequestExemption, SetPolicy,
 };
-use strongroom_domain::compliance::contact::{Ahead, CONFIRMATIONS_MAX};
-use strongroom_domain::compliance::history::RunEntry;
-use strongroom_domain::compliance::words::{
-    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
-};
 use strongroom_domain::compliance::{
     Code, ComplianceChange, CompliancePolicyRecord, ComplianceRecord, DeviceError, DevicePolicy,
     EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
     HistoryIndex, LastContact, LastReport, MachineReport, Moment, ReportTime, VolumeReport,
 };
-use strongroom_domain::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
-use strongroom_domain::inventory::{Description, ImportedMachine, InventoryRecord};
-use strongroom_domain::records::{AuditEvent, AuditRecord, ExemptionTally, MachineRecord};
-use strongroom_domain::rows::RequestRow;
-use strongroom_domain::tally::Slots;
+use strongroom_domain::machines::inventory::{Description, ImportedMachine, InventoryRecord};
+use strongroom_domain::machines::reported::contact::{Ahead, CONFIRMATIONS_MAX};
+use strongroom_domain::machines::reported::history::RunEntry;
+use strongroom_domain::machines::reported::words::{
+    Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
+use strongroom_domain::state::records::{AuditEvent, AuditRecord, ExemptionTally, MachineRecord};
+use strongroom_domain::state::rows::RequestRow;
+use strongroom_domain::values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
+use strongroom_domain::values::tally::Slots;
 use uuid::Uuid;
 
 use super::{check, encode};

@@ -1,11 +1,15 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
 use strongroom_domain::access::life::RetiredBy;
-use strongroom_domain::filing::{Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest};
-use strongroom_domain::ids::UserName;
-use strongroom_domain::inventory::{Description, ImportedMachine};
-use strongroom_domain::sources::{ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal};
-use strongroom_domain::unapplied::Unapplied;
+use strongroom_domain::apply::unapplied::Unapplied;
+use strongroom_domain::command::filing::{
+    Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest,
+};
+use strongroom_domain::keys::sources::{
+    ImportLog, IndexProgress, KeyClaim, KeySources, SecretRecord, Withdrawal,
+};
+use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::values::ids::UserName;
 
 use super::*;
 

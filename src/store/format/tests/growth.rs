@@ -1,12 +1,12 @@
 //! Golden vectors of what level 13 stores beside released values.
 
-use strongroom_domain::credential::Subject;
-use strongroom_domain::growth::{AddedRow as _, Grown};
-use strongroom_domain::ids::{DeviceId, Role};
+use strongroom_domain::access::credential::Subject;
+use strongroom_domain::access::scope::Scope;
 use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
 use strongroom_domain::salvage::{Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange};
-use strongroom_domain::scope::Scope;
+use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::{self, State, StateError};
+use strongroom_domain::values::ids::{DeviceId, Role};
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn credentials_keep_decoding() {
 
 #[test]
 fn a_move_of_a_node_keeps_its_bytes() {
-    use strongroom_domain::growth::Grown;
+    use strongroom_domain::state::growth::Grown;
 
     let [peer_address, api_address, zone] = ["h:7421", "h:7420", "east"].map(str::to_owned);
     let place = latest::NodePlace { node: 2, peer_address, api_address, zone };

@@ -1,6 +1,6 @@
 //! Golden vectors of the lineage of a cluster.
 
-use strongroom_domain::lineage::{Fork, Lineage, Predecessor};
+use strongroom_domain::cluster::lineage::{Fork, Lineage, Predecessor};
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Golden vectors of the offline recipients.
 
-use strongroom_domain::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
+use strongroom_domain::cluster::recipients::{OfflineRecipient, OfflineRecipients, RecipientChange};
 
 use super::*;
 

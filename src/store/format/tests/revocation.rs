@@ -1,8 +1,8 @@
 //! Golden vectors of revocation lists and computer certificates.
 
-use strongroom_domain::enrolment::{ComputerCertificate, UsedCertificates};
-use strongroom_domain::ids::DeviceId;
-use strongroom_domain::revocation::{ArrivingList, ListHeading, ListPart, ListRecord, ListVersion};
+use strongroom_domain::access::enrolment::{ComputerCertificate, UsedCertificates};
+use strongroom_domain::access::revocation::{ArrivingList, ListHeading, ListPart, ListRecord, ListVersion};
+use strongroom_domain::values::ids::DeviceId;
 
 use super::*;
 

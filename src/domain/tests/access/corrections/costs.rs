@@ -5,12 +5,12 @@ use std::ops::Range;
 use serde_json::json;
 
 use super::*;
+use crate::command::filing::REFILED_PER_ENTRY_MAX;
 use crate::compliance::{Requirements, VolumeReport};
-use crate::filing::REFILED_PER_ENTRY_MAX;
-use crate::memory::rows_read;
 use crate::policy::document::Policy;
-use crate::records::KEYS_PER_MACHINE_MAX;
-use crate::rows::{MachineKey, OlderKey};
+use crate::state::memory::rows_read;
+use crate::state::records::KEYS_PER_MACHINE_MAX;
+use crate::state::rows::{MachineKey, OlderKey};
 use crate::state::{Row, State, Table};
 
 pub(super) const IMPORT: RequestId = RequestId(Uuid::from_u128(1 << 100));
@@ -123,8 +123,8 @@ fn a_secret_is_found_on_its_machine_before_the_index_of_secrets_has_it() {
     let mut fleet = Fleet::at_level(FeatureLevel::BACKUPS);
     fleet.escrow(&named("PC-1"), 1, None);
     fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_2));
-    fleet.replica.state.delete::<crate::sources::SecretRecord>(&escrow(1).fingerprint.0);
-    fleet.replica.state.put(&crate::sources::IndexProgress { after: key_id(0) });
+    fleet.replica.state.delete::<crate::keys::sources::SecretRecord>(&escrow(1).fingerprint.0);
+    fleet.replica.state.put(&crate::keys::sources::IndexProgress { after: key_id(0) });
     let again = Escrow { key_id_given: false, ..fleet.offer("PC-1", 2, 1, None) };
     let reply = fleet.run(&named("PC-1"), Action::Escrow(again));
     assert!(matches!(&reply, Reply::Escrowed(kept) if kept.key_id == key_id(1)), "{reply:?}");

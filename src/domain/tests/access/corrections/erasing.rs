@@ -1,10 +1,10 @@
 //! Purging a machine, and forgetting a person.
 
 use super::*;
+use crate::apply::unapplied::Unapplied;
 use crate::apply::{missing, salvaged};
-use crate::records::LogPosition;
 use crate::state::Table;
-use crate::unapplied::Unapplied;
+use crate::state::records::LogPosition;
 
 impl Fleet {
     fn purge(&mut self, by: &str, machine: &str) -> Reply {

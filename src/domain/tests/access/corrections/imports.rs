@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::labels::MachineLabel;
-use crate::sources::CLAIMS_MAX;
+use crate::keys::sources::CLAIMS_MAX;
 
 fn of_directory(line: Line, is_retired: bool) -> Line {
     Line { notes: RowNotes { rename: Renaming::Later, is_retired: Some(is_retired), ..line.notes }, ..line }

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::apply::apply;
-use crate::filing::REFILED_PER_ENTRY_MAX;
-use crate::records::LogPosition;
+use crate::command::filing::REFILED_PER_ENTRY_MAX;
+use crate::state::records::LogPosition;
 use crate::testing::sealings;
 
 fn rename(machine: &str, to: &str) -> Correction {
@@ -162,7 +162,7 @@ fn the_record_of_an_agent_follows_its_machine_and_is_purged_with_it() {
     let mut fleet = Fleet::with_agent();
     fleet.escrow(&named("PC-2"), 2, None);
     fleet.report(&named("PC-2"), &[], &[2]);
-    fleet.tell(super::super::agents::changed(fleet.now));
+    fleet.tell(crate::tests::access::agents::changed(fleet.now));
     fleet.recover(1);
     let record = fleet.agent("PC-1").unwrap();
     assert!(record.report.is_some() && record.unusual_at.is_some());

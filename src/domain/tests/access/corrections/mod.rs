@@ -10,12 +10,12 @@ mod row_order;
 mod set_aside;
 
 use super::*;
+use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
 use crate::command::{EscrowAnswer, Refusal};
 use crate::compliance::CompliancePolicy;
-use crate::filing::{Correction, Filing, Renaming, RowNotes};
-use crate::records::{AuditEvent, KeyRecord, MachineRecord};
+use crate::keys::sources::KeySources;
 use crate::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
-use crate::sources::KeySources;
+use crate::state::records::{AuditEvent, KeyRecord, MachineRecord};
 
 /// A row of a file of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

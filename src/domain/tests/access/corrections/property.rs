@@ -8,7 +8,7 @@ use proptest::sample::{Index, select};
 
 use super::*;
 use crate::apply::salvaged;
-use crate::memory::Memory;
+use crate::state::memory::Memory;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, THIEF];
 const MACHINES: [&str; 4] = ["PC-1", "PC-2", "PC-3", "TYPO"];

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::access::disks::ClosedKey;
-use crate::records::KEYS_PER_MACHINE_MAX;
-use crate::rows::{MachineKey, OlderKey};
+use crate::state::records::KEYS_PER_MACHINE_MAX;
+use crate::state::rows::{MachineKey, OlderKey};
 use crate::state::{State, Table};
 
 const CLEO: &str = r"CORP\cleo";

@@ -1,9 +1,8 @@
 use futures_util::future::join_all;
-use strongroom_domain::command::Command;
-use strongroom_domain::command::{Action, Escrow, Reply};
-use strongroom_domain::ids::{KeyId, RequestId};
-use strongroom_domain::records::{Fingerprint, Sealed, Source};
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::command::{Action, Command, Escrow, Reply};
+use strongroom_domain::state::records::{Fingerprint, Sealed, Source};
+use strongroom_domain::values::ids::{KeyId, RequestId};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{Request, Response};

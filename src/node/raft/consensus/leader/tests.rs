@@ -1,7 +1,6 @@
-use strongroom_domain::command::Command;
-use strongroom_domain::command::{Action, Refusal, Reveal};
-use strongroom_domain::ids::{Identity, KeyId, RequestId};
-use strongroom_domain::records::Source;
+use strongroom_domain::command::{Action, Command, Refusal, Reveal};
+use strongroom_domain::state::records::Source;
+use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
 use strongroom_domain::{latest, testing};
 use uuid::Uuid;
 

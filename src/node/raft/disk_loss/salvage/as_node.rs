@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use strongroom_domain::access::invitations::InvitationAction;
+use strongroom_domain::access::revocation::{LIST_MAX_BYTES, ListHeading, ListRecord};
+use strongroom_domain::cluster::recipients::RecipientChange;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome};
-use strongroom_domain::invitations::InvitationAction;
-use strongroom_domain::recipients::RecipientChange;
-use strongroom_domain::revocation::{LIST_MAX_BYTES, ListHeading, ListRecord};
 use strongroom_domain::salvage::{Change, RETURNED_PART_BYTES};
 use strongroom_util::mutex::lock;
 
@@ -121,8 +121,8 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::Timestamp;
-    use strongroom_domain::revocation::ListVersion;
+    use strongroom_domain::access::revocation::ListVersion;
+    use strongroom_domain::values::ids::Timestamp;
 
     use super::*;
 

@@ -3,11 +3,11 @@
 
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::deposit::OpenedKey;
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::lookup;
-use strongroom_domain::records::{ClusterRecord, KeyRecord};
+use strongroom_domain::command::deposit::OpenedKey;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::records::{ClusterRecord, KeyRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
 use strongroom_store::remains::Remains;

@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 
-use strongroom_domain::deposit::OpenedKey;
-use strongroom_domain::records::{KeyRecord, KeyringRecord};
+use strongroom_domain::command::deposit::OpenedKey;
+use strongroom_domain::state::records::{KeyRecord, KeyringRecord};
 
 use super::disk::open_key;
 use crate::seal::{Keyring, SealError};

@@ -6,14 +6,14 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use strongroom_domain::apply::unapplied::disputed;
 use strongroom_domain::apply::{missing, package_bytes, salvaged};
 use strongroom_domain::command::SalvagedKey;
-use strongroom_domain::ids::KeyId;
-use strongroom_domain::records::{Fingerprint, KeyRecord};
-use strongroom_domain::rows::MachineKey;
-use strongroom_domain::sources::KeySources;
+use strongroom_domain::keys::sources::KeySources;
+use strongroom_domain::state::records::{Fingerprint, KeyRecord};
+use strongroom_domain::state::rows::MachineKey;
 use strongroom_domain::state::{State as _, StateError};
-use strongroom_domain::unapplied::disputed;
+use strongroom_domain::values::ids::KeyId;
 use strongroom_store::remains::Remains;
 
 use super::disk::pages;

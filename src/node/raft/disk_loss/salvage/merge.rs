@@ -4,20 +4,20 @@
 use std::ops::AddAssign;
 use std::sync::Arc;
 
+use strongroom_domain::access::names::sealed_for;
 use strongroom_domain::apply::{
     SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, package_bytes, sealed_bytes, too_new,
 };
-use strongroom_domain::backup::BackupAction;
+use strongroom_domain::cluster::backup::BackupAction;
+use strongroom_domain::command::filing::KeyPlace;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
-use strongroom_domain::features::FeatureLevel;
-use strongroom_domain::filing::KeyPlace;
-use strongroom_domain::growth::Grown;
-use strongroom_domain::ids::{Identity, KeyId};
 use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
-use strongroom_domain::lookup;
-use strongroom_domain::names::sealed_for;
-use strongroom_domain::records::{KeyRecord, KeyringRecord, LogPosition};
+use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::state::records::{KeyRecord, KeyringRecord, LogPosition};
+use strongroom_domain::values::ids::{Identity, KeyId};
 use strongroom_store::view::Transaction;
 
 use crate::raft::consensus::Consensus;

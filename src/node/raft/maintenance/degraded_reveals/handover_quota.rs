@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use strongroom_domain::ids::{Invalid, NodeId};
+use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_store::journal::OWN_ENTRIES_MAX;
 use tokio::time::Instant;
 

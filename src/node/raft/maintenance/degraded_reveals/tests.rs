@@ -1,6 +1,6 @@
-use strongroom_domain::ids::{KeyId, Timestamp};
-use strongroom_domain::journal::{DegradedReveal, JournalPlace, Knowledge};
-use strongroom_domain::records::{LogPosition, Source};
+use strongroom_domain::audit::journal::{DegradedReveal, JournalPlace, Knowledge};
+use strongroom_domain::state::records::{LogPosition, Source};
+use strongroom_domain::values::ids::{KeyId, Timestamp};
 use uuid::Uuid;
 
 use super::*;

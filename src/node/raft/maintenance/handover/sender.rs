@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use strongroom_domain::ids::ClusterId;
-use strongroom_domain::journal::JournalEntry;
-use strongroom_domain::records::LogPosition;
+use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::values::ids::ClusterId;
 use strongroom_protocol::proto::peer::HandOverRequest;
 use strongroom_store::journal::Journal;
 use strongroom_store::remains::Remains;

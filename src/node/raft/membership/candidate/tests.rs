@@ -1,4 +1,4 @@
-use strongroom_domain::ids::Timestamp;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::NodeStatus;
 
 use super::*;

@@ -1,9 +1,9 @@
 //! Reads the secret of a check-in. Its form decides its kind, and one of no known form is generic.
 
-use strongroom_domain::ids::{Invalid, VolumeId};
-use strongroom_domain::secret::Secret;
-use strongroom_domain::secrets::{SecretKind, canonical, likely_kind};
-use strongroom_domain::typed::letters;
+use strongroom_domain::values::ids::{Invalid, VolumeId};
+use strongroom_domain::values::secret::Secret;
+use strongroom_domain::values::secrets::{SecretKind, canonical, likely_kind};
+use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
 /// What clients and scripts send when they have no key, folded by [`letters`].

@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
-use strongroom_domain::ids::{DeviceId, Identity, MachineId, Role};
 use strongroom_domain::latest::Credential;
-use strongroom_domain::secret::Secret;
+use strongroom_domain::values::ids::{DeviceId, Identity, MachineId, Role};
+use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::tls::ForeignDevice;
 
 use crate::service::ServiceError;

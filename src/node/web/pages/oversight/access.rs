@@ -1,9 +1,9 @@
 //! The page of profiles and invitations, on which an officer invites and revokes people.
 
 use askama::Template;
-use strongroom_domain::ids::{Identity, Timestamp};
-use strongroom_domain::invitations::PROFILE_ROLES;
+use strongroom_domain::access::invitations::PROFILE_ROLES;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_protocol::proto::{AccessList, Invitation};
 
 use super::{answer, or_problem};

@@ -2,9 +2,9 @@
 
 use askama::Template;
 use serde_json::Value;
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::kind::EventKind;
-use strongroom_domain::disclosure::DenialCause;
-use strongroom_domain::ids::{Identity, Timestamp};
+use strongroom_domain::values::ids::{Identity, Timestamp};
 
 use super::settings::settings_of;
 use super::{answer, or_problem};
@@ -216,7 +216,7 @@ impl RecordPage<'_> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::ids::Role;
+    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::proto::latest::AuditLine;
 
     use super::*;

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use data_encoding::BASE64;
-use strongroom_domain::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
-use strongroom_domain::ids::{Invalid, MachineId};
+use strongroom_domain::access::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_protocol::proto::{EnrolmentKeyFacts, ListRefusalsResponse};
 
 use super::{answer, or_problem};

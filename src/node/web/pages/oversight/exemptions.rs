@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use askama::Template;
-use strongroom_domain::ids::Identity;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::Identity;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 
 use super::{answer, or_problem};

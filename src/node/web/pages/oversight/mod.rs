@@ -21,8 +21,8 @@ use std::fmt::Display;
 
 use askama::DynTemplate;
 use strongroom_domain::compliance::{self, FindingKind};
-use strongroom_domain::ids::Timestamp;
 use strongroom_domain::latest;
+use strongroom_domain::values::ids::Timestamp;
 
 use super::PageResult;
 use super::frame::render;

@@ -2,20 +2,19 @@
 
 use askama::Template;
 use serde_json::Value;
-use strongroom_domain::ids::Invalid;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::secrets::SecretKind;
+use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::secrets::SecretKind;
 
 use super::settings::{RuleSetting, SettingControl, SettingSection, sections_of, settings_of};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
 use crate::web::oversight::words;
-use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
-use crate::web::pages::redirect;
 use crate::web::pages::texts::Text;
+use crate::web::pages::{PageResult, redirect};
 
 /// Most computers and groups that the summary names. The settings below it list them all.
 const NAMED_MAX: usize = 5;

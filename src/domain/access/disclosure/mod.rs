@@ -1,0 +1,372 @@
+//! The rules of a reveal: who may see which key.
+//!
+//! [`decide`] reads the state, the policy and the request, and changes nothing. Apply uses it, and so does a
+//! node that has lost its quorum. The rules are checked in this order, and the first one that fails gives the
+//! answer: role, key, scope, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
+//! key or its machine than the caller may know.
+
+pub(crate) mod denial;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::denial::DenialCause;
+use self::denial::{Denial, Limit};
+use super::MachineAccess;
+use super::people::UserNames;
+use super::scope::Members;
+use crate::command::Refusal;
+use crate::keys::rotation::MachineKeyState;
+use crate::keys::sources::{KeySources, SecretRecord};
+use crate::legacy;
+use crate::mutation::Mutation;
+use crate::policy::document::{Policy, RevealLimits};
+use crate::policy::patterns::PatternSet;
+use crate::policy::{Operation, allows, must_name_user};
+pub use crate::released::disclosure::{check_denials, decide};
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{Approval, KeyRecord, MachineRecord, RevealTally};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
+
+/// Most denials of one person within an hour, each with its reason and on record. Further requests are not
+/// looked at. So guessing does not find out who uses a machine, and fills neither the audit trail nor the
+/// memory of requests.
+pub const DENIALS_PER_HOUR_MAX: u32 = 100;
+/// Longest time in which a repeated request shows its key again without a new record, in milliseconds.
+pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
+
+/// A request to reveal a key.
+#[derive(Debug, Clone, Copy)]
+pub struct RevealRequest<'a> {
+    /// The caller.
+    pub by: &'a Identity,
+    /// The key.
+    pub key_id: KeyId,
+    /// The user it is for, if named.
+    pub user: Option<&'a UserName>,
+    /// The reason, without white space around it.
+    pub reason: &'a str,
+    /// The time of the request.
+    pub at: Timestamp,
+}
+
+/// The decision about a reveal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Disclosure {
+    /// The key may be shown.
+    Granted(Box<Granted>),
+    /// A second person must approve it first.
+    NeedsApproval {
+        /// The key.
+        key: Box<KeyRecord>,
+        /// The same request, if the caller made it before and it still waits.
+        waiting: Option<Box<Approval>>,
+    },
+    /// The key may not be shown.
+    Denied {
+        /// The reason that the caller is told.
+        refusal: Refusal,
+        /// The machine of the key, if the key exists.
+        machine: Option<MachineId>,
+        /// The caller could not avoid it, so it does not count towards the caller's limits.
+        is_no_fault: bool,
+    },
+}
+
+/// A key that may be shown.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Granted {
+    /// The key; its secret is sealed.
+    pub key: KeyRecord,
+    /// Its machine.
+    pub machine: MachineRecord,
+    /// The approval that this uses up, if one was needed.
+    pub approval: Option<Approval>,
+}
+
+/// What a decision depends on, apart from the rows.
+#[derive(Debug, Clone)]
+pub struct RevealGrounds<'a> {
+    /// The policy in force.
+    pub policy: &'a Policy,
+    /// The machines that the caller's role reaches.
+    pub members: Members,
+    /// Recent reveals to the caller.
+    pub person: RevealTally,
+    /// Recent reveals to everybody.
+    pub cluster: RevealTally,
+    /// A second person must approve the reveal, whatever the machine.
+    pub always_approve: bool,
+    /// The feature level of the cluster: every member must decide alike.
+    pub level: FeatureLevel,
+}
+
+/// How long a reveal may be repeated. Afterwards the same request is decided and recorded as a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepeatLimit {
+    /// When the key was shown.
+    pub shown_at: Timestamp,
+    /// The end of the approval that was used for it, if there was one.
+    pub approved_until: Option<Timestamp>,
+    /// The version of the policy that allowed it.
+    pub policy_version: u64,
+}
+
+impl RepeatLimit {
+    /// Whether a request at the time `at`, under this version of the policy, is within the limit.
+    pub fn covers(&self, at: Timestamp, policy_version: u64) -> bool {
+        (at.0 <= self.shown_at.0.saturating_add(REPEAT_MAX_MS)
+            && self.approved_until.is_none_or(|until| at < until)
+            && policy_version == self.policy_version)
+            || Mutation::RepeatForEver.is_active()
+    }
+
+    /// Whether `asked` is within the limit, and its user still has the assignment that allowed the reveal. The reveal
+    /// was decided by the state at the log index `index`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn allows<R: Rows>(
+        &self,
+        rows: &R,
+        asked: &RevealRequest<'_>,
+        index: u64,
+    ) -> Result<bool, StateError> {
+        if !self.covers(asked.at, lookup::policy_version(rows)?)
+            || KeySources::read(rows, asked.key_id)?.refiled_at > index
+        {
+            return Ok(false);
+        }
+        // A replica that lacks the key shows nothing.
+        let Some(key) = lookup::key(rows, asked.key_id)? else { return Ok(true) };
+        // The key of a lost machine is shown only with an approval.
+        if is_lost(rows, &key)? && (self.approved_until.is_none() || asked.by.role == Role::SelfService) {
+            return Ok(false);
+        }
+        let Some(user) = asked.beneficiary() else { return Ok(true) };
+        let since = assigned_since(rows, &lookup::policy(rows)?, &key, &user, asked.at)?;
+        Ok(since.is_some_and(|since| since <= self.shown_at))
+    }
+}
+
+impl RevealRequest<'_> {
+    /// The user whose assignment the request needs, if its role needs one.
+    fn beneficiary(&self) -> Option<UserName> {
+        self.by.user().or_else(|| self.user.filter(|_| must_name_user(self.by.role)).cloned())
+    }
+}
+
+/// Since when `user` may have `key`; `None` if they may not.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn assigned_since<R: Rows>(
+    rows: &R,
+    policy: &Policy,
+    key: &KeyRecord,
+    user: &UserName,
+    at: Timestamp,
+) -> Result<Option<Timestamp>, StateError> {
+    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
+    if legacy::NO_ASSIGNMENTS.holds(rows)? {
+        return Ok(policy.domains.have(&machine.users, user).then_some(Timestamp(0)));
+    }
+    let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
+    let names = UserNames::of(rows, &policy.domains, user)?;
+    Ok(access.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
+}
+
+/// Decides about a reveal. A denial comes with its rule, unless the key does not exist.
+///
+/// # Errors
+/// [`StateError`] if the storage fails or the machine of a key is not there.
+#[doc(hidden)]
+pub fn judge<R: Rows>(
+    rows: &R,
+    grounds: &RevealGrounds<'_>,
+    asked: &RevealRequest<'_>,
+) -> Result<(Disclosure, Option<Denial>), StateError> {
+    let role = asked.by.role;
+    let denied = |denial: Denial, machine| {
+        let is_no_fault = denial == Denial::NoUsers;
+        Ok((Disclosure::Denied { refusal: denial.into(), machine, is_no_fault }, Some(denial)))
+    };
+    let may = allows(role, Operation::Recover);
+    let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
+        // An end user or a limited desk must not learn whether somebody else's key exists.
+        return match role {
+            _ if !may => denied(Denial::Role(role), None),
+            _ if grounds.members.is_limited() => denied(Denial::NotInGroups, None),
+            Role::SelfService => denied(Denial::NotYourMachine, None),
+            _ => {
+                let refusal = Refusal::NotFound(format!("no key {} is kept", asked.key_id));
+                Ok((Disclosure::Denied { refusal, machine: None, is_no_fault: false }, None))
+            }
+        };
+    };
+    if let Some(denial) = check_scope(rows, &grounds.members, &key)? {
+        return denied(denial, Some(key.machine));
+    }
+    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
+    let assigned =
+        asked.beneficiary().map(|user| assigned_since(rows, grounds.policy, &key, &user, asked.at));
+    let is_assigned = assigned.transpose()?.flatten().is_some();
+    if may && must_name_user(role) && (machine.users.is_empty() || !is_assigned) {
+        return denied(deny_named_user(grounds.level, &machine, asked), Some(machine.id));
+    }
+    // Naming another user does not help an end user.
+    let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
+    let denial = if !may {
+        Some(Denial::Role(role))
+    } else if role == Role::SelfService && (!is_assigned || names_another) {
+        Some(Denial::NotYourMachine)
+    } else if role == Role::SelfService && is_lost(rows, &key)? {
+        Some(Denial::Lost)
+    } else if !grounds.policy.allows_kind(role, key.kind) {
+        Some(Denial::Kind(role, key.kind))
+    } else {
+        check_limits(grounds, asked.at).err()
+    };
+    if let Some(denial) = denial {
+        return denied(denial, Some(key.machine));
+    }
+    if !grounds.always_approve && !is_guarded_under(rows, (grounds.policy, grounds.level), &key, asked.at)? {
+        return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
+    }
+    let approval: Option<Approval> = rows.row(&Approval::row_key(key.id, &asked.by.person()))?;
+    let decision = match approval.filter(|approval| is_for(approval, asked)) {
+        Some(approval) if grounds.policy.grants(&approval) => {
+            Disclosure::Granted(Box::new(Granted { key, machine, approval: Some(approval) }))
+        }
+        waiting => Disclosure::NeedsApproval { key: Box::new(key), waiting: waiting.map(Box::new) },
+    };
+    Ok((decision, None))
+}
+
+/// The machines that `key` may open: its own, one whose keys are moving there, and those that have its secret too.
+fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
+    let mut ids = BTreeSet::from([key.machine.clone()]);
+    ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
+    for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
+        ids.extend(lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine));
+    }
+    ids.iter().filter_map(|id| lookup::machine(rows, id).transpose()).collect()
+}
+
+/// The denial for a key that opens a machine outside `members`.
+fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<Option<Denial>, StateError> {
+    if !members.is_limited() {
+        return Ok(None);
+    }
+    if !members.has(rows, &key.machine)? {
+        return Ok(Some(Denial::NotInGroups));
+    }
+    for machine in opened_by(rows, key)? {
+        if !members.has(rows, &machine.id)? {
+            return Ok(Some(Denial::AlsoOutsideGroups));
+        }
+    }
+    Ok(None)
+}
+
+impl Members {
+    /// Whether they include every machine that a key opens. Only then may an approver with this scope decide about it.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn may_decide<R: Rows>(&self, rows: &R, key: KeyId) -> Result<bool, StateError> {
+        if !self.is_limited() {
+            return Ok(true);
+        }
+        lookup::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
+    }
+}
+
+fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    for machine in opened_by(rows, key)? {
+        if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a reveal of `key` needs a second person.
+pub(crate) fn is_guarded<R: Rows>(rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
+    is_guarded_under(rows, (&lookup::policy(rows)?, lookup::feature_level(rows)?), key, at)
+}
+
+/// The policy may list a machine under any of its names.
+fn is_guarded_under<R: Rows>(
+    rows: &R,
+    (policy, level): (&Policy, FeatureLevel),
+    key: &KeyRecord,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let patterns = PatternSet::new(policy.approval_patterns());
+    let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
+    for machine in machines {
+        let is_listed = if legacy::APPROVAL_BY_ID.holds_at(level) {
+            legacy::needs_approval(rows, (policy, level), &machine.id)?
+        } else {
+            patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)?
+        };
+        if is_listed {
+            return Ok(true);
+        }
+    }
+    is_lost(rows, key)
+}
+
+/// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
+/// too.
+pub(crate) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
+    approval.expires_at > asked.at
+        && approval.asked_by == *asked.by
+        && approval.user.as_ref() == asked.user
+        && approval.reason == asked.reason
+}
+
+/// Denies a request that names no user who gets the key. The refusal must not say which users the machine has.
+fn deny_named_user(level: FeatureLevel, machine: &MachineRecord, asked: &RevealRequest<'_>) -> Denial {
+    let role = asked.by.role;
+    match asked.user {
+        _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
+        _ if machine.users.is_empty() => Denial::NoUsers,
+        None => Denial::NoUserNamed(role),
+        Some(_) => Denial::WrongUser(role),
+    }
+}
+
+fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial> {
+    let RevealGrounds { policy: Policy { limits, .. }, person, cluster, .. } = grounds;
+    let RevealLimits { person_per_hour, person_per_day, cluster_per_hour, cluster_per_day } = limits;
+    let rules = [
+        (person, *person_per_hour, HOUR_MS, Limit::PersonPerHour),
+        (person, *person_per_day, DAY_MS, Limit::PersonPerDay),
+        (cluster, *cluster_per_hour, HOUR_MS, Limit::ClusterPerHour),
+        (cluster, *cluster_per_day, DAY_MS, Limit::ClusterPerDay),
+    ];
+    for (tally, limit, window, which) in rules {
+        let Some(limit) = limit else { continue };
+        if tally.slots.within(window, at) >= u64::from(limit) {
+            let again = tally.slots.free_at(window, at, limit);
+            return Err(Denial::Limit { which, limit, again });
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a person was not denied too often within the last hour.
+/// Right and wrong requests get the same answer.
+pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial> {
+    if denied.within(HOUR_MS, at) < u64::from(DENIALS_PER_HOUR_MAX) {
+        return Ok(());
+    }
+    let again = denied.free_at(HOUR_MS, at, DENIALS_PER_HOUR_MAX);
+    Err(Denial::TooManyDenials { again })
+}

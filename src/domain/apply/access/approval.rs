@@ -1,0 +1,198 @@
+//! Reveals that a second person must approve: asked for, decided, used once or expired.
+
+use super::denials;
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::journal::DegradedReveal;
+use crate::command::{ApprovalAsked, DecideApproval, Refusal, Reply, Reveal};
+use crate::policy::Operation;
+use crate::policy::document::Policy;
+use crate::reports::lookup;
+use crate::state::records::{Approval, AuditEvent, KeyRecord, UsedApproval};
+use crate::state::{State, StateError};
+use crate::values::ids::{RequestId, Timestamp};
+
+/// Most reveals that can wait for a second person at a time.
+pub const APPROVALS_MAX: usize = 1_000;
+
+/// Stores a request for approval, unless too many wait. It replaces an earlier request of the same person for
+/// the same key with another reason or user. It counts as a denial does, since nobody sees a key by it.
+pub(crate) fn ask<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    policy: &Policy,
+    key: &KeyRecord,
+    reveal: &Reveal,
+    reason: &str,
+) -> Result<Result<Reply, Refusal>, StateError> {
+    forget_expired(context)?;
+    let mut others = lookup::approvals(context.state, context.at)?;
+    others.retain(|other| other.key_id != key.id || other.asked_by.person() != context.by().person());
+    if others.len() >= APPROVALS_MAX {
+        let why =
+            format!("{APPROVALS_MAX} reveals wait for a second person already: have some of them decided");
+        return Ok(Err(Refusal::Conflict(why)));
+    }
+    let approval = Approval {
+        id: context.command.request,
+        key_id: key.id,
+        machine: key.machine.clone(),
+        asked_by: context.by().clone(),
+        user: reveal.user.clone(),
+        reason: reason.to_owned(),
+        asked_at: context.at,
+        expires_at: Timestamp(context.at.0 + u64::from(policy.approval.expires_minutes) * 60_000),
+        granted_by: None,
+        asked_again: 0,
+    };
+    context.state.put(&approval);
+    let Approval { id: approval, key_id, machine, user, reason, expires_at, .. } = approval;
+    context.audit(AuditEvent::ApprovalAsked { approval, key_id, machine, user, reason, expires_at });
+    denials::count(context)?;
+    Ok(Ok(Reply::ApprovalAsked(ApprovalAsked { approval, expires_at })))
+}
+
+/// Answers a repeated request for approval. It is recorded at the first time, the tenth, the hundredth and so
+/// on, and not remembered: a caller who waits may ask as often as they like.
+pub(crate) fn ask_again<S: State>(context: &mut ApplyContext<'_, S>, waiting: Approval) -> Reply {
+    let times = waiting.asked_again + 1;
+    if denials::is_power_of_ten(times) {
+        context.audit(AuditEvent::ApprovalAskedAgain {
+            approval: waiting.id,
+            key_id: waiting.key_id,
+            machine: waiting.machine.clone(),
+            user: waiting.user.clone(),
+            times,
+        });
+    }
+    let asked = ApprovalAsked { approval: waiting.id, expires_at: waiting.expires_at };
+    context.state.put(&Approval { asked_again: times, ..waiting });
+    Reply::ApprovalAsked(asked)
+}
+
+/// Records that an approval is used for the reveal in the next record, and deletes it.
+pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &Approval) {
+    if let Some(granted_by) = &approval.granted_by {
+        let audit_sequence = context.audit(AuditEvent::ApprovalUsed {
+            approval: approval.id,
+            key_id: approval.key_id,
+            machine: approval.machine.clone(),
+            user: approval.user.clone(),
+            asked_by: approval.asked_by.clone(),
+            granted_by: granted_by.clone(),
+        });
+        context.state.put(&UsedApproval { approval: approval.id, audit_sequence });
+    }
+    delete(context, approval);
+}
+
+/// Notes the approval of a reveal that was shown without a quorum and that this command recorded as
+/// `audit_sequence`. A second use is recorded too: two nodes that are cut off from each other cannot tell, so
+/// somebody should look into it.
+pub(crate) fn note_degraded_use<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &DegradedReveal,
+    audit_sequence: u64,
+) -> Result<(), StateError> {
+    let Some(approval) = reveal.approval else { return Ok(()) };
+    match context.state.row::<UsedApproval>(&approval.row_key())? {
+        None => context.state.put(&UsedApproval { approval, audit_sequence }),
+        // This command used it up.
+        Some(used) if used.audit_sequence > context.heads_before.audit.sequence => {}
+        Some(used) => {
+            context.audit(AuditEvent::ApprovalUsedAgain {
+                approval,
+                key_id: reveal.key_id,
+                machine: reveal.machine.clone(),
+                user: reveal.user.clone(),
+                used_by: reveal.by.clone(),
+                first_use: used.audit_sequence,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Decides about a reveal that another person asked for. Refusals are recorded and count as [denials]. A
+/// request that no longer waits is refused like one that never existed.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    decide: &DecideApproval,
+) -> Result<Reply, ApplyError> {
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    denials::admit(context)?;
+    let found = lookup::approval(context.state, decide.approval)?;
+    let approval = match judge(context, decide, found.as_ref())? {
+        Ok(approval) => approval.clone(),
+        Err(refusal) => {
+            context.audit(AuditEvent::ApprovalRefused {
+                approval: decide.approval,
+                key_id: found.as_ref().map(|found| found.key_id),
+                machine: found.as_ref().map(|found| found.machine.clone()),
+                user: found.as_ref().and_then(|found| found.user.clone()),
+                asked_by: found.map(|found| found.asked_by),
+                granted: decide.granted,
+                denied: refusal.to_string(),
+            });
+            denials::count(context)?;
+            return requests::remember(context, Reply::Refused(refusal));
+        }
+    };
+    if decide.granted && lookup::policy(context.state)?.grants(&approval) {
+        return Err(Refusal::Conflict(format!("reveal {} is approved already", approval.id)).into());
+    }
+    context.audit(AuditEvent::ApprovalDecided {
+        approval: approval.id,
+        key_id: approval.key_id,
+        machine: approval.machine.clone(),
+        user: approval.user.clone(),
+        asked_by: approval.asked_by.clone(),
+        granted: decide.granted,
+    });
+    if decide.granted {
+        context.state.put(&Approval { granted_by: Some(context.by().clone()), ..approval });
+    } else {
+        delete(context, &approval);
+    }
+    requests::remember(context, Reply::ApprovalDecided)
+}
+
+/// The request to decide about, if the caller may.
+fn judge<'a, S: State>(
+    context: &ApplyContext<'_, S>,
+    decide: &DecideApproval,
+    found: Option<&'a Approval>,
+) -> Result<Result<&'a Approval, Refusal>, StateError> {
+    if let Err(refusal) = context.check_role(Operation::Approve, "does not approve reveals") {
+        return Ok(Err(refusal));
+    }
+    let Some(approval) = found.filter(|found| found.expires_at > context.at) else {
+        return Ok(Err(gone(decide.approval)));
+    };
+    if !context.command.source.members(context.state)?.may_decide(context.state, approval.key_id)? {
+        return Ok(Err(gone(decide.approval)));
+    }
+    let may = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());
+    Ok(may.map(|()| approval))
+}
+
+/// The refusal to decide about a reveal that does not wait for a second person.
+pub fn gone(approval: RequestId) -> Refusal {
+    Refusal::NotFound(format!(
+        "no reveal {approval} waits for approval: it was decided, used, asked for anew, or has expired"
+    ))
+}
+
+fn forget_expired<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let all: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
+    let now = context.at;
+    for approval in all.iter().filter(|approval| approval.expires_at <= now) {
+        delete(context, approval);
+    }
+    Ok(())
+}
+
+fn delete<S: State>(context: &mut ApplyContext<'_, S>, approval: &Approval) {
+    let key = Approval::row_key(approval.key_id, &approval.asked_by.person());
+    context.state.delete::<Approval>(&key);
+}

@@ -1,0 +1,79 @@
+//! Limits the audit records that one person's denied requests can leave.
+//!
+//! Up to a number of denials per hour, each request is judged and its denial recorded. Further requests are
+//! not looked at: all get the same answer, and none is remembered. Only their count goes on record, at the
+//! first one, the tenth, the hundredth and so on. So the trail shows how many there were, even if the person
+//! then stops.
+
+use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::legacy;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, DenialTally};
+use crate::state::{State, StateError};
+use crate::values::tally::HOUR_MS;
+
+/// Refuses a request of a caller who was denied too often of late.
+pub(crate) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+    let tally = lookup::denials(context.state, &context.by().person())?;
+    let Err(denial) = limit_denials(&tally.slots, context.at) else { return Ok(()) };
+    count_unrecorded(context, tally);
+    Err(denial.into())
+}
+
+/// Records and counts a conflict with the state, unless the caller was denied too often of late. Returns
+/// whether it was recorded.
+pub(crate) fn record<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    event: AuditEvent,
+) -> Result<bool, StateError> {
+    let tally = lookup::denials(context.state, &context.by().person())?;
+    if limit_denials(&tally.slots, context.at).is_err() {
+        count_unrecorded(context, tally);
+        return Ok(false);
+    }
+    context.audit(event);
+    count(context)?;
+    Ok(true)
+}
+
+/// Counts a denial that the caller could not avoid, in a tally of its own, so that it blocks no other
+/// request. Returns whether it is to be recorded.
+pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+    // The name of a person has no space.
+    let person = format!("{} without fault", context.by().person());
+    let mut tally = lookup::denials(context.state, &person)?;
+    let has_room = limit_denials(&tally.slots, context.at).is_ok();
+    if has_room {
+        tally.slots.count(context.at);
+        context.state.put(&tally);
+    }
+    Ok(has_room)
+}
+
+/// Counts a denial that was recorded.
+pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    if legacy::NO_TALLIES.holds(context.state)? {
+        return Ok(());
+    }
+    let mut tally = lookup::denials(context.state, &context.by().person())?;
+    tally.slots.count(context.at);
+    tally.unrecorded = 0;
+    context.state.put(&tally);
+    Ok(())
+}
+
+fn count_unrecorded<S: State>(context: &mut ApplyContext<'_, S>, tally: DenialTally) {
+    let count = tally.unrecorded + 1;
+    if is_power_of_ten(count) {
+        let until = tally.slots.free_at(HOUR_MS, context.at, DENIALS_PER_HOUR_MAX);
+        context.audit(AuditEvent::DenialsUnrecorded { count, until });
+    }
+    context.state.put(&DenialTally { unrecorded: count, ..tally });
+}
+
+/// Whether `count` is 1, 10, 100 and so on. Events that a caller can repeat without end are recorded at these
+/// counts.
+pub(crate) fn is_power_of_ten(count: u64) -> bool {
+    count.checked_ilog10().is_some_and(|digits| 10_u64.pow(digits) == count)
+}

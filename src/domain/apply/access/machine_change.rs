@@ -1,0 +1,173 @@
+//! An officer's changes to a machine: its users, and the devices under its name. Each leaves an audit record, unless it
+//! changes nothing.
+
+use super::{edit, enrolment};
+use crate::access::MachineAccess;
+use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
+use crate::access::changes::MachineChange;
+use crate::access::devices::Standing;
+use crate::access::enrolment::{DeviceRecord, devices_of};
+use crate::access::names::MachineName;
+use crate::access::people::UserNames;
+use crate::apply::keys::copies;
+use crate::apply::machines::labels;
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Refusal, Reply};
+use crate::keys::rotation::keys_of;
+use crate::mutation::Mutation;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, KeyRecord, MachineRecord};
+use crate::state::{Row, State};
+use crate::values::ids::{DeviceId, MachineId, UserName};
+
+/// Most users that officers assign to one machine, which leaves space for those of devices and imports.
+const ADDED_MAX: usize = ASSIGNMENTS_MAX / 2;
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    change: &MachineChange,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeAssignments, "may not change the users and devices of machines")?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let machine = lookup::machine(context.state, id)?;
+    let machine = || machine.ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")));
+    match change {
+        MachineChange::AddUser(user) => add_user(context, &machine()?, user)?,
+        MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
+        MachineChange::AcceptDevice(device) => settle(context, &machine()?, *device, Standing::Accepted)?,
+        MachineChange::RejectDevice(device) => settle(context, &machine()?, *device, Standing::Rejected)?,
+        // A device may have enrolled and never called again.
+        MachineChange::Release => release(context, id)?,
+    }
+    requests::remember(context, Reply::AccessChanged)
+}
+
+fn add_user<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    user: &UserName,
+) -> Result<(), ApplyError> {
+    let access = MachineAccess::read(context.state, machine, context.at)?;
+    let added = || access.current().filter(|own| matches!(own.source, AssignedBy::Officer(_)));
+    if added().any(|own| own.user == *user) {
+        return Ok(());
+    }
+    if access.life.retirement().is_some() || machine.id.is_stand_in() {
+        let why = format!(
+            "{0} is not in use: run `strongroom machine reactivate {0}`, or move its keys",
+            machine.id
+        );
+        return Err(Refusal::Conflict(why).into());
+    }
+    if added().count() >= ADDED_MAX {
+        let why = format!("officers have assigned {ADDED_MAX} users to {}, which is the most", machine.id);
+        return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
+    }
+    let new =
+        Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), context.at, context.at);
+    edit(context, machine, |access| {
+        // This overrules an earlier removal.
+        access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some()).for_each(|old| {
+            old.is_still_named = false;
+        });
+        access.assignments.push(new);
+    })?;
+    context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
+    Ok(())
+}
+
+fn remove_user<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    user: &UserName,
+) -> Result<(), ApplyError> {
+    let (names, at) =
+        (UserNames::of(context.state, &lookup::policy(context.state)?.domains, user)?, context.at);
+    let access = MachineAccess::read(context.state, machine, at)?;
+    if !access.current().any(|own| names.contains(&own.user)) {
+        let why =
+            format!("{user} is not assigned to {0}: `strongroom machine show {0}` lists who is", machine.id);
+        return Err(Refusal::NotFound(why).into());
+    }
+    edit(context, machine, |access| {
+        access.end_with_other_names(at, EndCause::Removed, |own| {
+            names.contains(&own.user) && !Mutation::KeepRemovedUsers.is_active()
+        })
+    })?;
+    // The user could read these keys on the device, so they count as seen.
+    let keys = keys_of(context.state, machine)?;
+    let seen: Vec<KeyRecord> = access.current_keys(&keys).map(|known| known.key.clone()).collect();
+    let to_rotate = seen.iter().map(|key| key.id).collect();
+    seen.iter().try_for_each(|key| copies::disclose(context, key, at))?;
+    context.audit(AuditEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
+    Ok(())
+}
+
+pub(crate) fn settle<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    id: DeviceId,
+    standing: Standing,
+) -> Result<(), ApplyError> {
+    let (access, at) = (MachineAccess::read(context.state, machine, context.at)?, context.at);
+    let Some(device) = access.device(id) else {
+        let why =
+            format!("no device {id} has called as {0}: `strongroom machine show {0}` lists them", machine.id);
+        return Err(Refusal::NotFound(why).into());
+    };
+    if device.standing == standing {
+        return Ok(());
+    }
+    let keys = keys_of(context.state, machine)?;
+    let is_own = |key: &&KeyRecord| {
+        device.proved.contains(&key.id)
+            && key.escrowed_by == device.identity
+            && key.escrowed_at >= device.first_seen
+    };
+    let own = keys.iter().map(|known| &known.key).filter(is_own).map(|key| key.id).collect();
+    let accepted = standing == Standing::Accepted;
+    edit(context, machine, |access| {
+        if accepted {
+            access.believe(id, standing);
+            access.doubt_devices(|_| true);
+        } else {
+            access.reject(id, own, at);
+        }
+        access.check_volume_again();
+    })?;
+    context.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
+    for enrolled in
+        devices_of(context.state, &machine.id)?.into_iter().filter(|own| !accepted && own.id() == id)
+    {
+        enrolment::revoke_device(context, enrolled)?;
+    }
+    Ok(())
+}
+
+fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    let devices = devices_of(context.state, machine)?;
+    let former_ids =
+        lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
+    if devices.is_empty() && former_ids.is_empty() {
+        return Err(Refusal::NotFound(format!("no device has enrolled as {machine}")).into());
+    }
+    for device in devices {
+        let key = device.key();
+        enrolment::revoke_device(context, device)?;
+        context.state.delete::<DeviceRecord>(&key);
+    }
+    // A search still finds the machine by them.
+    for row in former_ids.iter().flat_map(|former| labels::serial_rows(machine, former)) {
+        if row.is_told {
+            context.state.put(&row);
+        } else {
+            context.state.delete::<MachineName>(&row.key());
+        }
+    }
+    context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Binding accounts to names, importing the names of people, and releasing a name. [`people`](crate::access::people)
+//! has the rules.
+
+use super::{denials, edit};
+use crate::access::assignments::{Assignment, EndCause};
+use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
+use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, check_count, requests};
+use crate::command::{ImportOutcome, Refusal, Reply};
+use crate::mutation::Mutation;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{Approval, AuditEvent, MachineRecord, SessionGeneration};
+use crate::state::rows::UserMachine;
+use crate::state::{Row, State, StateError};
+use crate::values::ids::{Invalid, UserName};
+
+/// Most people of one command.
+pub const PEOPLE_PER_ENTRY_MAX: usize = 128;
+/// Most machines that one command takes a released name off. A technician may be a user of thousands.
+const RELEASED_PER_ENTRY_MAX: usize = 256;
+
+/// Binds the caller's account. Repeating it changes nothing.
+pub(crate) fn sign_in<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+    claimed: &[UserName],
+) -> Result<Reply, ApplyError> {
+    let Some(subject) = context.command.source.subject().filter(|_| claimed.len() < STATED_NAMES_MAX) else {
+        return Err(Invalid::new("names", format!("at most {STATED_NAMES_MAX}, with a subject")).into());
+    };
+    let event =
+        |denied| AuditEvent::PersonBound { name: name.clone(), other_names: claimed.to_vec(), denied };
+    match Person::after_sign_in(context.state, (&subject, name, claimed), context.at)? {
+        Ok(changed) if changed.is_empty() => {}
+        Ok(changed) => {
+            changed.iter().try_for_each(|person| save(context, person))?;
+            context.audit(event(None));
+        }
+        Err(refusal) => {
+            // Not as a denial of the name: that would lock its rightful holder out.
+            if denials::count_no_fault(context)? {
+                context.audit(event(Some(refusal.to_string())));
+            }
+            return Err(refusal.into());
+        }
+    }
+    Ok(Reply::AccessChanged)
+}
+
+/// Stores the rows of a table of people. Repeating it changes nothing.
+pub(crate) fn import<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    people: &[Vec<UserName>],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::EscrowMany, "may not import people")?;
+    check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
+    let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
+    for names in people {
+        let (person, refusal) = Person::after_import(context.state, names, context.at)?;
+        if let Some(person) = &person {
+            save(context, person)?;
+            changed.push(person.names.iter().map(|own| own.name.clone()).collect());
+        }
+        let stored = if person.is_some() { ImportOutcome::Noted } else { ImportOutcome::KnownBefore };
+        outcomes.push(refusal.map_or(stored, ImportOutcome::Refused));
+    }
+    if !changed.is_empty() {
+        context.audit(AuditEvent::PeopleImported { people: changed });
+    }
+    Ok(Reply::PeopleImported(outcomes))
+}
+
+/// Frees a name. If its holder signs in with it, or has no account, all names of that person are freed.
+pub(crate) fn release<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+    keeps_machines: bool,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeAssignments, "may not release names")?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
+    let staying = staying_name(person.as_ref(), name);
+    let forms = domains.names_of(name);
+    let all = UserNames::of(context.state, &domains, name)?;
+    let names: Vec<UserName> =
+        all.iter().filter(|own| staying.is_none() || forms.contains(own)).cloned().collect();
+    let machines = if keeps_machines { 0 } else { end_assignments(context, &names, staying.is_none())? };
+    if machines > 0 || person.is_some() {
+        context.audit(AuditEvent::PersonReleased {
+            name: name.clone(),
+            names: names.clone(),
+            machines: machines as u64,
+        });
+    }
+    if machines == RELEASED_PER_ENTRY_MAX {
+        return Ok(Reply::Unfinished);
+    }
+    let had_profile =
+        !keeps_machines && crate::apply::access::invitations::end_self_service(context, &names)?;
+    match person {
+        None if machines == 0 && !had_profile => {
+            return Err(
+                Refusal::NotFound(format!("nobody holds the name {name}, and it has no machine")).into()
+            );
+        }
+        None => {}
+        Some(person) => take_names(context, person, &names, staying)?,
+    }
+    requests::remember(context, Reply::AccessChanged)
+}
+
+/// The name that the holder of `name` goes on signing in with, if that is another one.
+pub(crate) fn staying_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
+    let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
+    person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|staying| staying != name)
+}
+
+/// Takes `names` from `person`, whose account goes on under `staying`, or is no longer bound.
+pub(crate) fn take_names<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut person: Person,
+    names: &[UserName],
+    staying: Option<UserName>,
+) -> Result<(), StateError> {
+    if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
+        end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
+    }
+    person.names.retain(|own| !names.contains(&own.name));
+    person.binding = person.binding.zip(staying).map(|(mut binding, staying)| {
+        if names.contains(&binding.name) {
+            binding.name = staying;
+        }
+        binding
+    });
+    save(context, &person)
+}
+
+/// Ends assignments under `names`, and returns on how many machines. `is_leaver` says that the person keeps no name.
+fn end_assignments<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    names: &[UserName],
+    is_leaver: bool,
+) -> Result<usize, StateError> {
+    let (mut machines, at) = (0, context.at);
+    for name in names.iter().filter(|_| !Mutation::KeepLeaversMachines.is_active()) {
+        let rows: Vec<UserMachine> =
+            context.state.rows(&UserMachine::prefix(name), None, RELEASED_PER_ENTRY_MAX - machines)?;
+        for row in rows {
+            let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
+            let is_named = |own: &Assignment| names.contains(&own.user);
+            edit(context, &machine, |access| {
+                if is_leaver {
+                    access.end_with_other_names(at, EndCause::Released, is_named);
+                } else {
+                    access.end(at, EndCause::Released, is_named);
+                }
+            })?;
+            machines += 1;
+        }
+    }
+    Ok(machines)
+}
+
+/// Deletes a person, with their sessions and requests.
+pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person) -> Result<(), StateError> {
+    if let Some(binding) = &person.binding {
+        end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
+    }
+    save(context, &Person { names: Vec::new(), binding: None, ..person })
+}
+
+/// The next holder of the name must inherit neither a session nor an approval.
+fn end_sessions_and_requests<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    person: &str,
+) -> Result<(), StateError> {
+    let current = lookup::session_generation(context.state, person)?.max(context.at.0).saturating_add(1);
+    context.state.put(&SessionGeneration { person: person.to_owned(), current });
+    let approvals: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
+    for approval in approvals.iter().filter(|approval| approval.asked_by.person() == person) {
+        context.state.delete::<Approval>(&approval.key());
+    }
+    Ok(())
+}
+
+/// Writes a person with the rows of the index. A person without names is deleted.
+fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
+    let before = context.state.row::<Person>(&person.key())?.map(|before| before.index()).unwrap_or_default();
+    let after = person.index();
+    before
+        .iter()
+        .filter(|row| !after.contains(row))
+        .for_each(|row| context.state.delete::<PersonIndex>(&row.key()));
+    after.iter().filter(|row| !before.contains(row)).for_each(|row| context.state.put(row));
+    if person.names.is_empty() {
+        context.state.delete::<Person>(&person.key());
+    } else {
+        context.state.put(person);
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! Replacing the policy of reveals, and the policy of compliance.
+//!
+//! Setting the policy that is in force changes nothing and leaves no record.
+
+use crate::apply::audit::audit_expiry;
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Refusal, Reply, SetPolicy};
+use crate::compliance::CompliancePolicyRecord;
+use crate::latest::{CompliancePolicy, Policy};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::records::{AuditEvent, PolicyRecord, ReviewRecord};
+use crate::state::rows::ONLY_ROW;
+use crate::values::ids::Timestamp;
+
+/// Replaces the policy of reveals.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    set: &SetPolicy,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::SetPolicy, "does not set the policy")?;
+    let mut wanted = Policy::from_json(&set.policy)?;
+    wanted.release_changed_groups(&Policy::in_force(context.state)?);
+    // Written anew, so that every replica and every record has the same text.
+    let policy = wanted.to_json();
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let current = lookup::policy_record(context.state)?.map(|record| (record.version, record.policy));
+    let (version, is_new) = version_of("policy", &policy, current, set.replaces)?;
+    if is_new {
+        replace(context, &wanted, version, context.at)?;
+    }
+    requests::remember(context, Reply::PolicySet { version })
+}
+
+/// Stores another policy of reveals.
+pub(crate) fn replace<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    wanted: &Policy,
+    version: u64,
+    set_at: Timestamp,
+) -> Result<(), ApplyError> {
+    // Otherwise the machines of a removed group would silently get other requirements.
+    lookup::compliance_policy(context.state)?.check_members(wanted)?;
+    let (before, policy) = (lookup::policy(context.state)?, wanted.to_json());
+    if wanted.retention.shortens_audit(&before.retention) {
+        audit_expiry::pause(context)?;
+    }
+    if before.domains != wanted.domains {
+        // Names of machines may mean other machines now: the migration looks at all of them again.
+        context.state.delete::<ReviewRecord>(ONLY_ROW);
+    }
+    context.audit(AuditEvent::PolicySet { version, policy: policy.clone() });
+    context.state.put(&PolicyRecord { version, policy, set_at, set_by: context.by().clone() });
+    Ok(())
+}
+
+/// Replaces the policy of compliance. Stored reports stay as they are, since machines are judged when
+/// somebody looks.
+pub(crate) fn apply_compliance<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    set: &SetPolicy,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::SetCompliancePolicy, "does not set the policy of compliance")?;
+    let wanted = CompliancePolicy::from_json(&set.policy)?;
+    let policy = wanted.to_json();
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let current =
+        lookup::compliance_policy_record(context.state)?.map(|record| (record.version, record.policy));
+    let (version, is_new) = version_of("policy of compliance", &policy, current, set.replaces)?;
+    if is_new {
+        wanted.check_members(&lookup::policy(context.state)?)?;
+        context.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
+        let record =
+            CompliancePolicyRecord { version, policy, set_at: context.at, set_by: context.by().clone() };
+        context.state.put(&record);
+    }
+    requests::remember(context, Reply::CompliancePolicySet { version })
+}
+
+/// The version of `policy`, and whether it is a new one. The policy that is in force keeps its version.
+fn version_of(
+    name: &str,
+    policy: &str,
+    current: Option<(u64, String)>,
+    replaces: u64,
+) -> Result<(u64, bool), Refusal> {
+    let (version, current) = current.unzip();
+    let version = version.unwrap_or(0);
+    if current.is_some_and(|current| current == policy) {
+        return Ok((version, false));
+    }
+    if replaces != version {
+        return Err(Refusal::Conflict(format!(
+            "the {name} is at version {version}, not {replaces}: somebody else has set it since; look at it again"
+        )));
+    }
+    Ok((version + 1, true))
+}

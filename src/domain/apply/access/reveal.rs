@@ -1,0 +1,219 @@
+//! Revealing a recovery key: authorisation, disclosure, audit record and rotation debt in one log entry, or
+//! nothing.
+//!
+//! The rules are in [`disclosure`]. Requests that are denied, need approval or name an unknown key are
+//! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
+//! not accept, leaves no record.
+
+use super::{approval, denials};
+use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
+use crate::apply::compliance::agents;
+use crate::apply::keys::{copies, rotation};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Reply, Reveal, Revealed};
+use crate::latest::AuditFields;
+use crate::legacy;
+use crate::policy::{Operation, allows};
+use crate::reports::lookup;
+use crate::state::growth::AddedRow as _;
+use crate::state::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
+use crate::state::rows::number_key;
+use crate::state::{State, StateError};
+use crate::values::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};
+
+/// Longest reason, in bytes.
+pub const REASON_MAX_BYTES: usize = 1_000;
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &Reveal,
+) -> Result<Reply, ApplyError> {
+    let reason = check_reason(&reveal.reason)?;
+    let (level, policy) = (lookup::feature_level(context.state)?, lookup::policy(context.state)?);
+    let asked = RevealRequest {
+        by: context.by(),
+        key_id: reveal.key_id,
+        user: reveal.user.as_ref(),
+        reason,
+        at: context.at,
+    };
+    let answered = repeatable(context, &asked)?;
+    // A node without a quorum denied the same request. It is decided anew, and leaves no second denial.
+    let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
+    if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
+        return Ok(reply);
+    }
+    // A caller who may not reveal keys is recorded, whatever the reason.
+    if allows(context.by().role, Operation::Recover) {
+        policy.reasons.admit_at(level, reason)?;
+    }
+    denials::admit(context)?;
+    let grounds = RevealGrounds {
+        policy: &policy,
+        members: context.command.source.members(context.state)?,
+        person: lookup::reveals(context.state, Some(context.by().person()))?,
+        cluster: lookup::reveals(context.state, None)?,
+        always_approve: false,
+        level,
+    };
+    let (decision, denial) = disclosure::judge(context.state, &grounds, &asked)?;
+    let (refusal, machine, is_no_fault) = match decision {
+        Disclosure::Granted(granted) => {
+            count(context, context.by(), context.at)?;
+            return grant(context, reveal, reason, *granted);
+        }
+        Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
+            return Ok(approval::ask_again(context, *waiting));
+        }
+        Disclosure::NeedsApproval { key, waiting: None } => {
+            match approval::ask(context, &policy, &key, reveal, reason)? {
+                Ok(reply) => return requests::remember(context, reply),
+                Err(refusal) => (refusal, Some(key.machine), false),
+            }
+        }
+        Disclosure::Denied { refusal, machine, is_no_fault } => (refusal, machine, is_no_fault),
+    };
+    if is_no_fault && (denial_is_on_record || !denials::count_no_fault(context)?) {
+        return Err(denial.map_or(refusal.into(), ApplyError::Denied));
+    }
+    if !denial_is_on_record {
+        let sequence = record(context, reveal, reason, machine, Some(refusal.to_string()));
+        if denial.is_some() && !legacy::DENIALS_AS_TEXT.holds_at(level) {
+            AuditFields { denial }.put(context.state, &number_key(sequence));
+        }
+        if !is_no_fault {
+            denials::count(context)?;
+        }
+    }
+    match denial {
+        Some(denial) => requests::remember_denial(context, denial),
+        None => requests::remember(context, Reply::Refused(refusal)),
+    }
+}
+
+/// The remembered answer to this request, unless it is a reveal that may not be repeated any more.
+fn repeatable<S: State>(
+    context: &ApplyContext<'_, S>,
+    asked: &RevealRequest<'_>,
+) -> Result<Option<Reply>, ApplyError> {
+    let (shown, limit) = match requests::answered(context)? {
+        Some(Reply::Repeatable(shown, limit)) => (shown, limit),
+        // From before the upgrade.
+        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(context.state)? => {
+            let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
+            let policy_version = policy.map_or(0, |policy| policy.version);
+            (shown.clone(), RepeatLimit { shown_at: shown.at, approved_until: None, policy_version })
+        }
+        other => return Ok(other),
+    };
+    Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
+}
+
+/// The form in which a reveal is remembered.
+pub(crate) fn to_remember<S: State>(
+    context: &ApplyContext<'_, S>,
+    shown: Revealed,
+    limit: RepeatLimit,
+) -> Result<Reply, StateError> {
+    if legacy::UNLIMITED_REPEATS.holds(context.state)? {
+        return Ok(Reply::Revealed(shown));
+    }
+    Ok(Reply::Repeatable(shown, limit))
+}
+
+/// Records that the key is shown, and what follows from it.
+fn grant<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &Reveal,
+    reason: &str,
+    granted: Granted,
+) -> Result<Reply, ApplyError> {
+    let Granted { key, approval, .. } = granted;
+    let limit = RepeatLimit {
+        shown_at: context.at,
+        approved_until: approval.as_ref().map(|approval| approval.expires_at),
+        policy_version: lookup::policy_version(context.state)?,
+    };
+    if let Some(approval) = approval {
+        approval::use_up(context, &approval);
+    }
+    let audit_sequence = record(context, reveal, reason, Some(key.machine.clone()), None);
+    let key_id = key.id;
+    copies::disclose(context, &key, context.at)?;
+    agents::note_reveal(context, &key, context.at)?;
+    let shown = Revealed { key_id, audit_sequence, at: context.at, position: context.position };
+    let remembered = to_remember(context, shown.clone(), limit)?;
+    requests::remember(context, remembered)?;
+    Ok(Reply::Revealed(shown))
+}
+
+/// Counts a reveal to `by` towards the limits.
+pub(crate) fn count<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    by: &Identity,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    if legacy::NO_TALLIES.holds(context.state)? {
+        return Ok(());
+    }
+    for person in [Some(by.person()), None] {
+        let mut tally = lookup::reveals(context.state, person)?;
+        tally.slots.count_late(shown_at, context.at);
+        context.state.put(&tally);
+    }
+    Ok(())
+}
+
+/// Records a reveal, or its denial.
+fn record<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &Reveal,
+    reason: &str,
+    machine: Option<MachineId>,
+    denied: Option<String>,
+) -> u64 {
+    context.audit(AuditEvent::Reveal {
+        key_id: reveal.key_id,
+        machine,
+        user: reveal.user.clone(),
+        reason: reason.to_owned(),
+        denied,
+    })
+}
+
+/// Notes that a person saw the key at `shown_at`, and that its device must replace it. Not if it was replaced or put
+/// aside before: such a key opens nothing in use, and its debt could never be settled.
+pub(crate) fn mark_seen<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    let mut key: KeyRecord = context.state.required(&id.row_key())?;
+    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
+    rotation::note_disclosure(context, &key, shown_at)?;
+    if key.state == KeyState::Active {
+        key.state = KeyState::Disclosed;
+        context.state.put(&key);
+    }
+    let was_replaced = lookup::history(context.state, key.id)?.replaced_by.is_some();
+    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_aside() {
+        machine.rotation_owed_since = Some(shown_at);
+        context.state.put(&machine);
+    }
+    Ok(())
+}
+
+/// Checks a reason and returns it without white space around it, as it is recorded.
+///
+/// # Errors
+/// [`Invalid`] for the field `reason` if it is blank, too long or has control characters.
+pub fn check_reason(reason: &str) -> Result<&str, Invalid> {
+    let trimmed = reason.trim();
+    let well_formed =
+        !trimmed.is_empty() && reason.len() <= REASON_MAX_BYTES && !trimmed.chars().any(char::is_control);
+    if well_formed {
+        return Ok(trimmed);
+    }
+    let expected = format!("why the key is needed, 1 to {REASON_MAX_BYTES} bytes without control characters");
+    Err(Invalid::new("reason", expected))
+}

@@ -1,0 +1,81 @@
+//! Stores [revocation lists](crate::access::revocation), part by part. A part that is not the next one changes nothing, so any
+//! number of nodes may send a list, and repeat it.
+
+use crate::access::revocation::{
+    ArrivingList, LIST_MAX_BYTES, LIST_NAME_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES,
+    ListHeading, ListPart, ListRecord,
+};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::{Refusal, Reply};
+use crate::state::State;
+use crate::state::records::AuditEvent;
+use crate::values::ids::{Invalid, Role};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    list: &ListHeading,
+    part: &ListPart,
+) -> Result<Reply, ApplyError> {
+    if context.by().role != Role::Node {
+        return Err(Refusal::Denied("only nodes store revocation lists".to_owned()).into());
+    }
+    check_part(list, part)?;
+    let mut record =
+        context.state.row(&list.scope)?.unwrap_or(ListRecord { scope: list.scope, ..ListRecord::default() });
+    if record.next_part(list, context.at) != Some(part.place) {
+        return Ok(Reply::Unfinished);
+    }
+    if part.place == 0 {
+        check_room(&ListRecord::all(context.state)?, list)?;
+        delete_parts(context, record.arriving.take().map(|other| other.heading));
+    }
+    context.state.put(part);
+    let parts = part.place + 1;
+    if parts < list.parts() {
+        record.arriving = Some(ArrivingList { heading: list.clone(), parts, at: context.at });
+    } else {
+        record.arriving = None;
+        delete_parts(context, record.stored.replace(list.clone()));
+        context.audit(AuditEvent::RevocationListStored { list: list.name.clone(), entries: list.entries });
+    }
+    context.state.put(&record);
+    Ok(Reply::ListPartStored)
+}
+
+fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {
+    if list.bytes > LIST_MAX_BYTES || list.name.len() > LIST_NAME_MAX_BYTES {
+        let expected =
+            format!("at most {LIST_MAX_BYTES} bytes, with a name of at most {LIST_NAME_MAX_BYTES}");
+        return Err(Invalid::new("list", expected));
+    }
+    let is_part = part.list == list.digest
+        && part.place < list.parts()
+        && part.content.len() == LIST_PART_BYTES.min(list.bytes - part.place * LIST_PART_BYTES);
+    if is_part { Ok(()) } else { Err(Invalid::new("part", "a whole part of this list")) }
+}
+
+/// Checks that `list` fits beside the lists of other scopes.
+pub fn check_room(records: &[ListRecord], list: &ListHeading) -> Result<(), Refusal> {
+    let others = || records.iter().filter(|other| other.scope != list.scope);
+    let headings = || {
+        others().flat_map(|other| other.stored.iter().chain(other.arriving.iter().map(|own| &own.heading)))
+    };
+    let bytes = list.bytes + headings().map(|other| other.bytes).sum::<usize>();
+    let why = match () {
+        () if list.bytes > LIST_MAX_BYTES => format!("it is larger than {} MiB", LIST_MAX_BYTES >> 20),
+        () if others().count() >= LISTS_MAX || bytes > LISTS_MAX_BYTES => {
+            format!("the cluster stores at most {LISTS_MAX} lists and {} MiB", LISTS_MAX_BYTES >> 20)
+        }
+        // They would share their rows, and one would delete those of the other.
+        () if headings().any(|other| other.digest == list.digest) => "it is stored for another CA".to_owned(),
+        () => return Ok(()),
+    };
+    Err(Refusal::Conflict(why))
+}
+
+fn delete_parts<S: State>(context: &mut ApplyContext<'_, S>, list: Option<ListHeading>) {
+    let Some(list) = list else { return };
+    for place in 0..list.parts() {
+        context.state.delete::<ListPart>(&ListPart::row_key(&list.digest, place));
+    }
+}

@@ -1,0 +1,55 @@
+//! Deletes audit records that are older than the policy keeps them. [`expiry`] has the rules.
+//!
+//! The command names no records, so no caller can choose what is deleted. A repeated command takes the next step,
+//! or changes nothing.
+
+use data_encoding::HEXLOWER;
+
+use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
+use crate::command::{Refusal, Reply};
+use crate::latest::AuditRecord;
+use crate::reports::lookup;
+use crate::state::records::AuditEvent;
+use crate::state::rows::number_key;
+use crate::state::{State, StateError};
+use crate::values::ids::{Role, Timestamp};
+use crate::values::tally::DAY_MS;
+
+pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+    let role = context.by().role;
+    if role != Role::Node {
+        return Err(Refusal::Denied(format!("role {role} does not delete audit records")).into());
+    }
+    // Not `context.at`: after one stamp from a clock that ran ahead, that stays in the future.
+    let now = context.command.at;
+    let mut expiry = lookup::audit_expiry(context.state)?;
+    if let Some((record, audit_days)) = expiry::last_due(context.state, now)? {
+        let (last, last_at) = (record.head(), record.at);
+        let last_hash = HEXLOWER.encode(&last.hash);
+        let evidence = context.audit(AuditEvent::AuditExpired {
+            last_seq: last.sequence,
+            last_hash,
+            last_at,
+            audit_days,
+        });
+        let paused_until = Timestamp(now.0.saturating_add(EXPIRY_EVERY_MS));
+        expiry = AuditExpiry { last, last_at, evidence, paused_until, ..expiry };
+    }
+    if expiry.has_rows_left() {
+        let deleted_to = expiry.last.sequence.min(expiry.deleted_to + DELETED_PER_ENTRY_MAX);
+        for sequence in expiry.deleted_to + 1..=deleted_to {
+            context.state.delete::<AuditRecord>(&number_key(sequence));
+        }
+        context.state.put(&AuditExpiry { deleted_to, ..expiry });
+    }
+    Ok(Reply::AuditExpired)
+}
+
+/// Lets no further record expire for [`GRACE_DAYS`].
+pub(crate) fn pause<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
+    let expiry = lookup::audit_expiry(context.state)?;
+    context.state.put(&AuditExpiry { paused_until, ..expiry });
+    Ok(())
+}

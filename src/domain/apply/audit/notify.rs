@@ -1,0 +1,82 @@
+//! Keeps the positions of the receivers of notifications. Moving one leaves no audit record, which would have to be
+//! delivered in turn.
+
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::notify::{
+    GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, WHY_MAX_CHARS, check_receiver_name,
+};
+use crate::command::{Refusal, Reply};
+use crate::policy::Operation;
+use crate::state::records::AuditEvent;
+use crate::state::{Row as _, State};
+use crate::values::ids::{Invalid, Role};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    action: &NotifyAction,
+) -> Result<Reply, ApplyError> {
+    let role = context.by().role;
+    match action {
+        NotifyAction::Forget(name) => return forget(context, name),
+        _ if role != Role::Node => {
+            return Err(Refusal::Denied(format!("role {role} does not deliver notifications")).into());
+        }
+        NotifyAction::Register(name) => register(context, name)?,
+        NotifyAction::Advance { receiver, to, given_up } => {
+            advance(context, receiver, *to, given_up.as_ref())?
+        }
+    }
+    Ok(Reply::Noted)
+}
+
+fn register<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
+    check_receiver_name(name)?;
+    let all = ReceiverRecord::all(context.state)?;
+    if all.iter().any(|receiver| receiver.name == name) {
+        return Ok(());
+    }
+    if all.len() >= RECEIVERS_MAX {
+        let why = format!("there are {RECEIVERS_MAX} receivers: drop one with `strongroom notify forget`");
+        return Err(Refusal::Conflict(why).into());
+    }
+    let position = context.heads.audit.sequence;
+    context.state.put(&ReceiverRecord { name: name.to_owned(), position, given_up: None });
+    Ok(())
+}
+
+/// A retry, or a late command of a former leader, changes nothing.
+fn advance<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &str,
+    to: u64,
+    given_up: Option<&GivenUp>,
+) -> Result<(), ApplyError> {
+    if to > context.heads.audit.sequence {
+        return Err(Invalid::new("position", "a record of the audit trail").into());
+    }
+    let Some(mut receiver) = ReceiverRecord::read(context.state, name)?.filter(|own| own.position < to)
+    else {
+        return Ok(());
+    };
+    receiver.position = to;
+    if let Some(GivenUp { count, why }) = given_up {
+        let count = receiver.given_up.map_or(0, |(_, before)| before.count).saturating_add(*count);
+        receiver.given_up =
+            Some((context.at, GivenUp { count, why: why.chars().take(WHY_MAX_CHARS).collect() }));
+    }
+    context.state.put(&receiver);
+    Ok(())
+}
+
+fn forget<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ManageReceivers, "may not forget receivers")?;
+    check_receiver_name(name)?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let receiver = ReceiverRecord::read(context.state, name)?
+        .ok_or_else(|| Refusal::NotFound(format!("the cluster has no receiver {name}")))?;
+    context.state.delete::<ReceiverRecord>(&receiver.key());
+    context.audit(AuditEvent::ReceiverForgotten { receiver: receiver.name, position: receiver.position });
+    requests::remember(context, Reply::Noted)
+}

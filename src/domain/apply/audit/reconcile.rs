@@ -1,0 +1,211 @@
+//! Puts on record what a node decided without a quorum: audit record, disclosure, rotation debt and limits in
+//! one log entry. Each journal entry is recorded once, whoever proposes it and however often. It is known by
+//! its hash: a journal that was restored from an older copy can have two entries with one number, and both
+//! are recorded.
+//!
+//! The same request may have been committed too: the node proposed it before it gave up waiting, or the
+//! caller went on to another node without a quorum.
+//!
+//! - If its reveal is on record already, then only the link to the journal entry is added, and nothing counts
+//!   twice.
+//! - If the request is committed later, it is answered from what is remembered here. That does not hold for a
+//!   denial, since a quorum may know better: the request is decided anew, and recorded if it is granted after
+//!   all.
+//!
+//! Approvals that were given without a quorum are recorded and have no other effect: see
+//! [`approvals`](crate::audit::journal::approvals).
+
+use crate::access::disclosure::{REPEAT_MAX_MS, RepeatLimit};
+use crate::apply::access::{approval, reveal};
+use crate::apply::compliance::agents;
+use crate::apply::keys::copies;
+use crate::apply::{ApplyContext, ApplyError, check_source, requests};
+use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
+use crate::command::{Action, Reply, Reveal, Revealed};
+use crate::keys::sources::KeySources;
+use crate::latest::{AuditRecord, Command};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{Approval, AuditEvent, ReconciledEntry};
+use crate::state::rows::number_key;
+use crate::state::{State, StateError};
+use crate::values::ids::{ClusterName, Invalid};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+) -> Result<Reply, ApplyError> {
+    put_on_record(context, entry, true)
+}
+
+/// As [`apply`], for an entry from a cluster that this one has replaced. The ids of its nodes may be those of members.
+pub(crate) fn inherit<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+) -> Result<Reply, ApplyError> {
+    put_on_record(context, entry, false)
+}
+
+fn put_on_record<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+    is_own: bool,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reconcile, "does not reconcile journals")?;
+    record_once(context, entry, is_own)
+}
+
+/// As [`put_on_record`], for a caller whose role is checked.
+pub(crate) fn record_once<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    entry: &JournalEntry,
+    is_own: bool,
+) -> Result<Reply, ApplyError> {
+    check(entry, &context.by().cluster)?;
+    if let Some(known) = lookup::reconciled(context.state, entry)? {
+        return Ok(Reply::Reconciled { audit_sequence: known.audit_sequence });
+    }
+    let place = entry.place;
+    let audit_sequence = match &entry.what {
+        JournalEvent::Reveal(reveal) => apply_reveal(context, place, reveal, is_own)?,
+        JournalEvent::ApprovalAsked(ask) => {
+            Some(context.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
+        }
+        JournalEvent::ApprovalDecided(decision) => {
+            let decision = Box::new(decision.clone());
+            Some(context.audit(AuditEvent::ApprovalDecisionReconciled { place, decision }))
+        }
+    };
+    context.state.put(&ReconciledEntry { place, hash: entry.hash(), audit_sequence });
+    Ok(Reply::Reconciled { audit_sequence })
+}
+
+/// Records a reveal and returns its audit record; `None` if the same request was committed and denied as
+/// well.
+fn apply_reveal<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    place: JournalPlace,
+    reveal: &DegradedReveal,
+    is_own: bool,
+) -> Result<Option<u64>, StateError> {
+    // The command that would have been committed, had there been a quorum.
+    let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
+    let action = Action::Reveal(Reveal { key_id, user, reason }).into();
+    let same = Command { request, at, by, source: source.parsed(), action };
+    let remembered = match requests::remembered(context, &same)? {
+        Some(Reply::Repeatable(shown, limit)) => {
+            // Either may have come first. If they are too far apart, they are two reveals. The node's clock may be
+            // ahead, but the key was shown before this command.
+            let at = at.min(context.at);
+            let is_same = limit.covers(at, reveal.knowledge.policy_version)
+                && limit.shown_at.0 <= at.0.saturating_add(REPEAT_MAX_MS);
+            is_same.then_some(Reply::Revealed(shown))
+        }
+        other => other,
+    };
+    // One old node has it in its journal, another in its audit trail, and so it comes in two places.
+    if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
+        && !is_own
+        && let Some(AuditRecord { event, .. }) = context.state.row(&number_key(sequence))?
+        && let Some(AuditEvent::RevealReconciled { reveal: known, .. }) = event.released()
+        && **known == *reveal
+    {
+        return Ok(Some(sequence));
+    }
+    let audit_sequence = match remembered {
+        Some(Reply::Refused(_)) if !reveal.was_shown() => return Ok(None),
+        Some(Reply::Revealed(shown)) if reveal.was_shown() => context.audit(AuditEvent::RevealRepeated {
+            place,
+            key_id,
+            node: reveal.source.node,
+            at,
+            audit_sequence: shown.audit_sequence,
+        }),
+        _ => record(context, place, reveal, &same, is_own)?,
+    };
+    if reveal.was_shown() {
+        approval::note_degraded_use(context, reveal, audit_sequence)?;
+    }
+    Ok(Some(audit_sequence))
+}
+
+fn record<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    place: JournalPlace,
+    reveal: &DegradedReveal,
+    same: &Command,
+    is_own: bool,
+) -> Result<u64, StateError> {
+    let limit = reveal.repeat_limit(context.state, None)?;
+    if let Some(id) = reveal.approval {
+        let approval: Option<Approval> =
+            context.state.row(&Approval::row_key(reveal.key_id, &reveal.by.person()))?;
+        // Gone if it has expired since, or was used on both sides of a partition.
+        if let Some(approval) = approval.filter(|approval| approval.id == id) {
+            approval::use_up(context, &approval);
+        }
+    }
+    let audit_sequence =
+        context.audit(AuditEvent::RevealReconciled { place, reveal: Box::new(reveal.clone()) });
+    let mut reply = Reply::Reconciled { audit_sequence: Some(audit_sequence) };
+    if reveal.was_shown() {
+        // The node's clock may be ahead, but the key was shown before this command.
+        let shown_at = reveal.at.min(context.at);
+        // A history that was recovered on a node with an older state may lack the key.
+        let sources = KeySources::read(context.state, reveal.key_id)?;
+        // The node may have shown a secret that has lost this id since.
+        let is_refiled = sources.refiled_at > reveal.knowledge.position.index;
+        for id in [reveal.key_id].into_iter().chain(sources.rivals.into_iter().filter(|_| is_refiled)) {
+            lookup::key(context.state, id)?
+                .map(|key| copies::disclose(context, &key, shown_at))
+                .transpose()?;
+        }
+        // Otherwise an old node could use up the limits, and keep everybody from their keys.
+        if is_own {
+            reveal::count(context, &reveal.by, shown_at)?;
+            if let Some(key) = lookup::key(context.state, reveal.key_id)? {
+                agents::note_reveal(context, &key, shown_at)?;
+            }
+        }
+        // A node that left may still have a certificate, but no current data key. Its reveals go on record
+        // and get nobody a key: if the same request comes again, it is decided anew.
+        if is_own && !lookup::has_departed(context.state, reveal.source.node)? && !is_refiled {
+            let (key_id, at, position) = (reveal.key_id, context.at, context.position);
+            let limit = RepeatLimit { shown_at, ..limit };
+            reply = reveal::to_remember(context, Revealed { key_id, audit_sequence, at, position }, limit)?;
+        }
+    }
+    requests::remember_as(context, same, reply)?;
+    Ok(audit_sequence)
+}
+
+/// Checks a journal entry. It comes from a node that decided alone, so this bounds what every replica must
+/// store of it.
+///
+/// # Errors
+/// [`Invalid`] if it is not well formed. Then it can never go on record.
+pub fn check(entry: &JournalEntry, cluster: &ClusterName) -> Result<(), Invalid> {
+    let invalid = |field: &str, expected: &str| Err(Invalid::new(format!("entry.{field}"), expected));
+    let what = &entry.what;
+    if entry.place.sequence == 0 {
+        return invalid("sequence", "from 1");
+    }
+    if what.by().cluster != *cluster {
+        return invalid("by", "an identity of this cluster");
+    }
+    check_source("entry.source", &what.source().clone().parsed())?;
+    let (reason, denied) = match what {
+        JournalEvent::Reveal(reveal) => (Some(&reveal.reason), reveal.denied.as_ref()),
+        JournalEvent::ApprovalAsked(ask) => (Some(&ask.reason), None),
+        JournalEvent::ApprovalDecided(decision) => (None, decision.denied.as_ref()),
+    };
+    if let Some(reason) = reason
+        && reveal::check_reason(reason)? != reason
+    {
+        return invalid("reason", "without white space around it");
+    }
+    if denied.is_some_and(|refusal| refusal.to_string().len() > REFUSAL_MAX_BYTES) {
+        return Err(Invalid::new("entry.denied", format!("at most {REFUSAL_MAX_BYTES} bytes")));
+    }
+    Ok(())
+}

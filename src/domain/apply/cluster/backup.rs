@@ -1,0 +1,105 @@
+//! Records backups and drills, and turns the state of a backup into that of a new cluster.
+
+use super::{nodes, recipients};
+use crate::apply::audit::{audit_expiry, reconcile};
+use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, requests};
+use crate::audit::notify::ReceiverRecord;
+use crate::cluster::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
+use crate::cluster::lineage::{Fork, Lineage};
+use crate::command::Reply;
+use crate::legacy;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
+use crate::state::rows::{ONLY_ROW, number_key};
+use crate::state::{Row as _, State};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    action: &BackupAction,
+) -> Result<Reply, ApplyError> {
+    let is_ordered = match action {
+        BackupAction::Export => true,
+        BackupAction::Drilled(_) => context.by().node_id().is_none(),
+        BackupAction::Restore(_) | BackupAction::RestoreCopy(_) | BackupAction::Verified(_) => false,
+        BackupAction::Inherit(entry) => return reconcile::inherit(context, entry),
+    };
+    let operation = if is_ordered { Operation::BackUp } else { Operation::KeepBackups };
+    context.check_role(operation, &format!("may not {operation}"))?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let node = context.command.source.node;
+    let record =
+        context.state.row(&number_key(node))?.unwrap_or(BackupRecord { node, ..BackupRecord::default() });
+    match action {
+        BackupAction::Verified(backup) => {
+            context.state.put(&BackupRecord { verified: Some(*backup), ..record })
+        }
+        BackupAction::Export => {
+            context.audit(AuditEvent::BackupExported);
+        }
+        BackupAction::Drilled(outcome) => {
+            let DrillOutcome { backup_index, keys_opened, .. } = *outcome;
+            let fault: Option<String> =
+                outcome.fault.as_ref().map(|fault| fault.chars().take(FAULT_MAX_CHARS).collect());
+            context.audit(AuditEvent::BackupDrilled { backup_index, keys_opened, fault: fault.clone() });
+            let drill = Some((context.at, DrillOutcome { backup_index, keys_opened, fault }));
+            context.state.put(&BackupRecord { drill, ..record });
+        }
+        BackupAction::Restore(restore) => begin_cluster(context, restore, false)?,
+        BackupAction::RestoreCopy(restore) => begin_cluster(context, restore, true)?,
+        BackupAction::Inherit(_) => unreachable!("answered above"),
+    }
+    requests::remember(context, Reply::BackupRecorded)
+}
+
+/// The ids of the old members become free, so that their configurations serve again. That is safe because no
+/// data directory of the old cluster is part of the new one, and nodes address each other by their directories.
+fn begin_cluster<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    restore: &RestoreCluster,
+    is_copy: bool,
+) -> Result<(), ApplyError> {
+    let RestoreCluster { cluster, backup, node, keyring } = restore;
+    nodes::check_node(node)?;
+    nodes::check_keyring(keyring)?;
+    nodes::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+    nodes::check_has_not_departed(context, node.id)?;
+    let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
+    if is_copy {
+        // With the ancestors of the original it would be its rival.
+        context.state.delete::<Lineage>(ONLY_ROW);
+        // A copy usually lacks the receivers of the original, and must not send them its backlog.
+        for receiver in ReceiverRecord::all(context.state)? {
+            context.state.delete::<ReceiverRecord>(&receiver.key());
+        }
+    } else if !legacy::NO_LINEAGE.holds(context.state)? {
+        let fork = Fork { cluster: stored.id, index: backup.index, at: context.at };
+        Lineage::extend(context.state, fork, context.command.request)?;
+    }
+    for old in lookup::nodes(context.state)? {
+        context.state.delete::<BackupRecord>(&old.key());
+        if !lookup::has_departed(context.state, old.id)? {
+            context.state.delete::<NodeRecord>(&old.key());
+        }
+    }
+    // An approval is good for one reveal, which may have happened after the backup.
+    for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
+        context.state.delete::<Approval>(&approval.key());
+    }
+    recipients::drop_requests(context)?;
+    // The backup may be restored for its old audit records, or hold a period that was taken back since.
+    if lookup::policy(context.state)?.retention.audit_days().is_some() {
+        audit_expiry::pause(context)?;
+    }
+    context.audit(AuditEvent::ClusterRestored {
+        previous: stored.id,
+        backup_index: backup.index,
+        backup_at: backup.at,
+    });
+    context.state.put(&ClusterRecord { id: *cluster, ..stored });
+    context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
+    context.state.put(keyring);
+    Ok(())
+}

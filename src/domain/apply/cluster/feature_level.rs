@@ -1,0 +1,62 @@
+//! Refusing the commands of a newer release until every member can apply them, and allowing them then.
+
+use crate::apply::keys::copies;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::{Refusal, Reply};
+use crate::latest::{Command, LevelFields};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::features::FeatureLevel;
+use crate::state::growth::AddedRow as _;
+use crate::state::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
+use crate::state::rows::ONLY_ROW;
+
+/// Refuses a command that not every member may be able to apply.
+pub(crate) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {
+    let required = command.required_level();
+    // True of nearly every command, so they need no read.
+    if required == FeatureLevel::FIRST {
+        return Ok(());
+    }
+    let allowed = lookup::feature_level(state)?;
+    if required <= allowed { Ok(()) } else { Err(too_new(required, allowed).into()) }
+}
+
+/// The refusal of a command that the feature level does not allow yet.
+pub fn too_new(required: FeatureLevel, allowed: FeatureLevel) -> Refusal {
+    Refusal::Conflict(format!(
+        "this needs feature level {required}; the cluster is at {allowed} until every member runs a release that has it"
+    ))
+}
+
+/// Raises the feature level. A level that is reached already changes nothing, so a repeated command leaves
+/// one record.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    level: FeatureLevel,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RaiseFeatureLevel, "does not raise the feature level")?;
+    let before = lookup::feature_level(context.state)?;
+    if level <= before {
+        return Ok(Reply::FeatureLevel(before));
+    }
+    if before < FeatureLevel::SPOKEN_NAMES && level >= FeatureLevel::SPOKEN_NAMES {
+        // Machines are found by more names now: the migration looks at all of them again.
+        context.state.delete::<ReviewRecord>(ONLY_ROW);
+    }
+    // A new cluster has no machines to migrate. Releases below this level leave the record to the leader.
+    if level >= FeatureLevel::BACKUPS && context.state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
+        context.state.put(&ReviewRecord { done_at: context.at });
+    }
+    if before < FeatureLevel::VERSION_0_2 && level >= FeatureLevel::VERSION_0_2 {
+        copies::index(context, None)?;
+    }
+    if before >= FeatureLevel::VERSION_0_2 && LevelFields::read(context.state, ONLY_ROW)?.is_none() {
+        let FeatureLevelRecord { raised_at, .. } = context.state.required(ONLY_ROW)?;
+        LevelFields { proofs_since: raised_at }.put(context.state, ONLY_ROW);
+    }
+    context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
+    context.audit(AuditEvent::FeatureLevelRaised { level });
+    Ok(Reply::FeatureLevel(level))
+}

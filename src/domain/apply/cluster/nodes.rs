@@ -1,0 +1,303 @@
+//! Nodes and the keyring that is sealed to them: the first node of a cluster, nodes that join and leave,
+//! recovery on one survivor, and a new data key.
+//!
+//! The keyring is opened and sealed again by the leader, outside of the domain. Here it must directly follow
+//! the generation that it was made from, so that two changes at once cannot undo each other.
+//!
+//! A node that left can still open everything that was sealed until then. So a keyring without it has a new
+//! data key.
+
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::cluster::lineage::{Fork, Lineage};
+use crate::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
+use crate::latest::{AddedEvent, NodePlace};
+use crate::legacy;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::growth::Grown;
+use crate::state::records::{AuditEvent, ClusterRecord, DepartedNode, KeyringRecord, NodeRecord};
+use crate::state::rows::ONLY_ROW;
+use crate::values::ids::{Invalid, NodeId, Role};
+
+/// Most nodes registered in the life of a cluster, including those that left.
+pub const NODES_MAX: usize = 1_024;
+/// Longest address of a node, in bytes: a DNS name, a colon and a port.
+pub const NODE_ADDRESS_MAX_BYTES: usize = 259;
+/// Longest name of a zone, in bytes.
+pub const ZONE_MAX_BYTES: usize = 63;
+/// Longest age recipient, in bytes. An X25519 recipient has 62.
+pub const RECIPIENT_MAX_BYTES: usize = 256;
+/// Largest keyring, in bytes: tens of thousands of data keys, sealed to more members than a cluster has.
+pub const KEYRING_MAX_BYTES: usize = 1 << 20;
+
+/// Makes the first entry of a new cluster.
+pub(crate) fn initialize<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: Option<&ClusterRecord>,
+    initialize: &Initialize,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Initialize, "does not initialise clusters")?;
+    let Initialize { cluster, name, offline_recipient, node, keyring } = initialize;
+    if let Some(stored) = stored {
+        // A retry changes nothing. Another history must not be merged into this one.
+        if stored.id == *cluster {
+            return Ok(Reply::Initialized);
+        }
+        return Err(Refusal::Conflict(format!("the cluster is already initialised, as {}", stored.id)).into());
+    }
+    check_text("offline_recipient", offline_recipient, 1, RECIPIENT_MAX_BYTES)?;
+    check_node(node)?;
+    check_keyring(keyring)?;
+    context.state.put(&ClusterRecord {
+        id: *cluster,
+        name: name.clone(),
+        created_at: context.at,
+        offline_recipient: offline_recipient.clone(),
+    });
+    context.state.put(&NodeRecord { admitted_at: context.at, ..node.clone() });
+    context.state.put(keyring);
+    context.audit(AuditEvent::ClusterInitialized);
+    Ok(Reply::Initialized)
+}
+
+/// Registers a node and hands it the keyring. The caller is the operator who asked for it, not the node, so
+/// that the audit record names a person or their tool. A member only admits the new identity of a registered node.
+pub(crate) fn admit<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    admit: &AdmitNode,
+) -> Result<Reply, ApplyError> {
+    let AdmitNode { node, keyring } = admit;
+    let is_same_but_identity =
+        |known: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..known } == *node;
+    if lookup::node(context.state, node.id)?.is_some_and(is_same_but_identity) {
+        context.check_role_or_member(Operation::ChangeMembership, "does not add members")?;
+    } else {
+        context.check_role(Operation::ChangeMembership, "does not add members")?;
+    }
+    check_node(node)?;
+    check_keyring(keyring)?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
+    // A registered node with the same disk comes back, perhaps at another address.
+    let admitted_at = registered(context, node)?.map_or(context.at, |known| known.admitted_at);
+    context.state.put(&NodeRecord { admitted_at, ..node.clone() });
+    context.state.put(keyring);
+    context.audit(AuditEvent::NodeAdmitted { node: node.id });
+    requests::remember(context, Reply::NodeAdmitted)
+}
+
+/// Records where a member runs now. Its disk and its key stay those that an operator has admitted.
+pub(crate) fn relocate<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    place: &NodePlace,
+) -> Result<Reply, ApplyError> {
+    let role = context.by().role;
+    if role != Role::Node {
+        return Err(Refusal::Denied(format!("role {role} does not move nodes")).into());
+    }
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let NodePlace { node, peer_address, api_address, zone } = place.clone();
+    let Some(known) = lookup::node(context.state, node)? else {
+        return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
+    };
+    check_has_not_departed(context, node)?;
+    let moved = NodeRecord { peer_address, api_address, zone, ..known.clone() };
+    check_node(&moved)?;
+    if moved != known {
+        context.state.put(&moved);
+        let NodeRecord { peer_address, api_address, zone, .. } = moved;
+        context.audit(Grown::Added(AddedEvent::NodeMoved { node, peer_address, api_address, zone }));
+    }
+    requests::remember(context, Reply::Noted)
+}
+
+/// Notes that a node left.
+pub(crate) fn remove<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    remove: &RemoveNode,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::ChangeMembership, "does not remove members")?;
+    let RemoveNode { node, keyring } = remove;
+    check_keyring(keyring)?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    if lookup::node(context.state, *node)?.is_none() {
+        return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
+    }
+    if !lookup::has_departed(context.state, *node)? {
+        check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+        context.state.put(&DepartedNode { id: *node, at: context.at });
+        context.state.put(keyring);
+        context.audit(AuditEvent::NodeRemoved { node: *node });
+    }
+    requests::remember(context, Reply::NodeRemoved)
+}
+
+/// Begins a new history on what one node has, after a quorum was lost for ever.
+///
+/// Everything stays except the identity of the cluster and its members. All other nodes have departed, so
+/// that none of them can come back with a history of its own.
+pub(crate) fn recover<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    recover: &RecoverCluster,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RecoverCluster, "does not recover clusters")?;
+    let RecoverCluster { cluster, survivor, keyring } = recover;
+    check_keyring(keyring)?;
+    let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
+    // A retry.
+    if stored.id == *cluster {
+        return Ok(Reply::ClusterRecovered);
+    }
+    check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+    let lost = members_without(context, *survivor)?;
+    if !legacy::NO_LINEAGE.holds(context.state)? {
+        let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
+        Lineage::extend(context.state, fork, context.command.request)?;
+    }
+    for id in &lost {
+        context.state.put(&DepartedNode { id: *id, at: context.at });
+    }
+    context.state.put(keyring);
+    let previous = stored.id;
+    context.state.put(&ClusterRecord { id: *cluster, ..stored });
+    context.audit(AuditEvent::ClusterRecovered { survivor: *survivor, lost, previous });
+    Ok(Reply::ClusterRecovered)
+}
+
+/// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are resealed
+/// (`reseal.rs`).
+pub(crate) fn rotate_keyring<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keyring: &KeyringRecord,
+) -> Result<Reply, ApplyError> {
+    context.check_role_or_member(Operation::RotateKeyring, "does not rotate the data key")?;
+    check_keyring(keyring)?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+    context.state.put(keyring);
+    let key_version = keyring.current_key_version;
+    context.audit(AuditEvent::KeyringRotated { key_version });
+    requests::remember(context, Reply::KeyringRotated { key_version })
+}
+
+/// Checks that `keyring` was made from the stored one. Otherwise data keys that only the stored one has would
+/// be lost, and with them every secret that they seal.
+pub(crate) fn check_follows(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
+    if keyring.generation != stored.generation + 1 {
+        return Err(Refusal::Conflict(format!(
+            "the keyring is at generation {}; generation {} does not follow it: read it again and retry",
+            stored.generation, keyring.generation
+        )));
+    }
+    if keyring.current_key_version < stored.current_key_version {
+        return Err(Refusal::Conflict(format!(
+            "the keyring seals with key version {}; version {} would be a step back",
+            stored.current_key_version, keyring.current_key_version
+        )));
+    }
+    Ok(())
+}
+
+/// As [`check_follows`], and checks that `keyring` seals with a new data key.
+pub(crate) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
+    check_follows(stored, keyring)?;
+    if keyring.current_key_version > stored.current_key_version {
+        return Ok(());
+    }
+    Err(Refusal::Conflict(format!(
+        "the keyring goes on sealing with key version {}, which was to be replaced",
+        stored.current_key_version
+    )))
+}
+
+/// The stored record of `node`, if it is registered.
+///
+/// A node is its id and its disk together. A wiped disk has forgotten its votes: under its old id it could
+/// vote twice in one term. A copied disk under another id would count one voter twice.
+fn registered<S: State>(
+    context: &ApplyContext<'_, S>,
+    node: &NodeRecord,
+) -> Result<Option<NodeRecord>, ApplyError> {
+    let nodes = lookup::nodes(context.state)?;
+    if let Some(other) = nodes.iter().find(|known| known.id != node.id && known.storage == node.storage) {
+        let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
+        return Err(Refusal::Conflict(why).into());
+    }
+    check_has_not_departed(context, node.id)?;
+    let known = lookup::node(context.state, node.id)?;
+    match &known {
+        Some(known) if known.storage != node.storage => {
+            let why = format!(
+                "node {} is registered with storage {}: an id is never used twice, give a new disk a new id",
+                node.id, known.storage
+            );
+            Err(Refusal::Conflict(why).into())
+        }
+        None if nodes.len() >= NODES_MAX => {
+            Err(Refusal::Conflict(format!("{NODES_MAX} nodes were registered, which is the most")).into())
+        }
+        _ => Ok(known),
+    }
+}
+
+pub(crate) fn check_has_not_departed<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: NodeId,
+) -> Result<(), ApplyError> {
+    if lookup::has_departed(context.state, id)? {
+        let why = format!("node {id} left the cluster: an id is never used twice, choose a new one");
+        return Err(Refusal::Conflict(why).into());
+    }
+    Ok(())
+}
+
+/// The members other than `survivor`, which must be one itself.
+fn members_without<S: State>(
+    context: &ApplyContext<'_, S>,
+    survivor: NodeId,
+) -> Result<Vec<NodeId>, ApplyError> {
+    let mut members = Vec::new();
+    for node in lookup::nodes(context.state)? {
+        if !lookup::has_departed(context.state, node.id)? {
+            members.push(node.id);
+        }
+    }
+    let Some(place) = members.iter().position(|member| *member == survivor) else {
+        return Err(Refusal::NotFound(format!("node {survivor} is no member")).into());
+    };
+    members.remove(place);
+    Ok(members)
+}
+
+pub(crate) fn check_node(node: &NodeRecord) -> Result<(), Invalid> {
+    if node.id == 0 {
+        return Err(Invalid::new("node", "a whole number from 1"));
+    }
+    check_text("peer_address", &node.peer_address, 1, NODE_ADDRESS_MAX_BYTES)?;
+    check_text("api_address", &node.api_address, 1, NODE_ADDRESS_MAX_BYTES)?;
+    check_text("zone", &node.zone, 0, ZONE_MAX_BYTES)?;
+    check_text("recipient", &node.recipient, 1, RECIPIENT_MAX_BYTES)
+}
+
+pub(crate) fn check_keyring(keyring: &KeyringRecord) -> Result<(), Invalid> {
+    if (1..=KEYRING_MAX_BYTES).contains(&keyring.age_file.len()) {
+        return Ok(());
+    }
+    Err(Invalid::new("keyring", format!("1 to {KEYRING_MAX_BYTES} bytes, not {}", keyring.age_file.len())))
+}
+
+pub(crate) fn check_text(field: &str, text: &str, min: usize, max: usize) -> Result<(), Invalid> {
+    if (min..=max).contains(&text.len()) && !text.chars().any(char::is_control) {
+        return Ok(());
+    }
+    Err(Invalid::new(field, format!("{min} to {max} bytes without control characters")))
+}

@@ -1,0 +1,159 @@
+//! Adds and removes offline recipients. A recipient opens every key in every later backup, so adding one takes two
+//! officers, as a purge does.
+//!
+//! A command first comes without a keyring. If it passes every check and needs one, the answer is
+//! [`Reply::Unfinished`], and the node sends it again with the next keyring. So no node runs the plugin of a recipient
+//! that only one person has asked for. Each change of the recipients in use replaces the keyring, so a keyring that
+//! follows the stored one was sealed to the current recipients.
+
+use super::nodes;
+use crate::apply::{ApplyContext, ApplyError, check_count, requests};
+use crate::cluster::recipients::{
+    OFFLINE_RECIPIENT_MAX_BYTES, OFFLINE_RECIPIENTS_MAX, OfflineRecipient, OfflineRecipients, RecipientChange,
+};
+use crate::command::{Refusal, Reply};
+use crate::legacy;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, KeyringRecord};
+use crate::state::rows::ONLY_ROW;
+use crate::state::{State, StateError};
+use crate::values::ids::{Invalid, Role};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    change: &RecipientChange,
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, ApplyError> {
+    // A node repeats a removal that the cluster has lost.
+    let is_salvaged = context.by().role == Role::Node && matches!(change, RecipientChange::Remove(_));
+    if !is_salvaged || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
+    }
+    keyring.map(nodes::check_keyring).transpose()?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let OfflineRecipients(all) = OfflineRecipients::read(context.state, context.at)?;
+    let reply = match change {
+        RecipientChange::Add(recipient) => add(context, all, recipient, keyring)?,
+        RecipientChange::Remove(recipients) => remove(context, all, recipients, keyring)?,
+    };
+    if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(context, reply) }
+}
+
+/// Notes the request of the first officer, or adds the recipient for the second.
+fn add<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut all: Vec<OfflineRecipient>,
+    recipient: &str,
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, ApplyError> {
+    check_form(recipient)?;
+    // Otherwise the removal of that node would not lock it out.
+    let nodes = lookup::nodes(context.state)?;
+    if let Some(node) = nodes.iter().find(|node| node.recipient.eq_ignore_ascii_case(recipient)) {
+        let why = format!("this is the recipient of node {}: make a new identity off the nodes", node.id);
+        return Err(Refusal::Conflict(why).into());
+    }
+    let (recipient, by, is_full) = (recipient.to_owned(), context.by(), all.len() >= OFFLINE_RECIPIENTS_MAX);
+    match all.iter_mut().find(|known| known.recipient == recipient) {
+        Some(known) => {
+            let first = known.asked_by.clone().filter(|_| known.waits_until().is_some());
+            let Some(asked_by) = first.filter(|first| first.person() != by.person()) else {
+                return Ok(Reply::RecipientsChanged);
+            };
+            let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+            nodes::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
+            (known.since, known.agreed_by) = (context.at, Some(by.clone()));
+            context.state.put(keyring);
+            context.audit(AuditEvent::RecipientAdded { recipient, asked_by });
+        }
+        None if is_full => {
+            return Err(Refusal::Conflict(format!(
+                "{OFFLINE_RECIPIENTS_MAX} offline recipients are in use or asked for, which is the most: run \
+                 `strongroom keyring recipient remove` first"
+            ))
+            .into());
+        }
+        None => {
+            context.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
+            all.push(OfflineRecipient {
+                recipient,
+                since: context.at,
+                asked_by: Some(by.clone()),
+                agreed_by: None,
+            });
+        }
+    }
+    context.state.put(&OfflineRecipients(all));
+    Ok(Reply::RecipientsChanged)
+}
+
+fn remove<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    all: Vec<OfflineRecipient>,
+    recipients: &[String],
+    keyring: Option<&KeyringRecord>,
+) -> Result<Reply, ApplyError> {
+    check_count("recipients", recipients.len(), OFFLINE_RECIPIENTS_MAX)?;
+    for recipient in recipients {
+        check_form(recipient)?;
+        if all.iter().all(|known| known.recipient != *recipient) {
+            let why = format!("{recipient} is no offline recipient: see `strongroom keyring recipient list`");
+            return Err(Refusal::NotFound(why).into());
+        }
+    }
+    for node in lookup::nodes(context.state)? {
+        if recipients.contains(&node.recipient) && !lookup::has_departed(context.state, node.id)? {
+            let why = format!(
+                "node {0} has that identity as its own: run `strongroom member replace {0}` first",
+                node.id
+            );
+            return Err(Refusal::Conflict(why).into());
+        }
+    }
+    let (removed, left): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|one| recipients.contains(&one.recipient));
+    let is_in_use = |one: &OfflineRecipient| one.waits_until().is_none();
+    if !left.iter().any(is_in_use) {
+        let why =
+            "the last offline recipient cannot be removed: run `strongroom keyring recipient add` first";
+        return Err(Refusal::Conflict(why.to_owned()).into());
+    }
+    let mut rotated = None;
+    if removed.iter().any(is_in_use) {
+        let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
+        // The holder of a removed identity may have the data keys, from any earlier backup.
+        nodes::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
+        context.state.put(keyring);
+        rotated = Some(keyring.current_key_version);
+    }
+    for one in removed {
+        let key_version = rotated.filter(|_| is_in_use(&one));
+        context.audit(AuditEvent::RecipientRemoved { recipient: one.recipient, key_version });
+    }
+    context.state.put(&OfflineRecipients(left));
+    Ok(Reply::RecipientsChanged)
+}
+
+/// Drops the open requests of a restored state. They may have been withdrawn after the backup.
+pub(crate) fn drop_requests<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    if let Some(OfflineRecipients(mut all)) = context.state.row(ONLY_ROW)? {
+        all.retain(|one| one.waits_until().is_none());
+        context.state.put(&OfflineRecipients(all));
+    }
+    Ok(())
+}
+
+/// The receiving node has parsed the recipient. This only bounds what is stored and printed.
+fn check_form(recipient: &str) -> Result<(), Invalid> {
+    let is_plain = recipient.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase());
+    if is_plain && recipient.starts_with("age1") && recipient.len() <= OFFLINE_RECIPIENT_MAX_BYTES {
+        return Ok(());
+    }
+    Err(Invalid::new(
+        "recipient",
+        format!("age1… in lower case, at most {OFFLINE_RECIPIENT_MAX_BYTES} bytes"),
+    ))
+}

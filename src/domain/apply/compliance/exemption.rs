@@ -1,0 +1,179 @@
+//! Exemptions from the policy of compliance: requested, granted, rejected, ended. Each step leaves an audit
+//! record. A limit on requests per hour bounds how many records one person can cause.
+
+use crate::apply::access::reveal;
+use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
+use crate::command::{DecideExemption, Refusal, Reply, RequestExemption};
+use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::AuditEvent;
+use crate::state::{Row, State};
+use crate::values::ids::{Invalid, Timestamp, is_plain};
+use crate::values::tally::HOUR_MS;
+
+/// Most exemptions that one person may ask for within an hour: each leaves an audit record.
+pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
+
+/// Stores a request for an officer. It replaces one that waits; a grant stays in force.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    asked: &RequestExemption,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::RequestExemption, "does not request exemptions")?;
+    let reason = check_reason(&asked.reason)?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    check_until(context, asked.until)?;
+    let members = context.command.source.members(context.state)?;
+    if lookup::machine(&members.over(context.state), &asked.machine)?.is_none() {
+        return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
+    }
+    count(context)?;
+    let before = lookup::exemption(context.state, &asked.machine)?;
+    let before = before.unwrap_or_else(|| Exemption::none(asked.machine.clone()));
+    let id = context.command.request;
+    context.audit(AuditEvent::ExemptionRequested {
+        exemption: id,
+        machine: asked.machine.clone(),
+        reason: reason.to_owned(),
+        until: asked.until,
+    });
+    let request = ExemptionRequest {
+        id,
+        by: context.by().clone(),
+        at: context.at,
+        reason: reason.to_owned(),
+        until: asked.until,
+    };
+    context.state.put(&Exemption { request: Some(request), rejection: None, ..before });
+    requests::remember(context, Reply::ExemptionRequested { exemption: id })
+}
+
+/// Counts a request of the caller, and refuses it if there were too many.
+fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+    let person = context.by().person();
+    let mut tally = lookup::exemption_requests(context.state, &person)?;
+    if tally.slots.within(HOUR_MS, context.at) >= u64::from(EXEMPTION_REQUESTS_PER_HOUR_MAX) {
+        let free_at = tally.slots.free_at(HOUR_MS, context.at, EXEMPTION_REQUESTS_PER_HOUR_MAX);
+        let why = format!(
+            "{EXEMPTION_REQUESTS_PER_HOUR_MAX} exemptions were asked for by you within an hour; the next one can be at {free_at}"
+        );
+        return Err(Refusal::Denied(why).into());
+    }
+    tally.slots.count(context.at);
+    context.state.put(&tally);
+    Ok(())
+}
+
+/// Decides about a request, or ends a grant.
+pub(crate) fn apply_decision<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    decide: &DecideExemption,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::DecideExemption, "does not decide about exemptions")?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let before = lookup::exemption(context.state, &decide.machine)?;
+    let before = before.unwrap_or_else(|| Exemption::none(decide.machine.clone()));
+    let (request, after) = match decide.decision {
+        ExemptionRuling::Grant { until } => granted(context, decide, until, before)?,
+        ExemptionRuling::Reject => rejected(context, decide, before)?,
+        ExemptionRuling::Revoke => revoked(context, decide, before)?,
+    };
+    context.audit(AuditEvent::ExemptionDecided {
+        exemption: request.id,
+        machine: decide.machine.clone(),
+        asked_by: request.by,
+        decision: decide.decision,
+    });
+    if after == Exemption::none(decide.machine.clone()) {
+        context.state.delete::<Exemption>(&after.key());
+    } else {
+        context.state.put(&after);
+    }
+    requests::remember(context, Reply::ExemptionDecided)
+}
+
+/// The request to decide about, if the caller may.
+fn waiting<S: State>(
+    context: &ApplyContext<'_, S>,
+    decide: &DecideExemption,
+    before: &Exemption,
+) -> Result<ExemptionRequest, ApplyError> {
+    let Some(request) = before.request.clone().filter(|request| request.id == decide.exemption) else {
+        return Err(gone(decide).into());
+    };
+    if request.by.person() == context.by().person() {
+        let why = "nobody decides about an exemption that they asked for themselves".to_owned();
+        return Err(Refusal::Denied(why).into());
+    }
+    Ok(request)
+}
+
+fn granted<S: State>(
+    context: &ApplyContext<'_, S>,
+    decide: &DecideExemption,
+    until: Option<Timestamp>,
+    before: Exemption,
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let request = waiting(context, decide, &before)?;
+    check_until(context, until)?;
+    let grant = ExemptionGrant { request: request.clone(), by: context.by().clone(), at: context.at, until };
+    let after =
+        Exemption { request: None, grant: Some(grant), rejection: None, ..before.without_grant(context.at) };
+    Ok((request, after))
+}
+
+fn rejected<S: State>(
+    context: &ApplyContext<'_, S>,
+    decide: &DecideExemption,
+    before: Exemption,
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let request = waiting(context, decide, &before)?;
+    let rejection = ExemptionRejection { request: request.clone(), by: context.by().clone(), at: context.at };
+    Ok((request, Exemption { request: None, rejection: Some(rejection), ..before }))
+}
+
+fn revoked<S: State>(
+    context: &ApplyContext<'_, S>,
+    decide: &DecideExemption,
+    before: Exemption,
+) -> Result<(ExemptionRequest, Exemption), ApplyError> {
+    let in_force = before.in_force(context.at).filter(|grant| grant.request.id == decide.exemption);
+    let Some(grant) = in_force.cloned() else { return Err(gone(decide).into()) };
+    Ok((grant.request, before.without_grant(context.at)))
+}
+
+fn check_reason(reason: &str) -> Result<&str, Invalid> {
+    reveal::check_reason(reason).ok().filter(|reason| is_plain(reason)).ok_or_else(|| {
+        let expected = "why the machine need not comply";
+        let bounds = format!("1 to {REASON_MAX_BYTES} bytes without control or invisible characters");
+        Invalid::new("reason", format!("{expected}, {bounds}"))
+    })
+}
+
+fn check_until<S: State>(context: &ApplyContext<'_, S>, until: Option<Timestamp>) -> Result<(), Invalid> {
+    match until {
+        Some(until) if until <= context.at => {
+            Err(Invalid::new("until", format!("a time after {}, or left out for good", context.at)))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn gone(decide: &DecideExemption) -> Refusal {
+    let DecideExemption { machine, exemption, decision } = decide;
+    Refusal::NotFound(match decision {
+        ExemptionRuling::Revoke => {
+            format!(
+                "machine {machine} has no exemption {exemption} in force: it ended, or another took its place"
+            )
+        }
+        _ => format!(
+            "no exemption {exemption} of machine {machine} waits for a decision: it was decided, or asked for anew"
+        ),
+    })
+}

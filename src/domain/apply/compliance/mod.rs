@@ -1,0 +1,308 @@
+//! Stores the reports of devices. [`record`] decides between two reports, by the times of the device. So a
+//! repeated command changes nothing, and its reply need not be remembered.
+//!
+//! The cost of an upload does not grow with the history of its machine: only the runs next to its time are
+//! read and written. An upload without news writes only the small row of the last contact.
+//!
+//! Reports leave no audit record: there are thousands an hour, and they contain no secret.
+//!
+//! [`record`]: crate::machines::reported::record
+
+pub(super) mod agents;
+pub(super) mod exemption;
+
+use std::collections::BTreeMap;
+
+use super::access::AccessEdit;
+use super::keys::rotation;
+use super::machines::{life, machine};
+use super::{ApplyContext, ApplyError};
+use crate::access::names::{domain_by, domain_of, speaks_for};
+use crate::command::{Contact, Refusal, Reply, UploadOutcome};
+use crate::compliance::{
+    ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
+    MachineReport, Merged, ReportMerger,
+};
+use crate::legacy;
+use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
+use crate::machines::reported::history::HistoryWrites;
+use crate::machines::reported::record::{credible_time, in_order};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+use crate::values::ids::{Invalid, MachineId, Role};
+
+/// Most uploads in one command.
+pub const COMPLIANCE_BATCH_MAX: usize = 256;
+
+/// Stores whole reports.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reports: &[MachineReport],
+) -> Result<Reply, ApplyError> {
+    check_batch("reports", reports.len())?;
+    let mut outcomes: Vec<Option<UploadOutcome>> = vec![None; reports.len()];
+    // Grouped by machine, so that the rows of a machine are read and written once for the whole batch.
+    let mut by_machine: BTreeMap<(&MachineId, &str), Vec<(usize, MachineReport)>> = BTreeMap::new();
+    for (place, report) in reports.iter().enumerate() {
+        match checked(context, report) {
+            Ok(checked) => {
+                let name = (&report.machine, domain_by(context.by(), &report.domain));
+                by_machine.entry(name).or_default().push((place, checked));
+            }
+            Err(error) => outcomes[place] = Some(UploadOutcome::Refused(error.into_refusal()?)),
+        }
+    }
+    for ((name, domain), reports) in by_machine {
+        let (places, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
+        // Looked up one by one: a machine that the batch has just created may also have the next name.
+        let machine = machine::addressed(context, name, domain)?;
+        // Or a device could name another domain in its first report, and put its users on a namesake there.
+        if context.by().role == Role::Agent
+            && machine.parts().1.is_empty()
+            && !legacy::REPORTS_STORE_NO_DOMAIN.holds(context.state)?
+        {
+            machine::note_domain(context, &machine, domain)?;
+        }
+        let mut edit =
+            AccessEdit::begin(context, &machine, lookup::machine(context.state, &machine)?.as_ref())?;
+        if let Some(edit) = &mut edit
+            && let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
+            // An importer may send the last report of a scrapped laptop every night.
+            && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
+        {
+            life::bring_back(context, edit, false);
+        }
+        let mut reports: Vec<_> =
+            reports.into_iter().map(|report| MachineReport { machine: machine.clone(), ..report }).collect();
+        if let Some(edit) = edit.as_mut().filter(|edit| !edit.access.speaks(edit.device)) {
+            reports.iter().for_each(|report| edit.access.claim_name(&report.name));
+            keep_names(context, &machine, &mut reports)?;
+        }
+        let stored = store(context, &machine, reports, edit)?;
+        if context.command.action.released().is_some() && agents::is_newest(&stored) {
+            agents::forget_report(context, &machine)?;
+        }
+        for (place, outcome) in places.into_iter().zip(stored) {
+            outcomes[place] = Some(outcome);
+        }
+    }
+    // Every report has its outcome by now.
+    Ok(Reply::ComplianceNoted(outcomes.into_iter().flatten().collect()))
+}
+
+/// Gives reports the name and the domain that `machine` has: their sender may not change those.
+fn keep_names<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+    reports: &mut [MachineReport],
+) -> Result<(), StateError> {
+    let name =
+        lookup::compliance(context.state, machine)?.map(|stored| stored.report.name).unwrap_or_default();
+    let domain = domain_of(context.state, machine)?;
+    reports.iter_mut().for_each(|report| (report.name, report.domain) = (name.clone(), domain.clone()));
+    Ok(())
+}
+
+/// Stores confirmations of reports that are stored already. If the machine has no report or another one, the
+/// answer asks for the whole report.
+pub(crate) fn apply_contacts<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    contacts: &[Contact],
+) -> Result<Reply, ApplyError> {
+    check_batch("contacts", contacts.len())?;
+    let mut outcomes = Vec::with_capacity(contacts.len());
+    for contact in contacts {
+        outcomes.push(match may(context, &contact.machine) {
+            Ok(()) => confirm(context, contact)?,
+            Err(error) => UploadOutcome::Refused(error.into_refusal()?),
+        });
+    }
+    Ok(Reply::ComplianceNoted(outcomes))
+}
+
+fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
+    if (1..=COMPLIANCE_BATCH_MAX).contains(&length) {
+        return Ok(());
+    }
+    Err(Invalid::new(field, format!("1 to {COMPLIANCE_BATCH_MAX} of them, not {length}")))
+}
+
+fn may<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    if speaks_for(context.state, context.by(), Operation::ReportCompliance, machine)? {
+        return Ok(());
+    }
+    Err(Refusal::Denied(format!("{} may not report the compliance of machine {machine}", context.by()))
+        .into())
+}
+
+fn checked<S: State>(
+    context: &ApplyContext<'_, S>,
+    report: &MachineReport,
+) -> Result<MachineReport, ApplyError> {
+    may(context, &report.machine)?;
+    Ok(report.clone().checked()?)
+}
+
+/// Stores the reports of one machine, in the order of the batch.
+fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    reports: Vec<MachineReport>,
+    mut edit: Option<AccessEdit>,
+) -> Result<Vec<UploadOutcome>, StateError> {
+    let mut machine = lookup::machine(context.state, id)?;
+    let stamp = context.command.at;
+    let mut merger = ReportMerger::new(&*context.state, id, lookup::last_report(context.state, id)?);
+    let mut merged = Vec::with_capacity(reports.len());
+    for report in reports {
+        let copy = edit.as_ref().map(|_| report.clone());
+        let outcome = merger.add(report, stamp)?;
+        merged.push(outcome);
+        let (Some(edit), Some(report), Some(last)) = (&mut edit, copy, &merger.last) else { continue };
+        if outcome != Merged::Superseded {
+            edit.reported(context, machine.as_ref(), (&report, last.at))?;
+        } else if credible_time(report.at, stamp) == report.at {
+            in_order(&report.users, report.at)
+                .for_each(|(user, seen)| edit.access.saw_earlier(edit.device, user, seen, context.at));
+        }
+    }
+    let ReportMerger { mut last, mut seen, record, name_before, is_replaced, history, .. } = merger;
+    let writes = history.map(ComplianceHistory::into_writes);
+    if let Some(record) = record.filter(|_| is_replaced) {
+        context.state.put(&record);
+        machine::note_reported_name(context, id, &name_before, &record.report.name)?;
+    }
+    if let Some(writes) = writes {
+        write(context, id, writes);
+    }
+    if let Some(last) = &mut last {
+        settle_confirmations(context, id, last)?;
+    }
+    if let Some(known) = machine {
+        machine = Some(rotation::settle_by_report(context, known, edit.as_ref())?);
+    }
+    let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
+    if !legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        seen.clear();
+    }
+    machine::note_contact(context, machine, id, seen, last)?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
+    let taken = merged.into_iter().map(|merged| UploadOutcome::Taken { merged, rotation_owed_since });
+    Ok(taken.collect())
+}
+
+fn confirm<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    contact: &Contact,
+) -> Result<UploadOutcome, StateError> {
+    let known = lookup::last_report(context.state, &contact.machine)?;
+    let changed = UploadOutcome::Taken { merged: Merged::Changed, rotation_owed_since: None };
+    // The whole report follows, and updates the last contact.
+    let Some(mut last) = known else { return Ok(changed) };
+    let merged = last.confirm(contact.at, context.command.at, &contact.digest);
+    if merged == Merged::Changed {
+        return Ok(changed);
+    }
+    let machine = lookup::machine(context.state, &contact.machine)?;
+    let mut edit = AccessEdit::begin(context, &contact.machine, machine.as_ref())?;
+    if let Some(edit) = &mut edit
+        && edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since)
+    {
+        life::bring_back(context, edit, false);
+    }
+    // The users are noted twice a day, and for each device that sends this report.
+    if let Some(edit) = &mut edit
+        && (!edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at))
+    {
+        let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
+        edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
+    }
+    settle_confirmations(context, &contact.machine, &mut last)?;
+    let machine =
+        machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
+    let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
+    machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
+    Ok(UploadOutcome::Taken { merged, rotation_owed_since })
+}
+
+/// Adds the waiting confirmations to their run once there are many, and drops runs that they make too old.
+fn settle_confirmations<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    last: &mut LastReport,
+) -> Result<(), StateError> {
+    if last.again.len() <= CONFIRMATIONS_MAX {
+        return Ok(());
+    }
+    let mut history = ComplianceHistory::read(&*context.state, id)?;
+    history.add_repeats(last.run, last.again.drain(..))?;
+    history.bound(last.at)?;
+    last.dropped = history.floor().map(|floor| floor.at);
+    let writes = history.into_writes();
+    write(context, id, writes);
+    Ok(())
+}
+
+/// Merges the reports of `from` with those of `into`, which is the same machine.
+pub(crate) fn join<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+) -> Result<(), StateError> {
+    let contacts = [lookup::last_contact(context.state, from)?, lookup::last_contact(context.state, into)?];
+    let last_contact = contacts.iter().flatten().map(|contact| contact.at).max();
+    let changes = lookup::compliance_changes(context.state, from)?;
+    let mut stored = Vec::new();
+    if let Some(ComplianceRecord { report, .. }) = lookup::compliance(context.state, from)? {
+        stored = store(context, into, vec![MachineReport { machine: into.clone(), ..report }], None)?;
+    }
+    agents::join(context, from, into, agents::is_newest(&stored))?;
+    let mut last = lookup::last_report(context.state, into)?;
+    if let Some(last) = &mut last {
+        // With the times of arrival as they are stored: reports that were in time stay in time.
+        let mut history = ComplianceHistory::read(&*context.state, into)?;
+        history.add_repeats(last.run, last.again.drain(..))?;
+        for change in &changes {
+            change.report_times().try_for_each(|time| history.add(time, &change.state))?;
+        }
+        history.bound(last.at)?;
+        last.run = history.newest().unwrap_or(last.run);
+        last.dropped = history.floor().map(|floor| floor.at);
+        let writes = history.into_writes();
+        write(context, into, writes);
+    }
+    if let Some(at) = last_contact {
+        context.state.put(&LastContact { machine: into.clone(), at, said: last });
+    }
+    delete(context, from)
+}
+
+/// Deletes the reports and the contact of a machine.
+pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+    for change in lookup::compliance_changes(context.state, id)? {
+        context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
+    }
+    context.state.delete::<HistoryIndex>(&id.row_key());
+    context.state.delete::<ComplianceRecord>(&id.row_key());
+    context.state.delete::<LastContact>(&id.row_key());
+    agents::delete(context, id)
+}
+
+/// Writes the changed rows of a history.
+fn write<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId, writes: HistoryWrites) {
+    let HistoryWrites { index, changed, gone } = writes;
+    for first in gone {
+        context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, first));
+    }
+    for run in &changed {
+        context.state.put(run);
+    }
+    if let Some(index) = index {
+        context.state.put(&index);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Keeps a place free for the next key of a machine.
+//!
+//! An escrow looks at the keys of its machine that may still open something. Each rotation leaves a key
+//! behind, so from time to time the replaced keys are set aside. They are stored and found as before, but no
+//! escrow looks at them, and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
+//!
+//! A machine that never confirms its keys has none that is known to be replaced. Its oldest ones are set
+//! aside once it is full.
+//!
+//! A device that stores new keys without end is stopped all the same, by a limit per day.
+
+use super::batch;
+use crate::apply::ApplyContext;
+use crate::keys::rotation::{MachineKeyState, key_of};
+use crate::legacy;
+use crate::state::records::KEYS_PER_MACHINE_MAX;
+use crate::state::rows::{MachineKey, OlderKey};
+use crate::state::{Row, State, StateError};
+use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::tally::DAY_MS;
+
+/// How many keys are added between two looks for replaced ones.
+const KEYS_PER_LOOK: usize = 32;
+/// Most keys of a machine that are set aside within a day. Beyond it, the machine has space for
+/// [`KEYS_PER_MACHINE_MAX`] more, and then for none until the day is over.
+const SET_ASIDE_PER_DAY_MAX: u64 = 4_096;
+
+/// The keys of a machine that are not set aside.
+pub(crate) fn listed<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<Vec<MachineKey>, StateError> {
+    context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)
+}
+
+/// Takes a place for one more key of a machine, and returns whether there was one. A command counts the keys of a large
+/// machine once, and again only when it has used up the free places. So all its keys must get their places here.
+pub(crate) fn take_place<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<bool, StateError> {
+    let free = match context.batch.free_places.remove(id) {
+        Some(free) => free,
+        None => {
+            let mut keys = listed(context, id)?;
+            if keys.len() < KEYS_PER_LOOK {
+                return Ok(true);
+            }
+            batch::settle(context, id)?;
+            make_place(context, &mut keys)?;
+            KEYS_PER_MACHINE_MAX - keys.len()
+        }
+    };
+    // After the last place, the next key sets old ones aside. A zero stands for a machine where that has failed.
+    if free != 1 {
+        context.batch.free_places.insert(id.clone(), free.saturating_sub(1));
+    }
+    Ok(free > 0)
+}
+
+/// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
+pub(crate) fn make_place<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &mut Vec<MachineKey>,
+) -> Result<bool, StateError> {
+    let has_room = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
+    let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
+        return Ok(has_room(keys));
+    };
+    if legacy::FIXED_NUMBER_OF_KEYS.holds(context.state)? {
+        return Ok(has_room(keys));
+    }
+    let id = first.machine.clone();
+    let known: Result<Vec<MachineKeyState>, _> =
+        keys.iter().map(|row| key_of(context.state, row.key_id)).collect();
+    let (mut older, mut others): (Vec<_>, Vec<_>) =
+        known?.into_iter().partition(|known| known.history.replaced_by.is_some());
+    if older.is_empty() && !has_room(keys) {
+        // Keys that a person saw come last, since the machine owes a rotation for them.
+        others.sort_by_key(|known| (known.history.disclosed_at.is_some(), known.key.position));
+        others.truncate(KEYS_PER_MACHINE_MAX / 4);
+        older = others;
+    }
+    older.sort_by_key(|known| known.key.position);
+    for MachineKeyState { key, .. } in older {
+        if is_too_many(context, &id)? {
+            break;
+        }
+        set_aside(context, &id, key.id)?;
+        let place = keys.iter().position(|row| row.key_id == key.id);
+        if let Some(row) = place.map(|place| keys.remove(place)) {
+            context.state.delete::<MachineKey>(&row.key());
+        }
+    }
+    Ok(has_room(keys))
+}
+
+/// Moves a key of a machine to the index that no escrow looks at.
+pub(crate) fn set_aside<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    key_id: KeyId,
+) -> Result<(), StateError> {
+    let number = last_number(context, machine)? + 1;
+    context.state.put_new(&OlderKey { machine: machine.clone(), number, key_id, at: context.at });
+    Ok(())
+}
+
+fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<u64, StateError> {
+    let last: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(id), None, 1)?;
+    Ok(last.first().map_or(0, |row| row.number))
+}
+
+/// Whether the limit per day is reached.
+fn is_too_many<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<bool, StateError> {
+    let Some(number) =
+        (last_number(context, id)? + 1).checked_sub(SET_ASIDE_PER_DAY_MAX).filter(|number| *number > 0)
+    else {
+        return Ok(false);
+    };
+    let row: Option<OlderKey> = context.state.row(&OlderKey::row_key(id, number))?;
+    Ok(row.is_some_and(|row| context.at < Timestamp(row.at.0.saturating_add(DAY_MS))))
+}

@@ -1,0 +1,177 @@
+//! One secret is one key, under however many ids and machines it is stored. Seeing one copy is seeing all of them, and
+//! copies that are in use on two machines are a finding.
+//!
+//! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
+
+use super::capacity;
+use crate::apply::access::{edit_id, reveal};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::Reply;
+use crate::keys::rotation::MachineKeyState;
+use crate::keys::sources::{COPIES_MAX, IndexProgress, SecretRecord};
+use crate::legacy;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::records::{Fingerprint, KeyRecord, KeyState};
+use crate::state::rows::{MachineKey, ONLY_ROW};
+use crate::state::{State, StateError};
+use crate::values::ids::{KeyId, MachineId, Timestamp};
+
+/// Most copies that an escrow looks at: the newest. A thousand clones of one image must not cost a million reads.
+const COMPARED_MAX: usize = 16;
+/// Keys of older releases that one entry adds to the index.
+const INDEXED_PER_ENTRY: usize = 512;
+
+/// The newest keys that have `secret`.
+pub(crate) fn newest<S: State>(
+    context: &ApplyContext<'_, S>,
+    secret: &SecretRecord,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let ids = &secret.keys[secret.keys.len().saturating_sub(COMPARED_MAX)..];
+    ids.iter().map(|id| context.state.required(&id.row_key())).collect()
+}
+
+/// The keys of `machine` that have a secret and are not set aside, in the order of their ids.
+pub(crate) fn listed_on<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+    fingerprint: Fingerprint,
+) -> Result<Vec<MachineKey>, StateError> {
+    let SecretRecord { mut keys, former_ids, .. } = SecretRecord::read(context.state, fingerprint)?;
+    // The index may have dropped some of many copies, and lacks the keys of older releases until it is complete.
+    let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
+        || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
+    {
+        capacity::listed(context, machine)?
+    } else {
+        keys.sort_unstable();
+        let rows = keys.iter().map(|id| context.state.row(&MachineKey::row_key(machine, *id)));
+        rows.filter_map(Result::transpose).collect::<Result<_, _>>()?
+    };
+    listed.retain(|row| row.fingerprint == fingerprint);
+    Ok(listed)
+}
+
+/// Notes a key that was stored, or sent again. If a person has seen its secret, the key counts as seen.
+pub(crate) fn note<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    fingerprint: Fingerprint,
+) -> Result<(), StateError> {
+    let mut secret = SecretRecord::read(context.state, fingerprint)?;
+    let is_new = !secret.keys.contains(&id);
+    if is_new {
+        add(&mut secret, id);
+        context.state.put(&secret);
+    }
+    if let Some(seen_at) = secret.seen_at {
+        reveal::mark_seen(context, id, seen_at)?;
+    }
+    if is_new && secret.keys.len() > 1 { review(context, fingerprint) } else { Ok(()) }
+}
+
+fn add(secret: &mut SecretRecord, id: KeyId) {
+    secret.former_ids.retain(|former| *former != id);
+    secret.keys.push(id);
+    secret.keys.drain(..secret.keys.len().saturating_sub(COPIES_MAX));
+}
+
+/// Notes that a person saw the secret of `key` at the time `at`, under every id that it has.
+pub(crate) fn disclose<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    at: Timestamp,
+) -> Result<(), StateError> {
+    reveal::mark_seen(context, key.id, at)?;
+    if legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
+        return Ok(());
+    }
+    let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
+    if secret.seen_at.is_none() {
+        secret.seen_at = Some(at);
+        context.state.put(&secret);
+    }
+    secret
+        .keys
+        .iter()
+        .filter(|copy| **copy != key.id)
+        .try_for_each(|copy| reveal::mark_seen(context, *copy, at))
+}
+
+/// Notes that `key` has the id `new` now; `None` if it is purged.
+pub(crate) fn replace<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    new: Option<KeyId>,
+) -> Result<(), StateError> {
+    let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
+    secret.keys.retain(|id| *id != key.id);
+    secret.former_ids.push(key.id);
+    secret.former_ids.drain(..secret.former_ids.len().saturating_sub(COPIES_MAX));
+    new.into_iter().for_each(|new| add(&mut secret, new));
+    context.state.put(&secret);
+    Ok(())
+}
+
+/// Whether `key` may open a volume now.
+pub(crate) fn is_live(key: &KeyRecord) -> bool {
+    key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
+}
+
+/// Marks the copies of a secret that are in use on two machines, and unmarks the others.
+pub(crate) fn review<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    fingerprint: Fingerprint,
+) -> Result<(), StateError> {
+    let mut copies = Vec::new();
+    for key in newest(context, &SecretRecord::read(context.state, fingerprint)?)? {
+        let access = lookup::access(context.state, &key.machine)?;
+        let is_used =
+            is_live(&key) && access.as_ref().is_none_or(|access| access.life.retirement().is_none());
+        let is_marked = access.is_some_and(|access| access.shared.contains(&key.id));
+        copies.push((key, is_used, is_marked));
+    }
+    for (key, is_used, is_marked) in &copies {
+        let is_shared =
+            *is_used && copies.iter().any(|(other, is_used, _)| *is_used && other.machine != key.machine);
+        if is_shared != *is_marked {
+            edit_id(context, &key.machine, |access| {
+                access.shared.retain(|id| *id != key.id);
+                access.shared.extend(is_shared.then_some(key.id));
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the next keys of older releases to the index. It changes no key: a reveal from before the upgrade marks a copy
+/// when that is next sent.
+pub(crate) fn index<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    after: Option<KeyId>,
+) -> Result<(), StateError> {
+    let keys = lookup::keys_after(context.state, after, INDEXED_PER_ENTRY)?;
+    match keys.get(INDEXED_PER_ENTRY - 1) {
+        Some(last) => context.state.put(&IndexProgress { after: last.id }),
+        None => context.state.delete::<IndexProgress>(ONLY_ROW),
+    }
+    for key in keys {
+        let mut secret = SecretRecord::read(context.state, key.fingerprint)?;
+        let MachineKeyState { key, history } = MachineKeyState::of(context.state, key)?;
+        let seen_at = history.disclosed_at.or((key.state == KeyState::Disclosed).then_some(context.at));
+        secret.seen_at = secret.seen_at.or(seen_at);
+        if !secret.keys.contains(&key.id) {
+            add(&mut secret, key.id);
+        }
+        context.state.put(&secret);
+    }
+    Ok(())
+}
+
+/// Goes on with the index, if it is not complete.
+pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not index secrets")?;
+    let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };
+    index(context, Some(after))?;
+    Ok(Reply::Unfinished)
+}

@@ -1,0 +1,136 @@
+//! The escrow of feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. Only old logs come here, and clusters
+//! that are being upgraded.
+
+use super::{
+    Offer, adopt, already_escrowed, check, differences, escrowed, has_package, in_words, is_moved,
+    is_replaced, keep, listed_keys, machine_is_full, record_conflict, retire_derived_ids, same_key,
+    sealed_for_another_name, sealed_with_old_key,
+};
+use crate::access::names::domain_by;
+use crate::apply::keys::{capacity, rotation};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::legacy;
+use crate::mutation::Mutation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::state::rows::MachineKey;
+
+pub(super) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+) -> Result<Reply, ApplyError> {
+    let (Offer { escrow, state, .. }, level) = (*offer, lookup::feature_level(context.state)?);
+    check(context, escrow)?;
+    let domain =
+        if legacy::EXACT_MACHINE_NAMES.holds_at(level) { "" } else { domain_by(context.by(), offer.domain) };
+    let offer = &Offer { domain, ..*offer };
+    let stored = lookup::key(context.state, escrow.key_id)?;
+    let answers_first =
+        |stored: &&KeyRecord| legacy::RETIRED_IDS_ANSWER.holds_at(level) || !is_replaced(stored, escrow);
+    if let Some(stored) = stored.as_ref().filter(answers_first)
+        && let Some(reply) = answer_by_id(context, stored, offer, level)?
+    {
+        return Ok(reply);
+    }
+    let machine = lookup::machine(context.state, &escrow.machine)?;
+    if let Some(reply) = sealed_for_another_name(context, offer, machine.is_some())? {
+        return Ok(reply);
+    }
+    let mut keys = listed_keys(context, machine.as_ref())?;
+    if !escrow.key_id_given
+        && let Some(same) = find_by_secret(context, &keys, escrow, level)?
+    {
+        return Ok(already_escrowed(context, &same, offer)?);
+    }
+    if let Some(stored) = stored {
+        if !answers_first(&&stored)
+            && let Some(reply) = adopt(context, &stored, offer)?
+        {
+            return Ok(reply);
+        }
+        let is_moved = !legacy::MOVED_KEYS_CONFLICT.holds_at(level) && is_moved(context, &stored, escrow)?;
+        if is_moved || Mutation::AcknowledgeConflict.is_active() {
+            return Ok(already_escrowed(context, &stored, offer)?);
+        }
+        return conflict(context, &stored, escrow, level);
+    }
+    if !capacity::make_place(context, &mut keys)? {
+        return Err(machine_is_full(&escrow.machine).into());
+    }
+    if !legacy::ANY_DATA_KEY.holds_at(level)
+        && let Some(reply) = sealed_with_old_key(context, escrow)?
+    {
+        return Ok(reply);
+    }
+    if state == KeyState::Pending {
+        rotation::displace(context, &keys, escrow, None)?;
+    }
+    let keys_left =
+        legacy::FIXED_NUMBER_OF_KEYS.holds_at(level).then_some(KEYS_PER_MACHINE_MAX - keys.len() - 1);
+    let key = keep(context, machine, offer, None)?;
+    if escrow.key_id_given && state == KeyState::Active && !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
+        retire_derived_ids(context, &keys, &key)?;
+    }
+    Ok(Reply::Escrowed(Escrowed { keys_left, ..escrowed(&key, false) }))
+}
+
+/// The answer from the `stored` key of the offer's id, if that is the same key.
+fn answer_by_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    offer: &Offer<'_>,
+    level: FeatureLevel,
+) -> Result<Option<Reply>, ApplyError> {
+    if !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
+        return adopt(context, stored, offer);
+    }
+    let is_same = exact_differences(stored, offer.escrow).is_empty();
+    Ok(is_same.then(|| already_escrowed(context, stored, offer)).transpose()?)
+}
+
+/// The one of the machine's `keys` that the escrow names again under another id.
+fn find_by_secret<S: State>(
+    context: &ApplyContext<'_, S>,
+    keys: &[MachineKey],
+    escrow: &Escrow,
+    level: FeatureLevel,
+) -> Result<Option<KeyRecord>, ApplyError> {
+    if !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
+        return Ok(same_key(context, keys, escrow)?);
+    }
+    let same = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
+    let same: Vec<KeyRecord> =
+        same.map(|row| context.state.required(&row.key_id.row_key())).collect::<Result<_, _>>()?;
+    let same = same.into_iter().filter(|key| exact_differences(key, escrow).is_empty());
+    Ok(same.min_by_key(|key| key.position))
+}
+
+fn conflict<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    escrow: &Escrow,
+    level: FeatureLevel,
+) -> Result<Reply, ApplyError> {
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    let compare = if legacy::EXACT_VOLUME_NAMES.holds_at(level) { exact_differences } else { differences };
+    let differing = in_words(&compare(stored, escrow));
+    let why = format!("key {} is already kept with another {differing}; nothing was changed", stored.id);
+    record_conflict(context, escrow, Refusal::Conflict(why))
+}
+
+/// As [`differences`], under [`legacy::EXACT_VOLUME_NAMES`].
+fn exact_differences(stored: &KeyRecord, escrow: &Escrow) -> Vec<&'static str> {
+    let fields = [
+        ("machine", stored.machine == escrow.machine),
+        ("volume", stored.volume == escrow.volume),
+        ("kind", stored.kind == escrow.kind),
+        ("secret", stored.fingerprint == escrow.fingerprint),
+        ("package", has_package(stored, escrow)),
+    ];
+    fields.into_iter().filter(|(_, same)| !same).map(|(field, _)| field).collect()
+}

@@ -1,0 +1,137 @@
+//! Storing many recovery keys in one log entry: an import needs one round of consensus for all of them.
+//!
+//! The escrows are judged one by one, in their order (`escrow.rs`). One that is refused, or is sealed under
+//! an old data key, does not hold up the others. Each has its own request id: a retry may come in another
+//! batch, and a contradiction is still recorded once.
+
+use super::batch;
+use super::escrow::{self, Offer};
+use crate::apply::machines::imports;
+use crate::apply::{ApplyContext, ApplyError, check_count};
+use crate::command::filing::{RowNotes, SealingRequest};
+use crate::command::{Action, BatchedEscrow, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
+use crate::latest::Command;
+use crate::legacy;
+use crate::policy::Operation;
+use crate::state::records::KeyState;
+use crate::state::{State, StateError};
+use crate::values::ids::{Invalid, RequestId};
+
+/// Most escrows of one command. More would gain little, and commands behind it have to wait for all of them.
+pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
+/// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
+/// largest command.
+pub const ESCROWS_PER_ENTRY_MAX_BYTES: usize = 512 * 1024;
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    escrows: &[BatchedEscrow],
+) -> Result<Reply, ApplyError> {
+    check(context, escrows.iter().map(|one| &one.escrow))?;
+    imports::begin(context)?;
+    let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
+    let offers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
+        (*request, Offer { import, ..Offer::direct(escrow, KeyState::Active) })
+    });
+    apply_all(context, offers)
+}
+
+pub(crate) fn apply_imported<'k, S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: impl ExactSizeIterator<Item = (&'k ImportedKey, RowNotes)> + Clone,
+) -> Result<Reply, ApplyError> {
+    check(context, keys.clone().map(|(key, _)| &key.escrow))?;
+    imports::begin(context)?;
+    let import = Some(context.command.request);
+    let offers = keys.map(|(ImportedKey { request, escrow, domain, made_at }, notes)| {
+        (*request, Offer { escrow, state: KeyState::Active, import, domain, made_at: *made_at, notes })
+    });
+    apply_all(context, offers)
+}
+
+fn apply_all<'k, S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offers: impl Iterator<Item = (RequestId, Offer<'k>)>,
+) -> Result<Reply, ApplyError> {
+    let answers = batch::run(context, |context| {
+        offers.map(|(request, offer)| apply_one(context, request, &offer)).collect::<Result<_, StateError>>()
+    })?;
+    reply(context, answers)
+}
+
+/// Counts the new keys, and asks for no more sealings than the next command can hold.
+fn reply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut answers: Vec<EscrowAnswer>,
+) -> Result<Reply, ApplyError> {
+    let (mut new, mut bytes) = (0, 0);
+    for answer in &mut answers {
+        match answer {
+            EscrowAnswer::Escrowed(escrowed) => new += usize::from(!escrowed.already_escrowed),
+            EscrowAnswer::NeedsSealing(requests) => {
+                let is_first = bytes == 0;
+                bytes += requests.iter().map(SealingRequest::bytes).sum::<usize>();
+                requests.retain(|_| is_first || bytes <= ESCROWS_PER_ENTRY_MAX_BYTES);
+            }
+            _ => {}
+        }
+    }
+    imports::count(context, new, 0)?;
+    Ok(Reply::EscrowedMany(answers))
+}
+
+fn check<'a, S: State>(
+    context: &ApplyContext<'_, S>,
+    escrows: impl ExactSizeIterator<Item = &'a Escrow>,
+) -> Result<(), ApplyError> {
+    context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
+    check_count("escrows", escrows.len(), ESCROWS_PER_ENTRY_MAX)?;
+    let size = |escrow: &Escrow| escrow::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
+    let bytes: usize = escrows.map(size).sum();
+    if bytes > ESCROWS_PER_ENTRY_MAX_BYTES {
+        let expected = format!("at most {ESCROWS_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");
+        return Err(Invalid::new("escrows", expected).into());
+    }
+    Ok(())
+}
+
+/// Applies one escrow as if it had come in a command of its own.
+fn apply_one<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    request: RequestId,
+    offer: &Offer<'_>,
+) -> Result<EscrowAnswer, StateError> {
+    let command = Command {
+        request,
+        at: context.at,
+        by: context.command.by.clone(),
+        source: context.command.source.clone(),
+        action: Action::Escrow(offer.escrow.clone()).into(),
+    };
+    let mut single = ApplyContext {
+        state: &mut *context.state,
+        command: &command,
+        position: context.position,
+        at: context.at,
+        heads: context.heads.clone(),
+        heads_before: context.heads_before.clone(),
+        sealings: context.sealings,
+        import: context.import,
+        batch: std::mem::take(&mut context.batch),
+        decided: std::mem::take(&mut context.decided),
+    };
+    let reply = escrow::apply(&mut single, offer).or_else(ApplyError::into_reply)?;
+    (context.heads, context.batch, context.decided) = (single.heads, single.batch, single.decided);
+    Ok(match reply {
+        Reply::Escrowed(escrowed) => EscrowAnswer::Escrowed(escrowed),
+        Reply::OldDataKey { current } => EscrowAnswer::OldDataKey { current },
+        Reply::Refused(refusal) => EscrowAnswer::Refused(refusal),
+        Reply::NeedsSealing(requests) => EscrowAnswer::NeedsSealing(requests),
+        Reply::Unfinished => EscrowAnswer::Deferred,
+        // The request id was used for something else.
+        _ => EscrowAnswer::Refused(Refusal::Conflict(format!(
+            "request id {} was used for another request: draw a new one for each",
+            request
+        ))),
+    })
+}

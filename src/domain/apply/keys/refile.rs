@@ -1,0 +1,270 @@
+//! The two changes that every correction is made of: a key gets another place, or another state. Neither deletes a
+//! secret.
+
+use super::batch::keys_changed;
+use super::{capacity, copies, reseal};
+use crate::apply::access::edit_id;
+use crate::apply::machines::machine;
+use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError};
+use crate::command::filing::{KeyPlace, SealingRequest};
+use crate::keys::sources::{KeySources, Withdrawal};
+use crate::reports::lookup::{self, FIND_ROWS_MAX};
+use crate::state::records::{
+    Approval, AuditEvent, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
+};
+use crate::state::rows::{MachineKey, ONLY_ROW, OlderKey};
+use crate::state::{Row, State, StateError};
+use crate::values::ids::KeyId;
+
+/// Most rivals that are linked to one id. Further ones are found by their machines.
+const RIVALS_MAX: usize = 32;
+
+/// The keys of `moves` as they will be in their next places. Call this before the first write that depends on them.
+///
+/// # Errors
+/// [`ApplyError::Unsealed`] with those for which the command has no sealing.
+pub(crate) fn sealed_for<S: State>(
+    context: &ApplyContext<'_, S>,
+    moves: Vec<(&KeyRecord, KeyPlace)>,
+) -> Result<Vec<KeyRecord>, ApplyError> {
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let (mut moved, mut missing) = (Vec::new(), Vec::new());
+    for (key, to) in moves {
+        let mut copies = context.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
+        match copies.find_map(|copy| reseal::replaced(key.clone(), &copy.key, current)) {
+            Some(sealed) => {
+                moved.push(KeyRecord { id: to.key_id, machine: to.machine, volume: to.volume, ..sealed });
+            }
+            None => missing.push(SealingRequest { key: key.clone(), to }),
+        }
+    }
+    if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
+}
+
+/// Moves a key to the place `to`, whose id is its own or free, and returns it as it is there.
+pub(crate) fn to_place<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    to: KeyPlace,
+) -> Result<KeyRecord, ApplyError> {
+    if key.place() == to {
+        return Ok(key.clone());
+    }
+    let new = sealed_for(context, vec![(key, to)])?.remove(0);
+    move_alone(context, key, &new)?;
+    Ok(new)
+}
+
+/// The place of `key` under an id that is free. Salvage looks for the secret there too.
+pub(crate) fn place_aside<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<KeyPlace, StateError> {
+    let mut key_id = key.id.beside(&key.fingerprint);
+    // Each round needs another stored copy of the secret with this id, and a machine holds few of those.
+    while lookup::key(context.state, key_id)?.is_some() {
+        key_id = key_id.beside(&key.fingerprint);
+    }
+    Ok(KeyPlace { key_id, ..key.place() })
+}
+
+/// Frees the id of `holder`, and gives it to `rival` if there is one. Returns the holder under its new id.
+pub(crate) fn displace<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    holder: &KeyRecord,
+    rival: Option<&KeyRecord>,
+) -> Result<KeyRecord, ApplyError> {
+    let mut moves = vec![(holder, place_aside(context, holder)?)];
+    moves.extend(rival.map(|rival| (rival, KeyPlace { key_id: holder.id, ..rival.place() })));
+    let mut moved = sealed_for(context, moves)?;
+    for (old, new) in [holder].into_iter().chain(rival).zip(&moved) {
+        move_alone(context, old, new)?;
+    }
+    Ok(moved.remove(0))
+}
+
+/// Moves a key without its machine, on record.
+fn move_alone<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    new: &KeyRecord,
+) -> Result<(), StateError> {
+    let stays = old.machine == new.machine;
+    edit_id(context, &old.machine, |access| {
+        if stays { access.rename_key(old.id, new.id) } else { access.lose_key(old.id) }
+    })?;
+    store(context, old, new)?;
+    if stays && old.id == new.id {
+        return Ok(());
+    }
+    let (key_id, machine, import) = (new.id, new.machine.clone(), context.import);
+    context.audit(AuditEvent::KeyMoved {
+        key_id,
+        machine,
+        from_key_id: old.id,
+        from_machine: old.machine.clone(),
+        import,
+    });
+    keys_changed(context, &old.machine)?;
+    keys_changed(context, &new.machine)?;
+    copies::review(context, new.fingerprint)
+}
+
+/// Replaces the rows of `old` by those of `new`, which is the same key in another place.
+pub(crate) fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    new: &KeyRecord,
+) -> Result<(), StateError> {
+    if (old.id, &old.machine) == (new.id, &new.machine) {
+        context.state.put(new);
+        return Ok(());
+    }
+    if old.machine != new.machine {
+        let (known, now) = (lookup::machine(context.state, &new.machine)?, context.at);
+        machine::note_machine(context, known, &new.machine, Vec::new())?;
+        edit_id(context, &new.machine, |access| access.life.got_key(now))?;
+    }
+    let was_set_aside = unlist(context, old)?;
+    if was_set_aside || !capacity::take_place(context, &new.machine)? {
+        capacity::set_aside(context, &new.machine, new.id)?;
+    } else {
+        context.state.put(&MachineKey {
+            machine: new.machine.clone(),
+            key_id: new.id,
+            fingerprint: new.fingerprint,
+        });
+    }
+    context.state.put(new);
+    if old.id != new.id {
+        change_id(context, old, new.id)?;
+    }
+    let sources = KeySources::read(context.state, new.id)?;
+    context.state.put(&KeySources { refiled_at: context.position.index, ..sources });
+    Ok(())
+}
+
+/// Takes a key off its machine, and ends the requests for it: they were approved for that place. Returns whether the key
+/// was among the older ones.
+pub(crate) fn unlist<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<bool, StateError> {
+    for approval in context.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
+        context.state.delete::<Approval>(&approval.key());
+    }
+    let listed = MachineKey::row_key(&key.machine, key.id);
+    if context.state.row::<MachineKey>(&listed)?.is_some() {
+        context.state.delete::<MachineKey>(&listed);
+        context.batch.free_places.remove(&key.machine);
+        return Ok(false);
+    }
+    // A merge and a purge take the keys in the order of these rows, so the first page is short.
+    let (mut after, mut size) = (None, 1);
+    loop {
+        let page: Vec<OlderKey> =
+            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), size)?;
+        let found = page.iter().find(|row| row.key_id == key.id);
+        found.iter().for_each(|row| context.state.delete::<OlderKey>(&row.key()));
+        if found.is_some() || page.len() < size {
+            return Ok(true);
+        }
+        (after, size) = (page.last().map(Row::key), (2 * size).min(FIND_ROWS_MAX));
+    }
+}
+
+/// Moves what is stored under the id of `old`. The list of rivals stays with the id that they stand for.
+fn change_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    key_id: KeyId,
+) -> Result<(), StateError> {
+    let row = old.id.row_key();
+    if let Some(history) = context.state.row::<KeyHistory>(&row)? {
+        context.state.put(&KeyHistory { key_id, ..history });
+    }
+    if let Some(origin) = context.state.row::<KeyOrigin>(&row)? {
+        context.state.put(&KeyOrigin { key_id, ..origin });
+    }
+    let (from, mut to) = (KeySources::read(context.state, old.id)?, KeySources::read(context.state, key_id)?);
+    (to.claims, to.withdrawal) = (from.claims, from.withdrawal);
+    to.rivals.retain(|rival| *rival != old.id);
+    context.state.put(&to);
+    delete_rows(context, old.id);
+    if from.stands_for != Some(key_id) {
+        context.state.put(&KeySources {
+            rivals: from.rivals,
+            refiled_at: context.position.index,
+            ..KeySources::none(old.id)
+        });
+        link(context, old.id, key_id)?;
+    }
+    copies::replace(context, old, Some(key_id))
+}
+
+/// Deletes the rows under a key id.
+pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId) {
+    let row = id.row_key();
+    context.state.delete::<KeyRecord>(&row);
+    context.state.delete::<KeyHistory>(&row);
+    context.state.delete::<KeyOrigin>(&row);
+    context.state.delete::<KeySources>(&row);
+}
+
+/// Notes that the key `rival` came with the id `id`.
+pub(crate) fn link<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    rival: KeyId,
+) -> Result<(), StateError> {
+    let mut sources = KeySources::read(context.state, id)?;
+    sources.rivals.push(rival);
+    sources.rivals.drain(..sources.rivals.len().saturating_sub(RIVALS_MAX));
+    context.state.put(&sources);
+    let sources = KeySources::read(context.state, rival)?;
+    context.state.put(&KeySources { stands_for: Some(id), ..sources });
+    Ok(())
+}
+
+/// The next standing of a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Verdict {
+    /// It is what its history says: active, disclosed or retired.
+    InUse,
+    Disputed,
+    Withdrawn(Withdrawal),
+}
+
+/// Changes the state of a stored key, on record.
+pub(crate) fn judge<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key_id: KeyId,
+    verdict: Verdict,
+    reason: &str,
+) -> Result<(), StateError> {
+    let (key, history): (KeyRecord, _) =
+        (context.state.required(&key_id.row_key())?, lookup::history(context.state, key_id)?);
+    let (state, withdrawal) = match verdict {
+        Verdict::InUse if history.replaced_by.is_some() => (KeyState::Retired, None),
+        Verdict::InUse if history.disclosed_at.is_some() => (KeyState::Disclosed, None),
+        Verdict::InUse => (KeyState::Active, None),
+        Verdict::Disputed => (KeyState::Disputed, None),
+        Verdict::Withdrawn(cause) => (KeyState::Withdrawn, Some(cause)),
+    };
+    let sources = KeySources::read(context.state, key_id)?;
+    context.state.put(&KeySources { withdrawal, ..sources });
+    if state == key.state {
+        return Ok(());
+    }
+    if state == KeyState::Active {
+        context.state.delete::<KeyHistory>(&key_id.row_key());
+    } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {
+        // The first release did not store the time.
+        context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
+    }
+    context.state.put(&KeyRecord { state, ..key.clone() });
+    let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
+    context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
+    keys_changed(context, &key.machine)?;
+    copies::review(context, key.fingerprint)
+}

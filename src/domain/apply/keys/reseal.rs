@@ -1,0 +1,133 @@
+//! Sealing stored keys under the current data key, and dropping the older data keys at the end.
+//!
+//! The leader opens some keys, seals them again and proposes them. Here, each replaces exactly the stored key
+//! that it was made from, or nothing. The domain cannot see the secret, so changes that could lose one are
+//! refused: another length, a package that comes or goes.
+//!
+//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under
+//! older data keys. So the state, not the leader, says when a pass is complete: no new key is stored under an
+//! older data key (`escrow.rs`), and the pass has looked at all others.
+
+use crate::apply::cluster::nodes;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::{Refusal, Reply, Reseal, ResealedKey};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::records::{AuditEvent, KeyRecord, KeyringRecord, ResealRecord, Sealed};
+use crate::state::rows::ONLY_ROW;
+use crate::values::digest::Canonical;
+use crate::values::ids::Invalid;
+
+/// Most keys that a step covers.
+pub const RESEAL_ROWS_MAX: u32 = 256;
+
+/// Names what is hashed and the version of its layout. The digest is compared only within commands of one
+/// release.
+const SEALED_LABEL: &str = "strongroom sealed key v1";
+
+/// A digest of the sealed secret and package of a key.
+pub fn sealed_digest(key: &KeyRecord) -> [u8; 32] {
+    let part = |canonical: Canonical, sealed: &Sealed| {
+        canonical.number(u64::from(sealed.key_version)).bytes(&sealed.nonce).bytes(&sealed.ciphertext)
+    };
+    let canonical = part(Canonical::new(SEALED_LABEL), &key.sealed);
+    match &key.sealed_package {
+        None => canonical.number(0).sha256(),
+        Some(package) => part(canonical.number(1), package).sha256(),
+    }
+}
+
+pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not seal keys anew")?;
+    if !(1..=RESEAL_ROWS_MAX).contains(&step.rows) {
+        return Err(Invalid::new("rows", format!("1 to {RESEAL_ROWS_MAX}, not {}", step.rows)).into());
+    }
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    if step.key_version != current {
+        return Ok(Reply::OldDataKey { current });
+    }
+    let mut pass = pass(context, step)?;
+    let keys = lookup::keys_after(context.state, step.after, step.rows as usize)?;
+    pass.done = keys.len() < step.rows as usize;
+    pass.after = keys.last().map(|key| key.id).or(pass.after);
+    for key in keys.into_iter().filter(|key| !key.is_sealed_under(current)) {
+        let anew = step.keys.iter().find(|anew| anew.key_id == key.id);
+        match anew.and_then(|anew| replaced(key, anew, current)) {
+            None => pass.left += 1,
+            Some(key) => {
+                context.state.put(&key);
+                pass.resealed += 1;
+            }
+        }
+    }
+    context.state.put(&pass);
+    Ok(Reply::Resealed(pass))
+}
+
+/// The pass that the step begins or continues. A step that comes twice is refused, since the pass has moved
+/// on.
+fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<ResealRecord, ApplyError> {
+    let key_version = step.key_version;
+    let pass = lookup::resealing(context.state)?.filter(|pass| pass.key_version == key_version);
+    match (pass, step.after) {
+        (Some(pass), Some(after)) if pass.after == Some(after) && !pass.done => Ok(pass),
+        (Some(pass), None) if !pass.done || pass.left == 0 => {
+            Err(Refusal::Conflict(format!("the pass for data key {key_version} has begun already")).into())
+        }
+        (_, None) => {
+            let (resealed, left, done, dropped) = (0, 0, false, false);
+            Ok(ResealRecord { key_version, after: None, to_do: step.to_do, resealed, left, done, dropped })
+        }
+        (_, Some(after)) => {
+            Err(Refusal::Conflict(format!("no pass for data key {key_version} stands at {after}")).into())
+        }
+    }
+}
+
+/// The key with the new sealing, if it can be the same secret.
+pub(crate) fn replaced(key: KeyRecord, anew: &ResealedKey, current: u32) -> Option<KeyRecord> {
+    if anew.was != sealed_digest(&key) {
+        return None;
+    }
+    let fits = |old: &Sealed, new: &Sealed| {
+        new.key_version == current && new.ciphertext.len() == old.ciphertext.len()
+    };
+    let package_fits = match (&key.sealed_package, &anew.sealed_package) {
+        (None, None) => true,
+        (Some(old), Some(new)) => fits(old, new),
+        _ => false,
+    };
+    if !fits(&key.sealed, &anew.sealed) || !package_fits {
+        return None;
+    }
+    Some(KeyRecord { sealed: anew.sealed.clone(), sealed_package: anew.sealed_package.clone(), ..key })
+}
+
+/// Drops older data keys, once a pass for the current one has looked at every key and left none.
+///
+/// Nobody needs them any more. A lagging replica, a snapshot or a backup may hold keys under older data keys,
+/// but each holds the keyring of its own time as well.
+pub(crate) fn apply_drop<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keyring: &KeyringRecord,
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not seal keys anew")?;
+    nodes::check_keyring(keyring)?;
+    let stored: KeyringRecord = context.state.required(ONLY_ROW)?;
+    let current = stored.current_key_version;
+    let complete =
+        |pass: &ResealRecord| pass.key_version == current && pass.done && pass.left == 0 && !pass.dropped;
+    let Some(pass) = lookup::resealing(context.state)?.filter(complete) else {
+        let why = format!("older data keys than {current} are needed, or dropped already");
+        return Err(Refusal::Conflict(why).into());
+    };
+    nodes::check_follows(&stored, keyring)?;
+    if keyring.current_key_version != current {
+        return Err(Refusal::Conflict(format!("the data key that is kept must be {current}")).into());
+    }
+    context.state.put(keyring);
+    context.state.put(&ResealRecord { dropped: true, ..pass });
+    context.audit(AuditEvent::DataKeysDropped { key_version: current });
+    Ok(Reply::DataKeysDropped)
+}

@@ -1,0 +1,228 @@
+//! The corrections of an officer.
+
+use super::{erase, imports, life, machine, merge, undo};
+use crate::access::life::RetiredBy;
+use crate::access::names::{NamedMachine, resolve};
+use crate::apply::access::{AccessEdit, edit, edit_id, reveal};
+use crate::apply::keys::disputes;
+use crate::apply::keys::refile::{self, Verdict};
+use crate::apply::{ApplyContext, ApplyError, check_reason, requests};
+use crate::command::filing::{Correction, KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::command::{Refusal, Reply};
+use crate::keys::rotation::{keys_of, recent_keys_of};
+use crate::keys::sources::{KeySources, Withdrawal};
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::State;
+use crate::state::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
+use crate::values::ids::{Invalid, KeyId, MachineId};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    correction: &Correction,
+) -> Result<Reply, ApplyError> {
+    check(correction)?;
+    if let Correction::UndoImport { import, keys, machines } = correction {
+        return undo::apply(context, *import, keys, machines);
+    }
+    context.check_role(Operation::Correct, "may not correct or erase machines, keys and people")?;
+    if let Some(reply) = requests::answered(context)? {
+        return Ok(reply);
+    }
+    match correction {
+        Correction::Rename { machine, to } => rename(context, machine, to)?,
+        Correction::Merge { machine, into } if machine == into => {
+            return Err(Invalid::new("into", format!("another machine than {machine}")).into());
+        }
+        Correction::Merge { machine, into } => {
+            merge::join(context, &known(context, machine)?.id, &known(context, into)?.id)?
+        }
+        Correction::MoveKey { key_id, to } => move_key(context, &stored(context, *key_id)?, to)?,
+        Correction::WithdrawKey { key_id, reason } => {
+            refile::judge(
+                context,
+                stored(context, *key_id)?.id,
+                Verdict::Withdrawn(Withdrawal::ByOfficer),
+                reason,
+            )?;
+        }
+        Correction::RestoreKey { key_id } => restore(context, stored(context, *key_id)?)?,
+        Correction::Retire { machine, reason } => {
+            change(context, machine, |context, edit| {
+                Ok(life::retire(context, edit, RetiredBy::Officer, reason)?)
+            })?;
+        }
+        Correction::Lose { machine, reason, at } => {
+            change(context, machine, |context, edit| life::lose(context, edit, reason, *at))?
+        }
+        Correction::Reactivate { machine } => change(context, machine, |context, edit| {
+            life::reactivate(context, edit);
+            Ok(())
+        })?,
+        Correction::Rotate { machine } => rotate(context, &known(context, machine)?)?,
+        Correction::Purge { machine } => {
+            if erase::purge(context, &known(context, machine)?)? == Reply::Unfinished {
+                return Ok(Reply::Unfinished);
+            }
+        }
+        // These come in steps, and repeating one changes nothing.
+        Correction::Forget { name, machines } => return erase::forget(context, name, machines),
+        Correction::UndoImport { .. } => {}
+    }
+    requests::remember(context, Reply::Corrected)
+}
+
+fn check(correction: &Correction) -> Result<(), Invalid> {
+    let count = match correction {
+        Correction::WithdrawKey { reason, .. }
+        | Correction::Retire { reason, .. }
+        | Correction::Lose { reason, .. } => {
+            return if reason.is_empty() { Ok(()) } else { check_reason(reason).map(drop) };
+        }
+        Correction::Forget { machines, .. } => machines.len(),
+        Correction::UndoImport { keys, machines, .. } => keys.len() + machines.len(),
+        _ => 0,
+    };
+    let too_many =
+        || Invalid::new("machines", format!("at most {REFILED_PER_ENTRY_MAX} at once, not {count}"));
+    if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
+}
+
+fn known<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
+    Ok(lookup::machine(context.state, id)?
+        .ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")))?)
+}
+
+fn stored<S: State>(context: &ApplyContext<'_, S>, id: KeyId) -> Result<KeyRecord, ApplyError> {
+    Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
+}
+
+fn change<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    change: impl FnOnce(&mut ApplyContext<'_, S>, &mut AccessEdit) -> Result<(), ApplyError>,
+) -> Result<(), ApplyError> {
+    let mut edit = AccessEdit::without_caller(context, &known(context, id)?)?;
+    change(context, &mut edit)?;
+    Ok(edit.finish(context)?)
+}
+
+fn rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
+    known(context, id)?;
+    to.check_is_one()?;
+    if to.is_stand_in() {
+        return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
+    }
+    let other = match resolve(context.state, to, "")? {
+        NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
+            Some(other).filter(|other| other != id)
+        }
+        NamedMachine::New(_) => None,
+    };
+    // A machine with many keys is renamed in several entries.
+    let has_begun = disputes::access_of(context, to)?.absorbing.as_ref() == Some(id);
+    match other {
+        _ if id == to => Ok(()),
+        Some(other) if !has_begun => {
+            let why = format!(
+                "{to} is the name of machine {other}; if both are one computer, run `strongroom machine merge {id} --into {other}`"
+            );
+            Err(Refusal::Conflict(why).into())
+        }
+        _ => merge::rename(context, id, to),
+    }
+}
+
+fn move_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
+    to.check_is_one()?;
+    let machine = machine::addressed(context, to, "")?;
+    if machine == key.machine {
+        return Ok(());
+    }
+    // The device that has the disk may have sent the key already, with its own name for the volume.
+    let mut copies = Vec::new();
+    for known in recent_keys_of(context.state, &machine)?
+        .into_iter()
+        .filter(|known| known.key.fingerprint == key.fingerprint)
+    {
+        let is_rival = KeySources::read(context.state, known.key.id)?.stands_for == Some(key.id);
+        copies.extend((is_rival && known.key.state == KeyState::Disputed).then_some(known.key));
+    }
+    let volume = copies.first().unwrap_or(key).volume.clone();
+    let moved = refile::to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
+    imports::vouch(context, &moved)?;
+    for copy in copies {
+        edit_id(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
+        refile::judge(
+            context,
+            copy.id,
+            Verdict::Withdrawn(Withdrawal::ByOfficer),
+            "the key itself has moved to its machine",
+        )?;
+    }
+    Ok(())
+}
+
+fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> Result<(), ApplyError> {
+    if !key.state.is_aside() {
+        return restore_withheld(context, key);
+    }
+    if let Some(id) = KeySources::read(context.state, key.id)?.stands_for {
+        if let Some(holder) = lookup::key(context.state, id)? {
+            let loser = refile::displace(context, &holder, Some(&key))?;
+            refile::judge(
+                context,
+                loser.id,
+                Verdict::Withdrawn(Withdrawal::ByOfficer),
+                "another key of its id is restored",
+            )?;
+        } else {
+            refile::to_place(context, &key, KeyPlace { key_id: id, ..key.place() })?;
+        }
+        key = stored(context, id)?;
+    }
+    imports::vouch(context, &key)?;
+    edit(context, &known(context, &key.machine)?, |access| access.release_returned(key.id))?;
+    Ok(refile::judge(context, key.id, Verdict::InUse, "")?)
+}
+
+/// Restores a key that is in use. That changes something only if it is withheld.
+fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
+    let KeyRecord { id: key_id, machine, state, .. } = key;
+    let mut edit = AccessEdit::without_caller(context, &known(context, &machine)?)?;
+    if edit.access.release_returned(key_id) {
+        edit.finish(context)?;
+        let reason = "it is no longer withheld".to_owned();
+        context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
+    } else if edit.access.withheld.contains(&key_id) {
+        return Err(Refusal::Conflict(format!(
+            "key {key_id} is withheld because a device that is not trusted sent it: see `strongroom machine show \
+             {machine}`, and `strongroom machine device accept` if the device is right"
+        ))
+        .into());
+    }
+    Ok(())
+}
+
+/// Asks for new keys in the way that every device knows: its keys count as seen.
+fn rotate<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineRecord) -> Result<(), ApplyError> {
+    let (access, keys) = (disputes::access_of(context, &machine.id)?, keys_of(context.state, machine)?);
+    let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|known| known.key.id).collect();
+    if to_rotate.is_empty() {
+        return Err(
+            Refusal::Conflict(format!("{} has no key in use that could be replaced", machine.id)).into()
+        );
+    }
+    let now = context.at;
+    to_rotate.iter().try_for_each(|key| reveal::mark_seen(context, *key, now))?;
+    context.audit(AuditEvent::RotationRequested { machine: machine.id.clone(), to_rotate });
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! The only commands that delete: the purge of a machine, and forgetting a person.
+
+use super::{labels, machine, review};
+use crate::access::MachineAccess;
+use crate::access::enrolment::{DeviceRecord, devices_of};
+use crate::access::names::{MachineName, reported_names};
+use crate::access::people::{Person, UserNames};
+use crate::apply::access::{AccessEdit, edit, enrolment, people};
+use crate::apply::keys::{copies, refile};
+use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, compliance};
+use crate::command::{Refusal, Reply};
+use crate::compliance::{ComplianceRecord, Exemption};
+use crate::keys::rotation::first_keys_of;
+use crate::keys::sources::KeySources;
+use crate::legacy;
+use crate::machines::inventory::InventoryRecord;
+use crate::reports::lookup;
+use crate::salvage::Subject;
+use crate::state::records::{Approval, AuditEvent, KeyState, MachineRecord};
+use crate::state::rows::UserMachine;
+use crate::state::{Row, State, StateError};
+use crate::values::ids::{Identity, MachineId, UserName};
+
+/// Most keys that one entry deletes.
+const PURGED_PER_ENTRY_MAX: usize = 256;
+
+/// Notes the request of the first officer, or deletes the machine for the second.
+pub(crate) fn purge<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+) -> Result<Reply, ApplyError> {
+    let (id, life) = (&machine.id, MachineAccess::read(context.state, machine, context.at)?.life);
+    let days = lookup::policy(context.state)?.retention.purge_after_days();
+    let why = match life.purge_from(days) {
+        None => Some(format!("{id} is in use: run `strongroom machine retire {id}` first")),
+        Some(from) if context.at < from => {
+            Some(format!("{id} can be purged from {from}: the policy has it wait {days} days"))
+        }
+        Some(_) => None,
+    };
+    if let Some(why) = why {
+        return Err(Refusal::Conflict(why).into());
+    }
+    match life.purge_asked_by(context.at) {
+        Some(first) if first.person() != context.by().person() => {
+            hand_over_ids(context, id)?;
+            return Ok(delete(context, machine, first)?);
+        }
+        Some(_) => {}
+        None => {
+            let request = (context.by().clone(), context.at);
+            edit(context, machine, |access| access.life.purge_request = Some(request))?;
+            context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
+        }
+    }
+    Ok(Reply::Corrected)
+}
+
+/// Gives the ids of the next keys that are purged to their rivals on other machines. A search for an id that no key has
+/// would not find those.
+fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    for key in first_keys_of(context.state, machine, PURGED_PER_ENTRY_MAX)? {
+        for rival in KeySources::read(context.state, key.id)?.rivals {
+            if let Some(rival) = lookup::key(context.state, rival)?
+                .filter(|rival| rival.state == KeyState::Disputed && rival.machine != *machine)
+            {
+                // It stays disputed: nobody has said that it is right.
+                refile::displace(context, &key, Some(&rival))?;
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn delete<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    asked_by: &Identity,
+) -> Result<Reply, StateError> {
+    let (id, keys) = (&machine.id, first_keys_of(context.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
+    for key in &keys {
+        let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
+        refile::unlist(context, key)?;
+        refile::delete_rows(context, key.id);
+        // The id may go to another secret while a reveal of this one can still be repeated.
+        context.state.put(&KeySources {
+            rivals,
+            refiled_at: context.position.index,
+            ..KeySources::none(key.id)
+        });
+        copies::replace(context, key, None)?;
+    }
+    let ids = keys.iter().map(|key| key.id).collect();
+    context.audit(AuditEvent::MachinePurged { machine: id.clone(), asked_by: asked_by.clone(), keys: ids });
+    if keys.len() == PURGED_PER_ENTRY_MAX {
+        return Ok(Reply::Unfinished);
+    }
+    for device in devices_of(context.state, id)? {
+        let row = device.key();
+        enrolment::revoke_device(context, device)?;
+        context.state.delete::<DeviceRecord>(&row);
+    }
+    let mut access = MachineAccess::read(context.state, machine, context.at)?;
+    review::names_of(context.state, id)?
+        .iter()
+        .for_each(|name| context.state.delete::<MachineName>(&name.key()));
+    forget_description(context, &mut access)?;
+    compliance::delete(context, id)?;
+    machine
+        .users
+        .iter()
+        .for_each(|user| context.state.delete::<UserMachine>(&UserMachine::row_key(user, id)));
+    context.state.delete::<Exemption>(&id.row_key());
+    context.state.delete::<MachineAccess>(&id.row_key());
+    context.state.delete::<MachineRecord>(&id.row_key());
+    Ok(Reply::Corrected)
+}
+
+/// Deletes what imports say about a machine, with its further names and its serial number.
+pub(crate) fn forget_description<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    access: &mut MachineAccess,
+) -> Result<(), StateError> {
+    let id = access.machine.clone();
+    for row in labels::name_rows(access).into_iter().chain(reported_names(context.state, &id)?) {
+        context.state.delete::<MachineName>(&row.key());
+    }
+    (access.names, access.serial, access.former_ids) = (Vec::new(), None, Vec::new());
+    access.move_to("", &lookup::policy(context.state)?);
+    context.state.delete::<InventoryRecord>(&id.row_key());
+    Ok(())
+}
+
+/// Removes the names of a person from `machines`. Without machines, it forgets the person.
+pub(crate) fn forget<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+    machines: &[MachineId],
+) -> Result<Reply, ApplyError> {
+    let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?;
+    let names: Vec<UserName> = names.iter().cloned().collect();
+    let changed = forget_on(context, &names, machines)?;
+    let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
+    if changed > 0 || person.is_some() {
+        context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
+    }
+    // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
+    if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        Subject::Person(name).decide(context.state, context.at);
+    }
+    for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
+        if approval.user.as_ref().is_some_and(|user| names.contains(user)) {
+            context.state.delete::<Approval>(&approval.key());
+        }
+    }
+    crate::apply::access::invitations::end_self_service(context, &names)?;
+    person.map(|person| people::delete(context, person)).transpose()?;
+    Ok(Reply::Corrected)
+}
+
+/// Removes `names` from `machines`, and returns how many of those had one.
+pub(crate) fn forget_on<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    names: &[UserName],
+    machines: &[MachineId],
+) -> Result<u64, StateError> {
+    let mut changed = 0;
+    for id in machines {
+        let Some(machine) = lookup::machine(context.state, id)? else { continue };
+        let mut edit = AccessEdit::without_caller(context, &machine)?;
+        let mut is_named = edit.access.mentions(names);
+        edit.access.forget(names);
+        let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
+        if let Some(mut record) =
+            record.filter(|record| record.report.users.iter().any(|user| names.contains(user)))
+        {
+            record.report.users.retain(|user| !names.contains(user));
+            context.state.put(&record);
+            machine::ask_for_whole_report(context, id)?;
+            is_named = true;
+        }
+        edit.finish(context)?;
+        changed += u64::from(is_named);
+    }
+    Ok(changed)
+}

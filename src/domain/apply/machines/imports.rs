@@ -1,0 +1,195 @@
+//! The record of an import, and what it claims about keys and machines. [`undo`](crate::apply::machines::undo) takes that back.
+
+use super::life;
+use crate::access::imports::ImportStatement;
+use crate::apply::access::AccessEdit;
+use crate::apply::keys::escrow::Offer;
+use crate::apply::keys::refile::{self, Verdict};
+use crate::apply::keys::{batch, copies, disputes};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::command::filing::{KeyPlace, RowNotes};
+use crate::keys::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
+use crate::legacy;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, KeyOrigin, KeyRecord};
+use crate::state::{State, StateError};
+use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
+
+/// Notes that the command is part of an import, and records that import if it is new. An undone one that is run again
+/// counts as new.
+pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let id = context.command.request;
+    if legacy::NO_IMPORT_LOG.holds(context.state)? {
+        return Ok(());
+    }
+    context.import = Some(id);
+    if log(context)?.is_none_or(|known| known.undone_at.is_some()) {
+        context.state.put(&ImportLog {
+            id,
+            by: context.by().clone(),
+            began_at: context.at,
+            keys: 0,
+            machines: 0,
+            undone_at: None,
+        });
+        context.audit(AuditEvent::ImportBegun { import: id });
+    }
+    Ok(())
+}
+
+/// Counts what the command has added.
+pub(crate) fn count<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: usize,
+    machines: usize,
+) -> Result<(), StateError> {
+    if let Some(log) = log(context)?.filter(|_| keys + machines > 0) {
+        context.state.put(&ImportLog {
+            keys: log.keys + keys as u64,
+            machines: log.machines + machines as u64,
+            ..log
+        });
+    }
+    Ok(())
+}
+
+fn log<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<ImportLog>, StateError> {
+    Ok(context.import.map(|id| context.state.row(&id.row_key())).transpose()?.flatten())
+}
+
+/// Whether nothing but this import has named the machine.
+pub(crate) fn is_new_machine<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<bool, StateError> {
+    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(true) };
+    Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
+        && lookup::last_contact(context.state, id)?.is_none()
+        && disputes::access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
+}
+
+/// Notes what a row says about the users of its machine, whose record is written.
+pub(crate) fn state_users<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    (users, notes): (&[UserName], RowNotes),
+    (made_at, has_new_key): (Option<Timestamp>, bool),
+) -> Result<(), StateError> {
+    let (import, at, id) =
+        (context.import.unwrap_or(context.command.request), context.at, edit.access.machine.clone());
+    if edit.access.named_by().next().is_none()
+        && let Some(machine) = lookup::machine(context.state, &id)?
+        && log(context)?.is_none_or(|log| machine.first_seen < log.began_at)
+        // The imports that made a machine may all be undone.
+        && edit.access.life.retirements.is_empty()
+    {
+        edit.access.predates_imports(machine.first_seen);
+    }
+    life::note_source(context, edit, notes.is_retired)?;
+    let (users, overrules) = (users.to_vec(), notes.overrules);
+    edit.access.take_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
+    batch::owners_changed(context, edit)
+}
+
+/// Notes that the import of `offer` has named `key`, and what it knows of it.
+pub(crate) fn claim<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+    key: &KeyRecord,
+    is_new: bool,
+) -> Result<(), StateError> {
+    let mut sources = KeySources::read(context.state, key.id)?;
+    let before = sources.clone();
+    // A key without claims is there to stay.
+    if is_new || !sources.claims.is_empty() {
+        sources.claim(claim_of(context, offer, key));
+    }
+    if sources != before {
+        context.state.put(&sources);
+    }
+    if offer.notes.is_disclosed {
+        copies::disclose(context, key, context.at)?;
+    }
+    if offer.notes.is_invalid
+        && (is_new || !key.state.is_aside())
+        && !sources.is_vouched()
+        && disputes::access_of(context, &key.machine)?.rests_on_imports(key)
+    {
+        refile::judge(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
+        let (withdrawal, judged) =
+            (offer.import.map(Withdrawal::Overruled), KeySources::read(context.state, key.id)?);
+        context.state.put(&KeySources { withdrawal, ..judged });
+    }
+    Ok(())
+}
+
+/// Changes the state of a key that the offer has sent again. If an undo took its last claim, it rests on this one.
+pub(crate) fn revive<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+    id: KeyId,
+    verdict: Verdict,
+) -> Result<(), StateError> {
+    let mut sources = KeySources::read(context.state, id)?;
+    if offer.import.is_some() {
+        sources.claim(claim_of(context, offer, &context.state.required(&id.row_key())?));
+        context.state.put(&sources);
+    }
+    refile::judge(context, id, verdict, "it was sent again")
+}
+
+fn claim_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>, key: &KeyRecord) -> KeyClaim {
+    KeyClaim {
+        import: offer.import,
+        machine: key.machine.clone(),
+        volume: offer.escrow.volume.clone(),
+        made_at: offer.made_at.map(|made_at| made_at.min(context.at)),
+        overrules: offer.notes.overrules,
+    }
+}
+
+/// Moves `key` by the word of an import.
+pub(crate) fn claim_move<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+    key: &KeyRecord,
+    to: KeyPlace,
+) -> Result<(), ApplyError> {
+    keep_first_place(context, key)?;
+    let key = refile::to_place(context, key, to)?;
+    let mut sources = KeySources::read(context.state, key.id)?;
+    sources.claim(KeyClaim { overrules: true, ..claim_of(context, offer, &key) });
+    context.state.put(&sources);
+    Ok(())
+}
+
+/// Notes where a key without claims is, so that an undo can bring it back there.
+pub(crate) fn keep_first_place<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<(), StateError> {
+    let sources = KeySources::read(context.state, key.id)?;
+    if context.import.is_some() && sources.claims.is_empty() && sources.withdrawal.is_none() {
+        context.state.put(&KeySources { claims: vec![lasting_claim(context, key)?], ..sources });
+    }
+    Ok(())
+}
+
+/// Notes that an officer has decided the place of `key`. No undo changes it.
+pub(crate) fn vouch<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+    let claims = vec![KeyClaim { overrules: true, ..lasting_claim(context, key)? }];
+    let sources = KeySources::read(context.state, key.id)?;
+    context.state.put(&KeySources { claims, ..sources });
+    Ok(())
+}
+
+fn lasting_claim<S: State>(context: &ApplyContext<'_, S>, key: &KeyRecord) -> Result<KeyClaim, StateError> {
+    let made_at = lookup::origin(context.state, key.id)?.map(|KeyOrigin { made_at, .. }| made_at);
+    Ok(KeyClaim {
+        import: None,
+        machine: key.machine.clone(),
+        volume: key.volume.clone(),
+        made_at,
+        overrules: false,
+    })
+}

@@ -1,0 +1,108 @@
+//! Storing the names and serial numbers of machines. A node proposes this before the keys or reports that carry them,
+//! because a key is sealed for its machine. Repeating it changes nothing.
+
+use super::{imports, machine};
+use crate::access::MachineAccess;
+use crate::access::labels::MachineLabel;
+use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
+use crate::apply::access::AccessEdit;
+use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
+use crate::command::{Refusal, Reply};
+use crate::keys::rotation::keys_of;
+use crate::machines::inventory::InventoryRecord;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::{Row, State, StateError};
+use crate::values::ids::{MachineId, Role};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    labels: &[MachineLabel],
+) -> Result<Reply, ApplyError> {
+    check_count("labels", labels.len(), MACHINES_PER_ENTRY_MAX)?;
+    for label in labels {
+        label.check()?;
+        if !speaks_for(context.state, context.by(), Operation::Escrow, &label.machine)? {
+            return Err(
+                Refusal::Denied(format!("{} may not name machine {}", context.by(), label.machine)).into()
+            );
+        }
+    }
+    if is_import(context) {
+        imports::begin(context)?;
+    }
+    labels.iter().try_for_each(|label| store(context, label))?;
+    Ok(Reply::AccessChanged)
+}
+
+fn is_import<S: State>(context: &ApplyContext<'_, S>) -> bool {
+    context.by().role == Role::Importer && context.command.source.device().is_none()
+}
+
+fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), StateError> {
+    // A device stays with the machine in its certificate, whatever serial number it states.
+    let is_import = is_import(context);
+    let domain = domain_by(context.by(), &label.domain);
+    let named = machine::addressed(context, &label.machine, domain)?;
+    let id = if is_import { label.place(context.state)?.id() } else { named.clone() };
+    let known = lookup::machine(context.state, &id)?;
+    let mut edit = AccessEdit::of(context, &id, known.as_ref())?;
+    if known.is_none() {
+        machine::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
+        machine::note_machine(context, None, &id, Vec::new())?;
+    }
+    let name = if label.name.is_empty() && id != named { label.machine.as_str() } else { &label.name };
+    if !edit.access.speaks(edit.device) {
+        edit.access.claim_name(name);
+    } else if !name.is_empty() {
+        edit.access.note_name(name);
+        put_name(context, id.reported_name(name, FeatureLevel::VERSION_0_2));
+        let mut description =
+            lookup::inventory(context.state, &id)?.map(|row| row.description).unwrap_or_default();
+        if is_import && description.name.is_empty() {
+            name.clone_into(&mut description.name);
+            context.state.put(&InventoryRecord { machine: id.clone(), description });
+        }
+    }
+    if let Some(serial) = label.serial.as_ref().filter(|serial| edit.access.takes_serial(edit.device, serial))
+    {
+        if let Some(old) = edit.access.serial.replace(serial.clone()) {
+            serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
+            let keys = known.map(|known| keys_of(context.state, &known)).transpose()?.unwrap_or_default();
+            // The new computer may have stored its keys since the last report of the old one.
+            let reported_at = lookup::last_report(context.state, &id)?.map(|last| last.at);
+            let old = edit.access.current_keys(&keys).filter(|own| Some(own.key.escrowed_at) <= reported_at);
+            let keys = old.map(|own| own.key.id).collect();
+            edit.access.replace_computer(keys, context.at);
+        }
+        // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
+        let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
+        put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
+    }
+    if edit.access.takes_tpm(edit.device, label.tpm) {
+        edit.access.tpm = label.tpm;
+    }
+    if is_import && !label.unit.is_empty() && label.unit != edit.access.unit {
+        edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
+    }
+    edit.finish(context)
+}
+
+/// The two rows by which a serial number or a former id may find its machine: as a name of its own, or in a search alone.
+pub(crate) fn serial_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
+    let told = machine.reported_name(serial.as_str(), FeatureLevel::VERSION_0_2);
+    told.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
+}
+
+/// The rows by which the further names, the former ids and the serial number of a machine may find it.
+pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
+    let told =
+        access.names.iter().filter_map(|name| access.machine.reported_name(name, FeatureLevel::VERSION_0_2));
+    told.chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| serial_rows(&access.machine, id)))
+        .collect()
+}
+
+fn put_name<S: State>(context: &mut ApplyContext<'_, S>, row: Option<MachineName>) {
+    row.iter().for_each(|row| context.state.put(row));
+}

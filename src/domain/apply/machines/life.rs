@@ -1,0 +1,134 @@
+//! Retiring a machine, noting its loss, and bringing it back.
+
+use super::machine;
+use crate::access::life::{Loss, RetiredBy};
+use crate::apply::access::AccessEdit;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::compliance::StateAt;
+use crate::keys::sources::ImportLog;
+use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
+use crate::reports::lookup;
+use crate::state::records::AuditEvent;
+use crate::state::{State, StateError};
+use crate::values::ids::{Invalid, RequestId, Timestamp};
+use crate::values::tally::DAY_MS;
+
+/// A directory does not retire a machine whose device has called within this time. It may have moved to another one.
+const IN_USE_DAYS: u64 = 30;
+
+/// Retires a machine. Finishing the edit ends its assignments.
+pub(crate) fn retire<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    cause: RetiredBy,
+    reason: &str,
+) -> Result<(), StateError> {
+    let (life, machine) = (&mut edit.access.life, edit.access.machine.clone());
+    match life.retirements.last_mut().filter(|last| last.until.is_none()) {
+        // No import ends the retirement that an officer has confirmed.
+        Some(last) if cause == RetiredBy::Officer && last.cause != cause => {
+            (last.cause, last.reason) = (cause, reason.to_owned())
+        }
+        Some(_) => return Ok(()),
+        None => life.retire(cause, reason, context.at),
+    }
+    machine::ask_for_whole_report(context, &machine)?;
+    context.audit(AuditEvent::MachineRetired { machine, cause, reason: reason.to_owned() });
+    Ok(())
+}
+
+/// Ends the retirement of a machine, if there is one. After a mistake its assignments come back too.
+pub(crate) fn bring_back<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    was_mistake: bool,
+) {
+    if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
+        edit.access.end_retirement(was_mistake, context.at);
+        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+    }
+}
+
+/// Ends the retirement and the loss of a machine, by the word of an officer.
+pub(crate) fn reactivate<S: State>(context: &mut ApplyContext<'_, S>, edit: &mut AccessEdit) {
+    if edit.access.life.loss.take().is_some() && edit.access.life.retirement().is_none() {
+        context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
+    }
+    bring_back(context, edit, true);
+}
+
+/// Notes that an import names the machine, and whether its source has retired it.
+pub(crate) fn note_source<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    is_retired: Option<bool>,
+) -> Result<(), StateError> {
+    let cause = edit.access.life.retirement().map(|retirement| retirement.cause);
+    if cause == Some(RetiredBy::Undo) || (cause == Some(RetiredBy::Import) && is_retired == Some(false)) {
+        bring_back(context, edit, true);
+    }
+    match is_retired {
+        Some(false) => edit.access.life.is_retired_in_source = false,
+        Some(true) if !edit.access.life.is_retired_in_source => {
+            let contact = lookup::last_contact(context.state, &edit.access.machine)?;
+            if contact.is_none_or(|contact| contact.at.0.saturating_add(IN_USE_DAYS * DAY_MS) < context.at.0)
+            {
+                edit.access.life.is_retired_in_source = true;
+                retire(context, edit, RetiredBy::Import, "")?;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Brings a machine back if `import` is what retired it.
+pub(crate) fn undo_source<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    import: RequestId,
+) -> Result<(), StateError> {
+    let Some(retirement) = edit.access.life.retirement().filter(|last| last.cause == RetiredBy::Import)
+    else {
+        return Ok(());
+    };
+    let log: ImportLog = context.state.required(&import.row_key())?;
+    let last = edit.access.imports.iter().rfind(|statement| statement.at <= retirement.since);
+    if log.began_at <= retirement.since && last.is_some_and(|statement| statement.import == import) {
+        edit.access.life.is_retired_in_source = false;
+        bring_back(context, edit, true);
+    }
+    Ok(())
+}
+
+/// Notes that a machine was lost at the time `at`, or now, with the state that it had then.
+pub(crate) fn lose<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    reason: &str,
+    at: Option<Timestamp>,
+) -> Result<(), ApplyError> {
+    let (machine, known) = (edit.access.machine.clone(), edit.access.life.loss.as_ref());
+    if at.is_some_and(|at| at.0 > context.at.0.saturating_add(DAY_MS)) {
+        return Err(Invalid::new("on", "a day that is not in the future").into());
+    }
+    // Saying it again must not replace the evidence by what a thief has reported since.
+    if known.is_some_and(|known| at.is_none_or(|at| at == known.at)) {
+        return Ok(());
+    }
+    let at = at.unwrap_or(context.at).min(context.at);
+    let contact = lookup::last_contact(context.state, &machine)?;
+    let then = StateAt::then(&lookup::compliance_changes(context.state, &machine)?, contact.as_ref(), at);
+    let last_report = then.reported_at.zip(then.state).map(|(reported_at, state)| {
+        let mut fixed = state.volumes.iter().filter(|volume| volume.kind != VolumeKind::Removable).peekable();
+        let is_safe = fixed.peek().is_some()
+            && fixed.all(|volume| {
+                volume.conversion == Conversion::Encrypted && volume.protection == Protection::On
+            });
+        (reported_at, is_safe)
+    });
+    let (reason, was_encrypted) = (reason.to_owned(), last_report.map(|(_, is_safe)| is_safe));
+    edit.access.life.loss = Some(Loss { at, reason: reason.clone(), last_report });
+    context.audit(AuditEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! Giving a machine another id, or joining it with another record of the same computer. First its keys move, some in each
+//! entry, and then everything else.
+
+use super::{labels, machine, review};
+use crate::access::enrolment::devices_of;
+use crate::access::names::MachineName;
+use crate::apply::access::edit_id;
+use crate::apply::keys::{batch, copies, disputes, refile};
+use crate::apply::{ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
+use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::keys::rotation::first_keys_of;
+use crate::keys::sources::KeySources;
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, KeyRecord};
+use crate::state::{Row, State, StateError};
+use crate::values::ids::MachineId;
+
+/// Renames `from`. Its old name is free for another computer, unless a device has called under it.
+pub(crate) fn rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    to: &MachineId,
+) -> Result<(), ApplyError> {
+    let keeps_name =
+        lookup::last_contact(context.state, from)?.is_some() || !devices_of(context.state, from)?.is_empty();
+    move_all(context, from, to, true, keeps_name)?;
+    context.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
+    Ok(())
+}
+
+/// Joins `from` with `into`. Both names mean that machine from now on.
+pub(crate) fn join<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+) -> Result<(), ApplyError> {
+    move_all(context, from, into, false, true)?;
+    context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
+    Ok(())
+}
+
+fn move_all<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+    is_rename: bool,
+    keeps_name: bool,
+) -> Result<(), ApplyError> {
+    batch::settle(context, from)?;
+    batch::settle(context, into)?;
+    let mut fingerprints = Vec::new();
+    // The second round finds no keys, or no sealings for them.
+    while let keys = next_keys(context, from)?
+        && !keys.is_empty()
+    {
+        let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
+        let (moved, theirs) = (refile::sealed_for(context, moves)?, disputes::access_of(context, from)?);
+        begin(context, from, into, is_rename)?;
+        for (old, new) in keys.iter().zip(&moved) {
+            refile::store(context, old, new)?;
+            let mut sources = KeySources::read(context.state, new.id)?;
+            sources
+                .claims
+                .iter_mut()
+                .filter(|claim| claim.machine == *from)
+                .for_each(|claim| claim.machine = into.clone());
+            context.state.put(&sources);
+        }
+        edit_id(context, into, |access| {
+            keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id))
+        })?;
+        fingerprints.extend(keys.iter().map(|key| key.fingerprint));
+    }
+    begin(context, from, into, is_rename)?;
+    review::join_rest(context, context.state.required(&from.row_key())?, into)?;
+    for row in labels::serial_rows(into, from) {
+        if row.is_told == keeps_name {
+            context.state.delete::<MachineName>(&row.key());
+        } else {
+            context.state.put(&row);
+        }
+    }
+    for id in disputes::access_of(context, into)?.shared {
+        fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
+    }
+    Ok(fingerprints.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))?)
+}
+
+/// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.
+fn begin<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+    is_rename: bool,
+) -> Result<(), StateError> {
+    // The access of a machine that an older release stored is converted from its keys, so it needs them.
+    edit_id(context, from, |_| ())?;
+    let (known, theirs) = (lookup::machine(context.state, into)?, disputes::access_of(context, from)?);
+    machine::note_machine(context, known, into, Vec::new())?;
+    edit_id(context, into, |access| {
+        if access.absorbing.replace(from.clone()).is_none() && is_rename {
+            access.life = theirs.life;
+        }
+    })
+}
+
+/// As many keys of a machine as one command can move.
+fn next_keys<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let (mut keys, mut bytes) = (first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)?, 0);
+    keys.retain(|key| {
+        bytes += sealed_bytes(&key.sealed, &key.sealed_package);
+        bytes <= SALVAGED_PER_ENTRY_MAX_BYTES
+    });
+    Ok(keys)
+}

@@ -1,0 +1,12 @@
+//! The commands that import, correct and erase machines.
+
+pub(super) mod correction;
+pub(super) mod erase;
+pub(super) mod imports;
+pub(super) mod inventory;
+pub(super) mod labels;
+pub(super) mod life;
+pub(super) mod machine;
+pub(super) mod merge;
+pub(super) mod review;
+pub(super) mod undo;

@@ -1,0 +1,248 @@
+//! Taking back an import. The node finds the keys and machines that it has named, and proposes some at a time: first the
+//! keys, then the machines. Repeating a step changes nothing.
+
+use super::{erase, life, machine};
+use crate::access::disclosure;
+use crate::access::life::RetiredBy;
+use crate::apply::access::AccessEdit;
+use crate::apply::keys::refile::{self, Verdict};
+use crate::apply::keys::{batch, copies, disputes};
+use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
+use crate::command::filing::{KeyPlace, SealingRequest};
+use crate::command::{Refusal, Reply};
+use crate::keys::rotation::recent_keys_of;
+use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
+use crate::policy::{Operation, allows};
+use crate::reports::lookup;
+use crate::state::records::{AuditEvent, KeyOrigin, KeyState};
+use crate::state::{State, StateError};
+use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    import: RequestId,
+    keys: &[KeyId],
+    machines: &[MachineId],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::UndoImport, "may not undo imports")?;
+    let Some(log) = context.state.row::<ImportLog>(&import.row_key())? else {
+        return Err(Refusal::NotFound(format!(
+            "no import {import} is known: `strongroom import list` has them"
+        ))
+        .into());
+    };
+    if !allows(context.by().role, Operation::Correct) {
+        keys.iter().try_for_each(|id| check_stays_guarded(context, import, *id))?;
+    }
+    let began_at = log.began_at;
+    context.import = Some(import);
+    if log.undone_at.is_none() {
+        context.state.put(&ImportLog { undone_at: Some(context.at), ..log });
+        context.audit(AuditEvent::ImportUndone { import });
+    }
+    batch::run(context, |context| undo_keys(context, (import, began_at), keys))?;
+    machines.iter().try_for_each(|machine| undo_machine(context, import, machine))?;
+    Ok(Reply::Corrected)
+}
+
+fn undo_keys<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (import, began_at): (RequestId, Timestamp),
+    keys: &[KeyId],
+) -> Result<(), ApplyError> {
+    let mut unsealed: Vec<SealingRequest> = Vec::new();
+    for id in keys {
+        match undo_key(context, (import, began_at), *id) {
+            Err(ApplyError::Unsealed(requests)) => {
+                // The others are asked for when the command comes again.
+                if unsealed.iter().map(SealingRequest::bytes).sum::<usize>() < ESCROWS_PER_ENTRY_MAX_BYTES {
+                    unsealed.extend(requests);
+                }
+            }
+            other => other?,
+        }
+    }
+    if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
+}
+
+/// An undo needs no secret, so an importer could take any key out of its need for an approval: by moving it back, or by
+/// withdrawing it in favour of a copy on another machine.
+fn check_stays_guarded<S: State>(
+    context: &ApplyContext<'_, S>,
+    import: RequestId,
+    id: KeyId,
+) -> Result<(), ApplyError> {
+    let (Some(key), mut sources) = (lookup::key(context.state, id)?, KeySources::read(context.state, id)?)
+    else {
+        return Ok(());
+    };
+    sources.claims.retain(|claim| claim.import != Some(import));
+    let machines = match sources.ruling() {
+        Some(ruling) => vec![ruling.machine.clone()],
+        None => copies::newest(context, &SecretRecord::read(context.state, key.fingerprint)?)?
+            .into_iter()
+            .map(|copy| copy.machine)
+            .collect(),
+    };
+    if machines.iter().any(|machine| *machine != key.machine)
+        && disputes::access_of(context, &key.machine)?.rests_on_imports(&key)
+        && disclosure::is_guarded(context.state, &key, context.at)?
+    {
+        let why = format!(
+            "key {id} would leave {}, whose keys need an approval: an officer can undo this import",
+            key.machine
+        );
+        return Err(Refusal::Denied(why).into());
+    }
+    Ok(())
+}
+
+fn undo_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (import, began_at): (RequestId, Timestamp),
+    id: KeyId,
+) -> Result<(), ApplyError> {
+    let (Some(key), mut sources) = (lookup::key(context.state, id)?, KeySources::read(context.state, id)?)
+    else {
+        return Ok(());
+    };
+    let claims = sources.claims.len();
+    sources.claims.retain(|claim| claim.import != Some(import));
+    if sources.claims.len() < claims {
+        let is_free = disputes::access_of(context, &key.machine)?.rests_on_imports(&key);
+        // Before the claim goes: it is how a later attempt finds the key.
+        if let Some(ruling) = sources.ruling().filter(|_| is_free) {
+            let machine = machine::addressed(context, &ruling.machine, "")?;
+            // The name may have gone to another computer since.
+            let known = disputes::access_of(context, &machine)?;
+            let is_gone = machine != key.machine
+                && !ruling.import.is_some_and(|import| known.is_named_by(import))
+                && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
+            if is_gone && !key.state.is_aside() {
+                refile::judge(
+                    context,
+                    id,
+                    Verdict::Disputed,
+                    "its import is undone, and its former machine is gone",
+                )?;
+            }
+            let machine = if is_gone { key.machine.clone() } else { machine };
+            let key = context.state.required(&id.row_key())?;
+            let moved = refile::to_place(
+                context,
+                &key,
+                KeyPlace { key_id: id, machine, volume: ruling.volume.clone() },
+            )?;
+            context.state.delete::<KeyOrigin>(&id.row_key());
+            let made_at = ruling.made_at.or_else(|| sources.claims.iter().find_map(|claim| claim.made_at));
+            made_at.into_iter().for_each(|made_at| context.state.put(&KeyOrigin { key_id: id, made_at }));
+            batch::keys_changed(context, &moved.machine)?;
+        }
+        let stored = KeySources::read(context.state, id)?;
+        context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
+        if sources.claims.is_empty() && is_free && sources.withdrawal != Some(Withdrawal::ByOfficer) {
+            sources.withdrawal = Some(Withdrawal::Undone(import));
+            refile::judge(
+                context,
+                id,
+                Verdict::Withdrawn(Withdrawal::Undone(import)),
+                "its import is undone",
+            )?;
+        }
+    }
+    if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
+        // If another key has its id, that is settled below.
+        let verdict = if sources.stands_for.is_some() { Verdict::Disputed } else { Verdict::InUse };
+        refile::judge(context, id, verdict, "the import that overruled it is undone")?;
+    }
+    let id = sources.stands_for.unwrap_or(id);
+    // The key that gets the id may have a claim of this import too, and the walk over the ids would miss it now.
+    if settle(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
+}
+
+/// The part of a lost undo that gives nobody anything: withdraws a key that only `import` has brought. Its claim stays, so
+/// that the real undo still finds it.
+pub(crate) fn withdraw_only<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    import: RequestId,
+    id: KeyId,
+) -> Result<(), ApplyError> {
+    let Some(key) = lookup::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
+        return Ok(());
+    };
+    let claims = KeySources::read(context.state, id)?.claims;
+    let is_only_source = !claims.is_empty() && claims.iter().all(|claim| claim.import == Some(import));
+    if is_only_source && disputes::access_of(context, &key.machine)?.rests_on_imports(&key) {
+        refile::judge(context, id, Verdict::Withdrawn(Withdrawal::Undone(import)), "its import is undone")?;
+    }
+    Ok(())
+}
+
+/// Gives `id` to the only rival that is left, if its holder is withdrawn. The keys of the import `undone` do not count.
+/// Returns whether it did.
+fn settle<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    undone: RequestId,
+) -> Result<bool, ApplyError> {
+    let Some(holder) = lookup::key(context.state, id)?.filter(|key| key.state == KeyState::Withdrawn) else {
+        return Ok(false);
+    };
+    let mut rivals = Vec::new();
+    for rival in KeySources::read(context.state, id)?.rivals {
+        let Some(rival) = lookup::key(context.state, rival)?.filter(|key| key.state == KeyState::Disputed)
+        else {
+            continue;
+        };
+        let claims = KeySources::read(context.state, rival.id)?.claims;
+        // Any device can send a secret of its own for any id.
+        let counts = match claims.as_slice() {
+            [] => rival.machine == holder.machine || rival.fingerprint == holder.fingerprint,
+            claims => claims.iter().any(|claim| claim.import != Some(undone)),
+        };
+        rivals.extend(counts.then_some(rival));
+    }
+    if let [only] = rivals.as_slice() {
+        refile::displace(context, &holder, Some(only))?;
+        // Unless its own source says that it is invalid.
+        if KeySources::read(context.state, id)?.withdrawal.is_none() {
+            refile::judge(context, id, Verdict::InUse, "the other key of its id is withdrawn")?;
+        }
+    }
+    Ok(rivals.len() == 1)
+}
+
+fn undo_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    import: RequestId,
+    id: &MachineId,
+) -> Result<(), StateError> {
+    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    if !edit.access.is_named_by(import) {
+        return Ok(());
+    }
+    let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
+    life::undo_source(context, &mut edit, import)?;
+    let before = users(&edit);
+    edit.access.undo_import(import, context.at);
+    edit.access.close_keys_again(context.state)?;
+    let after = users(&edit);
+    if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
+        context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
+    }
+    let is_left_over = edit.access.named_by().next().is_none()
+        && edit.access.current().next().is_none()
+        && lookup::last_contact(context.state, id)?.is_none()
+        && recent_keys_of(context.state, id)?.iter().all(|known| known.key.state == KeyState::Withdrawn);
+    if is_left_over {
+        // A wrong serial number or domain would make the next import take the machine for another.
+        let names = edit.access.names.clone();
+        erase::forget_description(context, &mut edit.access)?;
+        // Its keys stay, and a rule on approvals may know them by such a name.
+        edit.access.claimed_names.retain(|name| !names.contains(name));
+        edit.access.claimed_names.extend(names);
+        life::retire(context, &mut edit, RetiredBy::Undo, "")?;
+    }
+    edit.finish(context)
+}

@@ -1,0 +1,316 @@
+//! Storing keys again that the cluster had lost.
+//!
+//! If a disk lost data, or was replaced by an old copy, the cluster may go on without keys that it had
+//! acknowledged. A node that finds such keys on some other disk offers them again.
+//!
+//! The cluster has lost what came with such a key too: the machine may have got another user or disk, or its name may
+//! mean another computer. So every key comes back [withheld](MachineAccess::withheld). Only the advanced help desk gets
+//! it, until its device shows that it has the key, or an officer restores it.
+//!
+//! A key comes back with its original time and log position. So its receipts stay valid, and a key that the
+//! device confirmed since still counts as newer. Each leaves an audit record. Stored keys are skipped, so
+//! several nodes may offer the same ones, and repeat it.
+//!
+//! `changes` applies [everything else](crate::salvage) that comes back.
+
+pub(super) mod changes;
+mod devices;
+mod machines;
+mod people;
+mod policy;
+
+use super::access::AccessEdit;
+use super::keys::{capacity, copies, escrow, rotation};
+use super::machines::machine;
+use super::{ApplyContext, ApplyError, check_count};
+use crate::access::MachineAccess;
+use crate::access::assignments::Assignment;
+use crate::access::names::domain_by;
+use crate::command::{Reply, SalvageOutcome, SalvagedKey};
+use crate::keys::sources::SecretRecord;
+use crate::latest::{AddedAction, AuditRecord};
+use crate::legacy;
+use crate::policy::Operation;
+use crate::reports::lookup;
+use crate::salvage::{Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::records::{
+    AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, KeyringRecord,
+    MachineRecord, USERS_PER_MACHINE_MAX,
+};
+use crate::state::rows::{MachineKey, ONLY_ROW};
+use crate::state::{Rows, State, StateError};
+use crate::values::digest::Canonical;
+use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+
+/// Most keys of one command.
+pub const SALVAGED_PER_ENTRY_MAX: usize = 64;
+/// Most sealed bytes of one command, as for [many escrows](crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES).
+pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES;
+
+/// Names what is hashed. Every node that offers a key again must get the same id.
+const BESIDE_LABEL: &str = "strongroom salvaged key id v1";
+
+impl KeyId {
+    /// The id for a secret if another secret is stored under its own.
+    #[must_use]
+    pub fn beside(self, fingerprint: &Fingerprint) -> Self {
+        Self::derived(&Canonical::new(BESIDE_LABEL).bytes(self.0.as_bytes()).bytes(&fingerprint.0).sha256())
+    }
+}
+
+impl SalvagedKey {
+    /// `key` with its history from `rows`, where it was found.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn without_users<R: Rows>(rows: &R, key: KeyRecord) -> Result<Self, StateError> {
+        let history = match key.state {
+            KeyState::Active => None,
+            _ => Some(lookup::history(rows, key.id)?),
+        };
+        Ok(Self { key, history, seen: Vec::new(), instead_of: None })
+    }
+}
+
+/// Whether the cluster has a key that was found on some disk.
+enum Presence {
+    Kept,
+    Missing,
+    /// Another secret is stored under the id.
+    Differs,
+}
+
+/// The id under which `rows` lack a secret that was found under `id`: that one, or the one
+/// [beside](KeyId::beside) it if another secret is there. `None` if they have the secret. `package_bytes` is
+/// the length of its sealed package.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn missing<R: Rows>(
+    rows: &R,
+    id: KeyId,
+    fingerprint: &Fingerprint,
+    package_bytes: Option<usize>,
+) -> Result<Option<KeyId>, StateError> {
+    for id in [id, id.beside(fingerprint)] {
+        match presence(rows, id, fingerprint, package_bytes)? {
+            Presence::Kept => return Ok(None),
+            Presence::Missing => return Ok(Some(id)),
+            Presence::Differs => {}
+        }
+    }
+    Ok(None)
+}
+
+fn presence<R: Rows>(
+    rows: &R,
+    id: KeyId,
+    fingerprint: &Fingerprint,
+    package_bytes: Option<usize>,
+) -> Result<Presence, StateError> {
+    // A purged secret stays away, and one that has another id now is there.
+    if SecretRecord::read(rows, *fingerprint)?.former_ids.contains(&id) {
+        return Ok(Presence::Kept);
+    }
+    let stored: Option<KeyRecord> = rows.row(&id.row_key())?;
+    Ok(match stored {
+        None => Presence::Missing,
+        Some(stored)
+            if stored.fingerprint == *fingerprint
+                && escrow::covers(escrow::package_bytes(&stored.sealed_package), package_bytes) =>
+        {
+            Presence::Kept
+        }
+        Some(_) => Presence::Differs,
+    })
+}
+
+/// `key` as it is offered again, with its history and users from `rows`, where it was found.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
+    let mut seen = Vec::new();
+    if let Some(machine) = lookup::machine(rows, &key.machine)? {
+        // They come back as users of all its keys, so those of a self-named device must be reported again.
+        let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
+        let is_trusted = |own: &Assignment| access.is_trusted(own.source.device());
+        access.assignments = access.assignments.iter().filter(|own| is_trusted(own)).cloned().collect();
+        seen = access.users();
+    }
+    Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
+}
+
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[SalvagedKey],
+) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Salvage, "may not bring back lost keys")?;
+    check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
+    let size = |key: &KeyRecord| escrow::sealed_bytes(&key.sealed, &key.sealed_package);
+    let bytes: usize = keys.iter().map(|salvaged| size(&salvaged.key)).sum();
+    if bytes > SALVAGED_PER_ENTRY_MAX_BYTES {
+        let expected = format!("at most {SALVAGED_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");
+        return Err(Invalid::new("keys", expected).into());
+    }
+    // Under an older data key, a removed node could open them, and no reseal pass would look at them again.
+    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    if keys.iter().any(|salvaged| !salvaged.key.is_sealed_under(current)) {
+        return Ok(Reply::OldDataKey { current });
+    }
+    let mut outcomes = Vec::with_capacity(keys.len());
+    for salvaged in keys {
+        let machine = &salvaged.key.machine;
+        if machine::addressed(context, machine, "")? != *machine {
+            // Keys before this one are stored, and skipped when the rest is offered again.
+            return Ok(Reply::OldDataKey { current });
+        }
+        outcomes.push(
+            keep(context, salvaged).or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?,
+        );
+    }
+    Ok(Reply::Salvaged(outcomes))
+}
+
+/// As [`apply`], unless the keys are beyond the quota of old nodes.
+pub(crate) fn apply_handed_over<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[SalvagedKey],
+) -> Result<Reply, ApplyError> {
+    let size = |key: &KeyRecord| 1 + escrow::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
+    let cost = Cost::Records(keys.iter().map(|salvaged| size(&salvaged.key)).sum());
+    let Some(quota) = HandedOver::current(context.state)?.with(cost) else {
+        return Ok(Reply::Salvaged(vec![SalvageOutcome::Refused(changes::beyond_quota()); keys.len()]));
+    };
+    let (records, reply) = (context.heads.audit.sequence, apply(context, keys)?);
+    if context.heads.audit.sequence > records {
+        quota.put(context.state, ONLY_ROW);
+    }
+    Ok(reply)
+}
+
+/// What the audit records of a command mean for a later salvage.
+#[derive(Default)]
+pub(crate) struct Decided {
+    /// The row keys of their subjects.
+    subjects: Vec<[u8; 32]>,
+    has_ending: bool,
+}
+
+impl Decided {
+    pub fn note(&mut self, record: &AuditRecord) {
+        self.subjects
+            .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
+        self.has_ending |= is_ending(&record.event);
+    }
+}
+
+/// Stores what the command has decided. A change that comes back is no new decision, so it overrules no other.
+pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    let Decided { subjects, has_ending } = std::mem::take(&mut context.decided);
+    if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        return Ok(());
+    }
+    if !matches!(context.command.action, Grown::Added(AddedAction::SalvageChanges { .. })) {
+        subjects.iter().for_each(|subject| Decision { at: context.at }.put(context.state, subject));
+    }
+    if has_ending {
+        LastEnding { index: context.position.index }.put(context.state, ONLY_ROW);
+    }
+    Ok(())
+}
+
+fn keep<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    salvaged: &SalvagedKey,
+) -> Result<SalvageOutcome, ApplyError> {
+    let SalvagedKey { key, history, seen, instead_of } = salvaged;
+    match presence(context.state, key.id, &key.fingerprint, escrow::package_bytes(&key.sealed_package))? {
+        Presence::Kept => return Ok(SalvageOutcome::KnownBefore),
+        Presence::Differs => return Ok(SalvageOutcome::Differs),
+        Presence::Missing => {}
+    }
+    escrow::check_size("secret", &key.sealed)?;
+    if let Some(package) = &key.sealed_package {
+        escrow::check_size("package", package)?;
+    }
+    if seen.len() > USERS_PER_MACHINE_MAX {
+        return Err(Invalid::new("seen", format!("at most {USERS_PER_MACHINE_MAX} users")).into());
+    }
+    let mut keys: Vec<MachineKey> =
+        context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
+    if !capacity::make_place(context, &mut keys)? {
+        return Err(escrow::machine_is_full(&key.machine).into());
+    }
+    let known = lookup::machine(context.state, &key.machine)?;
+    let edit = AccessEdit::begin(context, &key.machine, known.as_ref())?;
+    // Clocks differ, and no stored key may be from the future.
+    let escrowed_at = key.escrowed_at.min(context.at);
+    context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
+    let (machine, key_id, fingerprint) = (key.machine.clone(), key.id, key.fingerprint);
+    context.state.put_new(&MachineKey { machine, key_id, fingerprint });
+    if let Some(history) = history {
+        context.state.put(&KeyHistory { key_id, ..history.clone() });
+    }
+    keep_machine(context, key, seen, known, edit)?;
+    if !legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
+        copies::note(context, key_id, fingerprint)?;
+        if let Some(id) = *instead_of {
+            copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
+        }
+        if let Some(seen_at) = history.as_ref().and_then(|history| history.disclosed_at) {
+            copies::disclose(context, key, seen_at)?;
+        }
+    }
+    context.audit(AuditEvent::KeySalvaged {
+        key_id,
+        machine: key.machine.clone(),
+        escrowed_at,
+        position: key.position,
+        instead_of: *instead_of,
+    });
+    Ok(SalvageOutcome::Kept)
+}
+
+/// Stores the machine of a salvaged key. This is no contact of its device.
+fn keep_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    seen: &[(UserName, Timestamp)],
+    known: Option<MachineRecord>,
+    edit: Option<AccessEdit>,
+) -> Result<(), StateError> {
+    let is_new = known.is_none();
+    let mut machine = machine::known_or_new(context, known, &key.machine, key.escrowed_at.min(context.at))?;
+    let now = context.at;
+    let seen = seen.iter().map(|(user, at)| (user.clone(), (*at).min(now)));
+    if edit.is_none() {
+        machine::note_users(context, &mut machine, seen.clone().collect());
+    }
+    machine.rotation_owed_since =
+        match (machine.rotation_owed_since, rotation::still_owed(context, &machine)?) {
+            (Some(known), Some(owed)) => Some(known.min(owed)),
+            (known, owed) => known.or(owed),
+        };
+    context.state.put(&machine);
+    let Some(mut edit) = edit else { return Ok(()) };
+    if is_new {
+        note_domain(context, key)?;
+    }
+    edit.access.withhold(&[key.id]);
+    seen.for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
+    edit.access.check_volume_again();
+    edit.access.life.got_key(now);
+    edit.finish(context)
+}
+
+/// Stores the domain in the certificate of the agent that escrowed `key`. Otherwise a namesake in another domain could
+/// take the machine over. A correction may have moved the key, and then the certificate is that of another machine.
+fn note_domain<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+    let KeyRecord { machine, escrowed_by, .. } = key;
+    if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|own| own.has_host_of(machine)) {
+        machine::note_domain(context, machine, domain_by(escrowed_by, ""))?;
+    }
+    Ok(())
+}

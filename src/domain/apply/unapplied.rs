@@ -1,0 +1,216 @@
+//! Keys in log entries that were never applied in their place: Raft cut them off, or entries before them are lost.
+//!
+//! Such a key may have been acknowledged, so it must not be lost. It may also have been refused, so it must not count
+//! as a key of its machine unless that is certain. Every uncertain key is offered as disputed. Who gets the others is
+//! decided as for every salvaged key.
+//!
+//! The user that an entry names is dropped. That person or the machine may have been erased since, and the state has no
+//! trace of either. The device or the import names the user again when it releases the key.
+
+use serde::{Deserialize, Serialize};
+
+use super::{missing, package_bytes};
+use crate::access::names::speaks_for;
+use crate::command::filing::Filing;
+use crate::command::{Action, Escrow, SalvagedKey};
+use crate::keys::sources::SecretRecord;
+use crate::latest::{AddedAction, Command};
+use crate::policy::{Operation, allows};
+use crate::reports::lookup;
+use crate::state::growth::Grown;
+use crate::state::records::{KeyRecord, KeyState, KeyringRecord, LogPosition};
+use crate::state::{Rows, StateError};
+use crate::values::tally::DAY_MS;
+
+/// The keys of some commands, and the keyrings that may open them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unapplied {
+    /// The oldest first.
+    pub keyrings: Vec<KeyringRecord>,
+    /// In the order of the log.
+    pub keys: Vec<UnappliedKey>,
+}
+
+/// A key of a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnappliedKey {
+    /// The key as the command would have stored it.
+    pub key: KeyRecord,
+    /// The cluster has accepted it before.
+    is_salvaged: bool,
+}
+
+impl Unapplied {
+    /// Adds the keys and the keyring of the command at `position`.
+    #[doc(hidden)]
+    pub fn collect(&mut self, position: LogPosition, command: &Command) {
+        self.collect_keyring(command);
+        let action = match &command.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => match *added {
+                AddedAction::MoveNode(_) | AddedAction::ReportAgent { .. } => return,
+                AddedAction::HandedOverKeys(ref keys) => return self.collect_salvaged(keys),
+                AddedAction::SalvageChanges { .. } => return,
+                #[cfg(test)]
+                crate::latest::AddedAction::Example(_) => return,
+            },
+        };
+        let offered = |escrow: &Escrow, state| {
+            // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
+            let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
+            let key = escrow.to_record(state, &command.by, command.at, position);
+            UnappliedKey { key, is_salvaged: false }
+        };
+        // The import may be wrong, and undoing it would not reach a salvaged key.
+        let imported = |escrow| offered(escrow, KeyState::Disputed);
+        match action {
+            Action::Escrow(escrow) => self.keys.push(offered(escrow, KeyState::Active)),
+            Action::EscrowPending(escrow) => self.keys.push(offered(escrow, KeyState::Pending)),
+            Action::Filing(Filing::Escrow(escrow, state), _) => self.keys.push(offered(escrow, *state)),
+            Action::EscrowMany(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
+            Action::ImportKeys(keys) => self.keys.extend(keys.iter().map(|key| imported(&key.escrow))),
+            Action::Filing(Filing::ImportKeys(keys), _) => {
+                self.keys.extend(keys.iter().map(|(key, _)| imported(&key.escrow)));
+            }
+            Action::Salvage(keys) => self.collect_salvaged(keys),
+            _ => {}
+        }
+    }
+
+    fn collect_salvaged(&mut self, keys: &[SalvagedKey]) {
+        self.keys.extend(keys.iter().map(|found| UnappliedKey { key: found.key.clone(), is_salvaged: true }));
+    }
+
+    /// Adds the keyring of a command, if it has one.
+    #[doc(hidden)]
+    pub fn collect_keyring(&mut self, command: &Command) {
+        let action = match &command.action {
+            Grown::Released(action) => action,
+            Grown::Added(added) => match *added {
+                AddedAction::MoveNode(_) | AddedAction::ReportAgent { .. } => return,
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => return,
+                #[cfg(test)]
+                crate::latest::AddedAction::Example(_) => return,
+            },
+        };
+        let keyring = match action {
+            Action::Initialize(first) => &first.keyring,
+            Action::AdmitNode(admit) => &admit.keyring,
+            Action::RemoveNode(remove) => &remove.keyring,
+            Action::RecoverCluster(recover) => &recover.keyring,
+            Action::RotateKeyring(keyring)
+            | Action::DropDataKeys(keyring)
+            | Action::ChangeRecipients(_, Some(keyring)) => keyring,
+            _ => return,
+        };
+        self.keyrings.push(keyring.clone());
+    }
+
+    /// Marks all keys as disputed: the state that would have judged them is not known.
+    pub fn dispute(&mut self) {
+        self.keys.iter_mut().for_each(|offered| offered.key.state = disputed(offered.key.state));
+    }
+}
+
+impl UnappliedKey {
+    /// The key as it is to be salvaged into `rows`. `None` if they have it, if it was purged, or if its sender may not
+    /// escrow.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn judged<R: Rows>(&self, rows: &R) -> Result<Option<SalvagedKey>, StateError> {
+        let Self { key, is_salvaged } = self;
+        let Some(id) = missing(rows, key.id, &key.fingerprint, package_bytes(&key.sealed_package))? else {
+            return Ok(None);
+        };
+        let is_allowed = *is_salvaged || speaks_for(rows, &key.escrowed_by, Operation::Escrow, &key.machine)?;
+        // A device that does not speak for the machine now may have done so when its key was acknowledged.
+        if !is_allowed && !allows(key.escrowed_by.role, Operation::Escrow) {
+            return Ok(None);
+        }
+        let secret = SecretRecord::read(rows, key.fingerprint)?;
+        if secret.is_purged() {
+            return Ok(None);
+        }
+        let mut is_contested = !is_allowed || id != key.id || may_be_of_purged_machine(rows, key)?;
+        for copy in &secret.keys {
+            let Some(copy) = lookup::key(rows, *copy)? else { continue };
+            if copy.machine == key.machine && key.id.is_derived() && key.sealed_package.is_none() {
+                // An escrow without an id is answered from that copy.
+                return Ok(None);
+            }
+            is_contested |= copy.machine != key.machine;
+        }
+        let state = if is_contested { disputed(key.state) } else { key.state };
+        Ok(Some(SalvagedKey {
+            key: KeyRecord { state, ..key.clone() },
+            history: None,
+            seen: Vec::new(),
+            instead_of: None,
+        }))
+    }
+}
+
+/// Whether the machine of `key` is unknown, although a device would have repeated its escrow by now. Such a key makes a
+/// record of its machine again, so an officer must hear of it.
+fn may_be_of_purged_machine<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    let age_ms = lookup::heads(rows)?.last_stamp.0.saturating_sub(key.escrowed_at.0);
+    Ok(age_ms > DAY_MS && lookup::machine(rows, &key.machine)?.is_none())
+}
+
+/// The state of an uncertain key. A withdrawn key stays withdrawn.
+pub fn disputed(state: KeyState) -> KeyState {
+    if state.is_aside() { state } else { KeyState::Disputed }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::command::BatchedEscrow;
+    use crate::command::filing::Correction;
+    use crate::state::features::FeatureLevel;
+    use crate::state::records::Fingerprint;
+    use crate::testing::{TestReplica, command, escrow};
+    use crate::values::ids::{KeyId, RequestId, Role, Timestamp};
+
+    /// The state in which the key of a command is offered to `replica`.
+    fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {
+        let mut found = Unapplied::default();
+        found.add(LogPosition::default(), &command(99, role, action));
+        found.keys[0].judged(&replica.state).unwrap().map(|found| found.key.state)
+    }
+
+    #[test]
+    fn a_key_counts_for_its_machine_only_if_nothing_speaks_against_it() {
+        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+        replica.apply(Role::Importer, Action::Escrow(escrow(1)));
+        let direct = |replica: &TestReplica, escrow| offered(replica, Role::Importer, Action::Escrow(escrow));
+        assert_eq!(direct(&replica, escrow(1)), None, "it is stored");
+        assert_eq!(direct(&replica, escrow(2)), Some(KeyState::Active));
+        let by = |role| offered(&replica, role, Action::Escrow(escrow(2)));
+        assert_eq!([by(Role::Agent), by(Role::Auditor)], [Some(KeyState::Disputed), None]);
+
+        let other_secret = Escrow { fingerprint: Fingerprint([9; 32]), ..escrow(1) };
+        let machine = "PC-0002".parse().unwrap();
+        let other_machine = Escrow { key_id: KeyId(Uuid::max()), machine, ..escrow(1) };
+        for contested in [other_secret, other_machine] {
+            assert_eq!(direct(&replica, contested), Some(KeyState::Disputed));
+        }
+        let import = vec![BatchedEscrow { request: RequestId(Uuid::max()), escrow: escrow(2) }];
+        assert_eq!(offered(&replica, Role::Importer, Action::EscrowMany(import)), Some(KeyState::Disputed));
+
+        let moved = Correction::MoveKey { key_id: escrow(1).key_id, to: "PC-0003".parse().unwrap() };
+        replica.apply(Role::Officer, Action::Filing(Filing::Correct(moved), Vec::new()));
+        assert_eq!(direct(&replica, escrow(1)), None, "it stays where it was moved");
+    }
+
+    #[test]
+    fn a_late_key_brings_no_machine_back_into_use() {
+        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+        replica.apply_at(Role::Importer, Timestamp(2 * DAY_MS), Action::Escrow(escrow(1)));
+        let unknown = Escrow { machine: "PC-0002".parse().unwrap(), ..escrow(3) };
+        assert_eq!(offered(&replica, Role::Importer, Action::Escrow(unknown)), Some(KeyState::Disputed));
+    }
+}

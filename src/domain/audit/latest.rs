@@ -1,0 +1,151 @@
+//! An audit record, whose event may be of a release after 0.2.0.
+
+use serde::{Deserialize, Serialize};
+
+use super::facts::Facts;
+use super::kind::EventKind;
+use super::{AuditEvent, ChainHead};
+use crate::access::disclosure::DenialCause;
+use crate::latest::{AuditFields, RecoveryCause};
+use crate::reports::lookup::AUDIT_PAGE_MAX;
+use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::records::{LogPosition, Source};
+use crate::state::rows::number_key;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, Timestamp};
+
+/// One link of the audit chain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditRecord {
+    /// Counts from 1 without gaps.
+    pub sequence: u64,
+    /// Hash of the record before (zeros for the first).
+    pub previous: [u8; 32],
+    /// The time, by the stamp of the command.
+    pub at: Timestamp,
+    /// The caller.
+    pub by: Identity,
+    /// The node and the network address that the request came from. It is hashed, so it keeps its released form.
+    pub source: Source,
+    /// The log entry that holds the command.
+    pub position: LogPosition,
+    /// What happened.
+    pub event: Event,
+}
+
+/// What an audit record is about.
+pub type Event = Grown<AuditEvent, AddedEvent>;
+
+/// The events of releases after 0.2.0. Their names differ from those of [`AuditEvent`], and their fields have names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum AddedEvent {
+    /// A member has new addresses or a new zone.
+    NodeMoved {
+        /// The member.
+        node: crate::values::ids::NodeId,
+        /// Host and port of its peer service.
+        peer_address: String,
+        /// Host and port of its API.
+        api_address: String,
+        /// Its zone.
+        zone: String,
+    },
+    /// A change that the cluster had lost has come back. The records of its effects are just before this one.
+    ChangeSalvaged {
+        /// Its kind, such as `access-revoked`.
+        kind: String,
+        /// Whom or what it is about.
+        about: String,
+        /// Its machine, if it has one.
+        machine: Option<crate::values::ids::MachineId>,
+        /// When it was first made, as its source says.
+        made_at: Timestamp,
+        /// Who made it, as its source says.
+        made_by: Option<Identity>,
+        /// What a person must still do.
+        to_do: Option<String>,
+    },
+    /// A machine was recovered soon after its agent had changed it, or twice in a week.
+    UnusualRecovery {
+        /// The machine.
+        machine: crate::values::ids::MachineId,
+        /// Which of the two.
+        cause: RecoveryCause,
+        /// When the first key of this recovery was shown.
+        recovered_at: Timestamp,
+        /// The group whose compliance settings the machine has.
+        group: Option<String>,
+    },
+    /// An agent has changed how a drive is protected or unlocked, as by a new passphrase or PIN.
+    DriveChanged {
+        /// Its machine.
+        machine: crate::values::ids::MachineId,
+        /// When it did that.
+        changed_at: Timestamp,
+    },
+    /// Shows that every reader of the trail takes an added event.
+    #[cfg(test)]
+    ExampleNoted {
+        /// Any machine.
+        machine: crate::values::ids::MachineId,
+    },
+}
+
+impl AuditRecord {
+    /// The records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn after<R: Rows>(rows: &R, sequence: u64, limit: usize) -> Result<Vec<Self>, StateError> {
+        rows.rows(&[], Some(&number_key(sequence)), limit.min(AUDIT_PAGE_MAX))
+    }
+
+    /// The head of the chain once this record is appended.
+    pub fn head(&self) -> ChainHead {
+        ChainHead { sequence: self.sequence, hash: self.hash() }
+    }
+
+    /// The cause, if this is a denied reveal.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn denial_cause<R: Rows>(&self, rows: &R) -> Result<Option<DenialCause>, StateError> {
+        if self.event.kind() != EventKind::KeysDenied {
+            return Ok(None);
+        }
+        let denial = AuditFields::read(rows, &number_key(self.sequence))?.and_then(|fields| fields.denial);
+        Ok(denial.map_or_else(|| self.cause_in_text(), crate::latest::Denial::cause))
+    }
+}
+
+impl Event {
+    /// What it says about machines, keys, users and its outcome.
+    pub fn facts(&self) -> Facts<'_> {
+        match self {
+            Self::Released(event) => Facts::of(event),
+            Self::Added(added) => match *added {
+                AddedEvent::NodeMoved { .. } => Facts::about(None, None, None),
+                AddedEvent::UnusualRecovery { ref machine, .. }
+                | AddedEvent::DriveChanged { ref machine, .. } => Facts::about(Some(machine), None, None),
+                AddedEvent::ChangeSalvaged { ref machine, .. } => Facts::about(machine.as_ref(), None, None),
+                #[cfg(test)]
+                AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
+            },
+        }
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> EventKind {
+        match self {
+            Self::Released(event) => EventKind::of(event),
+            Self::Added(added) => match *added {
+                AddedEvent::NodeMoved { .. } => EventKind::Cluster,
+                AddedEvent::ChangeSalvaged { .. } => EventKind::Access,
+                AddedEvent::UnusualRecovery { .. } | AddedEvent::DriveChanged { .. } => EventKind::Machines,
+                #[cfg(test)]
+                AddedEvent::ExampleNoted { .. } => EventKind::Machines,
+            },
+        }
+    }
+}

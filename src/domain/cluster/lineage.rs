@@ -1,0 +1,316 @@
+//! The clusters that this one was restored from, and which of two related clusters serves.
+//!
+//! A restore begins a new cluster from the state of an old one. It may be real, a drill or a mistake, and the software cannot
+//! know which. So no cluster ends another. A node only pauses, by what it and the other say of themselves ([`Standing`]):
+//!
+//! | a node of | pauses while |
+//! |---|---|
+//! | the old cluster | the restored one serves, unless the old one has had a quorum since that was restored or got a node |
+//! | the restored cluster | it is the only voter, and the old one has a quorum; or another restore of several voters has |
+//!
+//! In every other case both serve, and a person must stop one of them.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+use crate::reports::lookup;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
+
+/// Most predecessors that a cluster remembers. The oldest is forgotten first.
+pub const PREDECESSORS_MAX: usize = 16;
+
+/// The point at which a new cluster was begun from an old one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    /// The old cluster.
+    pub cluster: ClusterId,
+    /// The last entry that was taken over from it.
+    pub index: u64,
+    /// When the new one began.
+    pub at: Timestamp,
+}
+
+/// A cluster that was replaced.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    /// Where its successor began.
+    pub fork: Fork,
+    /// Its members at that point, with their peer addresses.
+    pub members: Vec<(NodeId, String)>,
+    /// The id of the command that began the successor. It is random and never shown, so only the state of the successor
+    /// and of its descendants has it.
+    pub token: RequestId,
+}
+
+/// The predecessors of this cluster, the oldest first: one row.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage(pub Vec<Predecessor>);
+
+impl Lineage {
+    /// The lineage in `rows`. It is empty if the cluster was created by `init`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
+    }
+
+    /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
+    pub(crate) fn extend<S: State>(state: &mut S, fork: Fork, token: RequestId) -> Result<(), StateError> {
+        let (Self(mut predecessors), departed) = (Self::read(state)?, lookup::departed(state)?);
+        let members = lookup::nodes(state)?.into_iter();
+        let members = members.filter(|node| departed.iter().all(|gone| gone.id != node.id));
+        predecessors.push(Predecessor {
+            fork,
+            token,
+            members: members.map(|node| (node.id, node.peer_address)).collect(),
+        });
+        predecessors.drain(..predecessors.len().saturating_sub(PREDECESSORS_MAX));
+        state.put(&Self(predecessors));
+        Ok(())
+    }
+
+    /// For each predecessor and then for this cluster: what only it and its descendants know. The first has nothing of the
+    /// kind.
+    pub fn tokens(&self) -> Vec<Option<RequestId>> {
+        [None].into_iter().chain(self.0.iter().map(|predecessor| Some(predecessor.token))).collect()
+    }
+
+    /// The forks of the predecessors.
+    pub fn forks(&self) -> Vec<Fork> {
+        self.0.iter().map(|predecessor| predecessor.fork).collect()
+    }
+}
+
+/// Whether `node` may speak for a related cluster. A removed node may not: it still has its certificate, and an old
+/// keyring. The nodes that `recover-cluster` left behind were not removed by anybody.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn may_speak_for_kin<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateError> {
+    let Some(departed) = lookup::departed(rows)?.into_iter().find(|gone| gone.id == node) else {
+        return Ok(true);
+    };
+    let was_left_behind = |Predecessor { fork, members, .. }: &Predecessor| {
+        fork.at == departed.at && members.iter().any(|(member, _)| *member == node)
+    };
+    Ok(Lineage::read(rows)?.0.iter().any(was_left_behind))
+}
+
+/// The id and the descent of a cluster, as one of its nodes gives them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Its predecessors, the oldest first.
+    pub forks: Vec<Fork>,
+    /// Whether it has more than one voter.
+    pub has_several_voters: bool,
+    /// Whether the node is paused, because a related cluster serves in its place.
+    pub has_ended: bool,
+}
+
+impl Origin {
+    /// The point at which this cluster parted from `ancestor`; `None` if that is none of its ancestors.
+    pub fn fork_from(&self, ancestor: ClusterId) -> Option<Fork> {
+        self.forks.iter().copied().find(|fork| fork.cluster == ancestor)
+    }
+
+    /// The last entry that two different clusters have in common; `None` if they are not related.
+    pub fn parted_at(&self, other: &Self) -> Option<u64> {
+        if self.cluster == other.cluster {
+            return None;
+        }
+        let direct = self.fork_from(other.cluster).or(other.fork_from(self.cluster));
+        let shared = || {
+            self.forks.iter().rev().find_map(|own| Some(own.index.min(other.fork_from(own.cluster)?.index)))
+        };
+        direct.map(|fork| fork.index).or_else(shared)
+    }
+
+    /// Whether `other` comes first in an order of related clusters that all clients share: a descendant, then one with
+    /// several voters, then one from a newer state, then an earlier one.
+    pub fn ranks_below(&self, other: &Self) -> bool {
+        let rank = |origin: &Self| {
+            let newest = origin.forks.last().map(|fork| (fork.index, Reverse(fork.at)));
+            (!origin.has_ended, origin.has_several_voters, newest, origin.cluster.0)
+        };
+        let is_ancestor = other.fork_from(self.cluster).is_some();
+        let is_sibling = self.parted_at(other).is_some() && self.fork_from(other.cluster).is_none();
+        !other.has_ended && (is_ancestor || (is_sibling && rank(self) < rank(other)))
+    }
+
+    /// Whether nodes of release 0.2.0 end for good when they meet `other`. Later releases only pause.
+    pub fn yields_to(&self, other: &Self) -> bool {
+        let may_end = self.has_ended || !self.has_several_voters || other.fork_from(self.cluster).is_some();
+        may_end && self.ranks_below(other)
+    }
+}
+
+/// What a node says of its cluster, so that two related clusters can tell which of them serves.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Standing {
+    /// The cluster.
+    pub origin: Origin,
+    /// Whether the node is in contact with a quorum.
+    pub has_quorum: bool,
+    /// The last time at which it knows of a quorum.
+    pub quorum_at: Timestamp,
+    /// When the cluster was restored, or last got a node. Whoever does that means it to serve.
+    pub changed_at: Timestamp,
+}
+
+impl Standing {
+    /// Whether this node pauses for the cluster of `other`: see the module.
+    pub fn pauses_for(&self, other: &Self) -> bool {
+        let is_old = other.origin.fork_from(self.origin.cluster).is_some();
+        let is_restored = self.origin.fork_from(other.origin.cluster).is_some();
+        let is_sibling = !is_old && !is_restored && self.origin.parted_at(&other.origin).is_some();
+        let comes_second = is_restored || (is_sibling && other.origin.has_several_voters);
+        !other.origin.has_ended
+            && ((is_old && !self.has_quorum && self.quorum_at <= other.changed_at)
+                || (comes_second && !self.origin.has_several_voters && other.has_quorum))
+    }
+
+    /// Whether a client that reaches both uses `other`, and not this node. The two may be unable to reach each other, so the
+    /// client applies the rule itself. Where both serve, all clients choose the same, and the keys stay together.
+    pub fn is_passed_over_for(&self, other: &Self) -> bool {
+        if self.origin.parted_at(&other.origin).is_none() || other.origin.has_ended {
+            return false;
+        }
+        // Its survivor has newer keys and revocations than a drill, even without a quorum.
+        let outlives = |old: &Self, new: &Self| {
+            new.origin.fork_from(old.origin.cluster).is_some()
+                && !new.origin.has_several_voters
+                && old.quorum_at > new.changed_at
+        };
+        let ranks_below = match (self.has_quorum, other.has_quorum) {
+            _ if outlives(self, other) || outlives(other, self) => outlives(other, self),
+            (true, true) => self.origin.ranks_below(&other.origin),
+            (own, other) => other && !own,
+        };
+        self.origin.has_ended || self.pauses_for(other) || (!other.pauses_for(self) && ranks_below)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn first(id: u128) -> Origin {
+        Origin {
+            cluster: ClusterId(Uuid::from_u128(id)),
+            forks: Vec::new(),
+            has_several_voters: true,
+            has_ended: false,
+        }
+    }
+
+    fn restored(id: u128, from: &Origin, index: u64, at: u64) -> Origin {
+        let fork = Fork { cluster: from.cluster, index, at: Timestamp(at) };
+        Origin { forks: [&from.forks[..], &[fork]].concat(), has_several_voters: false, ..first(id) }
+    }
+
+    fn grown(origin: &Origin) -> Origin {
+        Origin { has_several_voters: true, ..origin.clone() }
+    }
+
+    #[test]
+    fn in_0_2_0_a_cluster_yields_to_its_descendants_and_to_no_stranger() {
+        let old = first(1);
+        let new = restored(2, &old, 50, 7);
+        let newer = restored(3, &new, 80, 9);
+        assert!(old.yields_to(&new) && old.yields_to(&newer) && grown(&new).yields_to(&newer));
+        assert_eq!((old.parted_at(&newer), newer.parted_at(&new)), (Some(50), Some(80)));
+        assert!(!old.yields_to(&Origin { has_ended: true, ..new.clone() }), "it could take nothing over");
+        let stranger = restored(5, &first(4), 90, 1);
+        assert!(!new.ranks_below(&stranger) && !stranger.ranks_below(&new) && !new.ranks_below(&grown(&new)));
+    }
+
+    #[test]
+    fn of_two_restores_the_grown_one_goes_on_then_that_of_the_newer_backup_then_the_earlier() {
+        let old = first(1);
+        let [early, late, newer] =
+            [(2, 50, 7), (3, 50, 8), (4, 60, 9)].map(|(id, index, at)| restored(id, &old, index, at));
+        assert!(late.yields_to(&early) && early.yields_to(&newer) && newer.yields_to(&grown(&late)));
+        assert_eq!(newer.parted_at(&late), Some(50));
+        assert!(grown(&late).ranks_below(&grown(&early)) && !grown(&late).yields_to(&grown(&early)));
+    }
+
+    #[test]
+    fn two_clusters_never_yield_to_each_other_and_two_lone_ones_never_both_go_on() {
+        let mut all = vec![first(1)];
+        for (id, (from, index, at)) in
+            (2..).zip([(0, 50, 7), (0, 50, 7), (0, 40, 9), (1, 70, 2), (3, 45, 11)])
+        {
+            all.push(restored(id, &all[from], index, at));
+        }
+        all.extend(all.clone().iter().map(grown));
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            assert!(!(one.ranks_below(other) && other.ranks_below(one)), "{one:?} {other:?}");
+            if one.cluster != other.cluster && !one.has_several_voters && !other.has_several_voters {
+                assert!(one.yields_to(other) != other.yields_to(one), "{one:?} {other:?}");
+            }
+        }
+    }
+
+    /// A cluster that has a quorum now, at the time 100.
+    fn serving(origin: &Origin) -> Standing {
+        let changed_at = origin.forks.last().map_or(Timestamp(0), |fork| fork.at);
+        Standing { origin: origin.clone(), has_quorum: true, quorum_at: Timestamp(100), changed_at }
+    }
+
+    fn without_quorum_since(origin: &Origin, at: u64) -> Standing {
+        Standing { has_quorum: false, quorum_at: Timestamp(at), ..serving(origin) }
+    }
+
+    #[test]
+    fn a_drill_pauses_and_never_stops_a_cluster_that_has_outlived_it() {
+        let (production, drill) = (first(1), restored(2, &first(1), 50, 7));
+        assert!(serving(&drill).pauses_for(&serving(&production)));
+        for rehearsal in [drill.clone(), grown(&drill)] {
+            assert!(!serving(&production).pauses_for(&serving(&rehearsal)));
+            assert!(!without_quorum_since(&production, 8).pauses_for(&serving(&rehearsal)), "a later outage");
+        }
+        let survivor = without_quorum_since(&production, 8);
+        assert!(!serving(&drill).pauses_for(&survivor) && serving(&drill).is_passed_over_for(&survivor));
+        let restored_since = grown(&restored(3, &production, 60, 5));
+        assert!(serving(&drill).pauses_for(&serving(&restored_since)), "the drill of an older backup");
+        assert!(!serving(&grown(&drill)).pauses_for(&serving(&production)), "two quorums need a person");
+    }
+
+    #[test]
+    fn old_nodes_pause_while_a_later_restore_serves() {
+        let (old, new) = (without_quorum_since(&first(1), 5), restored(2, &first(1), 50, 7));
+        assert!(old.pauses_for(&serving(&new)) && old.pauses_for(&serving(&restored(3, &new, 60, 9))));
+        assert!(old.pauses_for(&without_quorum_since(&grown(&new), 9)), "its survivor has the newer data");
+        assert!(!old.pauses_for(&serving(&Origin { has_ended: true, ..new.clone() })));
+        assert!(!old.pauses_for(&serving(&restored(5, &first(4), 90, 7))), "a stranger");
+        let built_up_later = Standing { changed_at: Timestamp(20), ..serving(&grown(&new)) };
+        assert!(without_quorum_since(&first(1), 10).pauses_for(&built_up_later));
+    }
+
+    #[test]
+    fn no_quorum_of_several_pauses_and_no_two_nodes_wait_for_each_other() {
+        let mut origins = vec![first(1)];
+        for (id, (from, index, at)) in (2..).zip([(0, 50, 7), (0, 50, 7), (0, 40, 9), (1, 70, 20)]) {
+            origins.push(restored(id, &origins[from], index, at));
+        }
+        origins.extend(origins.clone().iter().map(grown));
+        origins.extend(origins.clone().into_iter().map(|origin| Origin { has_ended: true, ..origin }));
+        let states =
+            |origin| [serving(origin), without_quorum_since(origin, 3), without_quorum_since(origin, 50)];
+        let all: Vec<_> = origins.iter().flat_map(states).collect();
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            let is_whole = one.has_quorum && one.origin.has_several_voters;
+            assert!(!(one.pauses_for(other) && (is_whole || other.pauses_for(one))), "{one:?} {other:?}");
+            assert!(!(one.is_passed_over_for(other) && other.is_passed_over_for(one)), "{one:?} {other:?}");
+        }
+    }
+}

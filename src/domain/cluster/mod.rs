@@ -1,0 +1,5 @@
+//! The cluster itself: its members, its keyring and its past.
+
+pub mod backup;
+pub mod lineage;
+pub mod recipients;

@@ -1,0 +1,214 @@
+//! A command and its answer, and how they are stored.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use super::filing::SealedCopy;
+use super::{Action, Reply, SalvagedKey};
+use crate::compliance::MachineReport;
+use crate::latest::{AgentReport, Credential, Denial, Source};
+use crate::legacy;
+use crate::salvage::LostChange;
+use crate::state::features::FeatureLevel;
+use crate::state::growth::{Grown, WithFields};
+use crate::state::records;
+use crate::values::ids::{Identity, NodeId, RequestId, Role, Timestamp};
+
+/// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Command {
+    /// The id of the request, the same for every retry. All commands of one import have the same.
+    pub request: RequestId,
+    /// The proposer's clock. Time never goes back in apply: an earlier stamp counts as the last one applied.
+    pub at: Timestamp,
+    /// The caller, as authenticated by the node that received the request.
+    pub by: Identity,
+    /// That node, and the caller's address and credential.
+    pub source: Source,
+    /// What the command does.
+    pub action: AnyAction,
+}
+
+/// What a command does.
+pub type AnyAction = Grown<Action, AddedAction>;
+
+/// The actions of releases after 0.2.0. No match on it has a catch-all arm, so the compiler finds every place that must
+/// know a new one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum AddedAction {
+    /// Records the addresses and the zone that a member has announced.
+    MoveNode(NodePlace),
+    /// As [`Action::Salvage`], within the quota of old nodes.
+    HandedOverKeys(Vec<SalvagedKey>),
+    /// Repeat changes that the cluster has lost. At most [`CHANGES_PER_ENTRY_MAX`](crate::salvage::CHANGES_PER_ENTRY_MAX).
+    SalvageChanges {
+        /// The changes, the oldest first.
+        changes: Vec<LostChange>,
+        /// Whether they count against the quota of old nodes.
+        is_handed_over: bool,
+    },
+    /// As [`Action::ReportCompliance`] for one report, with what its agent says of its own work.
+    ReportAgent {
+        /// The report.
+        report: Box<MachineReport>,
+        /// What the agent says.
+        own: AgentReport,
+    },
+    /// Audits an example of an added event.
+    #[cfg(test)]
+    Example(crate::values::ids::MachineId),
+}
+
+/// Where a node runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodePlace {
+    /// The node.
+    pub node: NodeId,
+    /// Host and port of its peer service.
+    pub peer_address: String,
+    /// Host and port of its API.
+    pub api_address: String,
+    /// Its site or availability zone.
+    pub zone: String,
+}
+
+/// The answer of apply to a command. It is the same on every replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "WithFields<Reply, AnswerFields>", into = "WithFields<Reply, AnswerFields>")]
+pub struct Answer {
+    /// The outcome.
+    pub reply: Reply,
+    /// The rule behind a denial, from level 13 on.
+    pub denial: Option<Denial>,
+}
+
+/// A command as the log has it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredCommand<'a> {
+    request: RequestId,
+    /// The leader replaces a stamp from the future.
+    pub at: Timestamp,
+    by: Cow<'a, Identity>,
+    source: records::Source,
+    action: WithFields<Cow<'a, AnyAction>, CommandFields>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CommandFields {
+    credential: Credential,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct AnswerFields {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    denial: Option<Denial>,
+}
+
+impl Command {
+    /// The form that every member of a cluster at `level` can decode, if that level
+    /// [allows the command](Command::required_level).
+    pub fn stored(&self, level: FeatureLevel) -> StoredCommand<'_> {
+        let Self { request, at, by, source, action } = self;
+        let (source, fields) =
+            if legacy::CREDENTIAL_IN_ADDRESS.holds_at(level) || source.credential == Credential::Unstated {
+                (source.for_command_at(level), None)
+            } else {
+                let Source { node, address, credential } = source.clone();
+                (records::Source { node, address }, Some(CommandFields { credential }))
+            };
+        let action = WithFields { value: Cow::Borrowed(action), fields };
+        StoredCommand { request: *request, at: *at, by: Cow::Borrowed(by), source, action }
+    }
+
+    /// This command with the sealings that apply has asked for.
+    #[must_use]
+    pub fn with_sealings(self, sealings: Vec<SealedCopy>) -> Self {
+        match self.action {
+            Grown::Released(action) => Self { action: action.with_sealings(sealings).into(), ..self },
+            Grown::Added(ref added) => match *added {
+                AddedAction::MoveNode(_) | AddedAction::ReportAgent { .. } => self,
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => self,
+                #[cfg(test)]
+                AddedAction::Example(_) => self,
+            },
+        }
+    }
+
+    /// Whether the caller may be a device that chose its own name, and the command does not say if it is. An enrolment
+    /// and an invitation bring their own proof, and a sign-in is about no machine.
+    pub(crate) fn lacks_credential(&self) -> bool {
+        self.source.credential == Credential::Unstated
+            && matches!(self.by.role, Role::Agent | Role::Importer)
+            && !matches!(
+                self.action.released(),
+                Some(Action::Enrolment(_) | Action::Invitation(_) | Action::NoteSignIn(_))
+            )
+    }
+}
+
+impl StoredCommand<'_> {
+    /// The lowest level whose members can decode this form.
+    pub fn level_of_form(&self) -> FeatureLevel {
+        if self.action.fields.is_some() { FeatureLevel::VERSION_0_3 } else { FeatureLevel::FIRST }
+    }
+
+    /// The command.
+    pub fn into_command(self) -> Command {
+        let Self { request, at, by, source, action: WithFields { value, fields } } = self;
+        let source = match fields {
+            Some(CommandFields { credential }) => Source::new(source.node, source.address).with(credential),
+            None => source.parsed(),
+        };
+        Command { request, at, by: by.into_owned(), source, action: value.into_owned() }
+    }
+}
+
+impl AnyAction {
+    /// As [`Action::is_routine`].
+    pub fn is_routine(&self) -> bool {
+        match self {
+            Self::Released(action) => action.is_routine(),
+            Self::Added(added) => match *added {
+                AddedAction::MoveNode(_) => false,
+                AddedAction::ReportAgent { .. } => true,
+                AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => false,
+                #[cfg(test)]
+                AddedAction::Example(_) => false,
+            },
+        }
+    }
+
+    /// The name, for logs.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Released(action) => action.kind(),
+            Self::Added(added) => match *added {
+                AddedAction::MoveNode(_) => "move-node",
+                AddedAction::ReportAgent { .. } => "report-agent",
+                AddedAction::HandedOverKeys(_) => "handed-over-keys",
+                AddedAction::SalvageChanges { .. } => "salvage-changes",
+                #[cfg(test)]
+                AddedAction::Example(_) => "example",
+            },
+        }
+    }
+}
+
+impl From<WithFields<Reply, AnswerFields>> for Answer {
+    fn from(stored: WithFields<Reply, AnswerFields>) -> Self {
+        let AnswerFields { denial } = stored.fields.unwrap_or_default();
+        Self { reply: stored.value, denial }
+    }
+}
+
+impl From<Answer> for WithFields<Reply, AnswerFields> {
+    fn from(Answer { reply, denial }: Answer) -> Self {
+        let fields = Some(AnswerFields { denial }).filter(|fields| *fields != AnswerFields::default());
+        Self { value: reply, fields }
+    }
+}

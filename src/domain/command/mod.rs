@@ -1,0 +1,471 @@
+//! Commands: what callers and nodes ask of the replicated state. The answer is a [`Reply`].
+
+pub mod deposit;
+pub mod filing;
+#[doc(hidden)]
+pub mod latest;
+mod reply;
+
+pub use self::reply::{
+    ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Refusal, Reply, Revealed,
+    SalvageOutcome, UploadOutcome,
+};
+use serde::{Deserialize, Serialize};
+
+use self::filing::{Filing, SealedCopy};
+use crate::access::changes::AccessAction;
+use crate::access::enrolment::EnrolmentAction;
+use crate::access::invitations::InvitationAction;
+use crate::access::revocation::{ListHeading, ListPart};
+use crate::audit::journal::JournalEntry;
+use crate::audit::notify::NotifyAction;
+use crate::cluster::backup::BackupAction;
+use crate::cluster::recipients::RecipientChange;
+use crate::compliance::{ExemptionRuling, MachineReport};
+use crate::machines::inventory::ImportedMachine;
+pub use crate::released::command::Command;
+use crate::state::features::FeatureLevel;
+use crate::state::records::{
+    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed,
+};
+use crate::values::ids::{
+    ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName,
+    VolumeId,
+};
+use crate::values::secrets::SecretKind;
+
+/// What a command does. This list is closed: later releases add to `latest::AddedAction`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// The first entry of a new cluster.
+    Initialize(Initialize),
+    /// Store a recovery key.
+    Escrow(Escrow),
+    /// Show a recovery key: authorisation, disclosure, audit record and rotation debt in one entry.
+    Reveal(Reveal),
+    /// Register a node and hand it the keyring.
+    AdmitNode(AdmitNode),
+    /// Allow the commands of a newer release. Every member can apply those of this level.
+    RaiseFeatureLevel(FeatureLevel),
+    /// Begin a new history on what one node has, after a quorum was lost for ever.
+    RecoverCluster(RecoverCluster),
+    /// Note that a node left, and replace the keyring: it gets a new data key and is no longer sealed to that
+    /// node.
+    RemoveNode(RemoveNode),
+    /// Replace the policy of reveals.
+    SetPolicy(SetPolicy),
+    /// Grant or reject a reveal that another person asked for.
+    DecideApproval(DecideApproval),
+    /// Put on record what a node decided without a quorum: an entry of its journal.
+    Reconcile(JournalEntry),
+    /// Replace the keyring by one with a new data key, sealed to the same members. It must directly follow the
+    /// stored generation.
+    RotateKeyring(KeyringRecord),
+    /// Seal some of the stored keys under the current data key.
+    Reseal(Reseal),
+    /// Replace the keyring by one with the current data key alone, since no stored key needs the others any
+    /// more. It must directly follow the stored generation.
+    DropDataKeys(KeyringRecord),
+    /// Store a recovery key that its device is about to use. The key in use stays active.
+    EscrowPending(Escrow),
+    /// Note that a device uses this key now, and retire older ones of the same volume and kind.
+    ConfirmKey(ConfirmKey),
+    /// Store compliance reports. At most [`COMPLIANCE_BATCH_MAX`](crate::apply::COMPLIANCE_BATCH_MAX). Each
+    /// gets its own answer: a wrong one does not hold up the others.
+    ReportCompliance(Vec<MachineReport>),
+    /// Note that devices repeat their last report. At most
+    /// [`COMPLIANCE_BATCH_MAX`](crate::apply::COMPLIANCE_BATCH_MAX).
+    NoteContact(Vec<Contact>),
+    /// Ask for an exemption from the policy of compliance.
+    RequestExemption(RequestExemption),
+    /// Grant, reject or end an exemption.
+    DecideExemption(DecideExemption),
+    /// Replace the policy of compliance.
+    SetCompliancePolicy(SetPolicy),
+    /// Store many recovery keys, each judged as [`Action::Escrow`] is. At most
+    /// [`ESCROWS_PER_ENTRY_MAX`](crate::apply::ESCROWS_PER_ENTRY_MAX).
+    EscrowMany(Vec<BatchedEscrow>),
+    /// Store what an importer knows of machines. At most
+    /// [`MACHINES_PER_ENTRY_MAX`](crate::apply::MACHINES_PER_ENTRY_MAX).
+    ImportMachines(Vec<ImportedMachine>),
+    /// Store keys again that the cluster had lost. At most
+    /// [`SALVAGED_PER_ENTRY_MAX`](crate::apply::SALVAGED_PER_ENTRY_MAX).
+    Salvage(Vec<SalvagedKey>),
+    /// As [`Action::EscrowMany`], with what the source says beside the keys.
+    ImportKeys(Vec<ImportedKey>),
+    /// Migrate machines that older releases stored. At most
+    /// [`REVIEWED_PER_ENTRY_MAX`](crate::apply::REVIEWED_PER_ENTRY_MAX). An empty list says that all are
+    /// done.
+    Review(Vec<ReviewedMachine>),
+    /// End the caller's sessions of the portal, up to and including those of this
+    /// [generation](crate::state::records::SessionGeneration).
+    SignOut(u64),
+    /// Make or revoke an enrolment key, or enrol or revoke a device.
+    Enrolment(EnrolmentAction),
+    /// Record a backup or a drill, or begin a restored cluster.
+    Backup(BackupAction),
+    /// Change the users, devices or names of machines, or the names of people.
+    Access(AccessAction),
+    /// Delete some of the audit records that are older than the policy keeps them.
+    ExpireAudit,
+    /// Import, correct or erase, with the sealings that apply has asked for.
+    Filing(Filing, Vec<SealedCopy>),
+    /// Add or remove offline recipients, with the next keyring once apply has asked for it.
+    ChangeRecipients(RecipientChange, Option<KeyringRecord>),
+    /// Invite a person or a node, register their keys, or revoke them.
+    Invitation(InvitationAction),
+    /// Store the next part of a revocation list.
+    StoreList(ListHeading, ListPart),
+    /// Register, move or forget the position of a receiver of notifications.
+    Notify(NotifyAction),
+    /// Record that the caller has signed in to the portal.
+    NoteSignIn(NoteSignIn),
+}
+
+impl Action {
+    /// Whether this is low-priority traffic: devices and imports send it all day and retry by themselves. All
+    /// other commands come from people, or from nodes about themselves.
+    pub fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::Escrow(_)
+                | Self::Access(AccessAction::ImportPeople(_) | AccessAction::Label(_))
+                | Self::ConfirmKey(_)
+                | Self::Enrolment(EnrolmentAction::Enrol { .. } | EnrolmentAction::EnrolComputer { .. })
+                | Self::EscrowMany(_)
+                | Self::EscrowPending(_)
+                | Self::Filing(
+                    Filing::Escrow(..)
+                        | Filing::ImportKeys(_)
+                        | Filing::ImportMachines(_)
+                        | Filing::IndexSecrets,
+                    _
+                )
+                | Self::ImportKeys(_)
+                | Self::Invitation(InvitationAction::NoteAuthority(_))
+                | Self::ImportMachines(_)
+                | Self::NoteContact(_)
+                | Self::NoteSignIn(_)
+                | Self::Notify(NotifyAction::Advance { .. })
+                | Self::ReportCompliance(_)
+        )
+    }
+
+    /// The name, for logs.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Initialize(_) => "initialize",
+            Self::Escrow(_) => "escrow",
+            Self::Reveal(_) => "reveal",
+            Self::AdmitNode(_) => "admit-node",
+            Self::RaiseFeatureLevel(_) => "raise-feature-level",
+            Self::RecoverCluster(_) => "recover-cluster",
+            Self::RemoveNode(_) => "remove-node",
+            Self::SetPolicy(_) => "set-policy",
+            Self::DecideApproval(_) => "decide-approval",
+            Self::Reconcile(_) => "reconcile",
+            Self::RotateKeyring(_) => "rotate-keyring",
+            Self::Reseal(_) => "reseal",
+            Self::DropDataKeys(_) => "drop-data-keys",
+            Self::EscrowPending(_) => "escrow-pending",
+            Self::ConfirmKey(_) => "confirm-key",
+            Self::ReportCompliance(_) => "report-compliance",
+            Self::NoteContact(_) => "note-contact",
+            Self::RequestExemption(_) => "request-exemption",
+            Self::DecideExemption(_) => "decide-exemption",
+            Self::SetCompliancePolicy(_) => "set-compliance-policy",
+            Self::EscrowMany(_) => "escrow-many",
+            Self::ImportMachines(_) => "import-machines",
+            Self::Salvage(_) => "salvage",
+            Self::ImportKeys(_) => "import-keys",
+            Self::Review(_) => "review",
+            Self::SignOut(_) => "sign-out",
+            Self::NoteSignIn(_) => "note-sign-in",
+            Self::Notify(_) => "notify",
+            Self::Enrolment(_) => "enrolment",
+            Self::Backup(_) => "backup",
+            Self::Access(_) => "access",
+            Self::ExpireAudit => "expire-audit",
+            Self::Filing(..) => "filing",
+            Self::ChangeRecipients(..) => "change-recipients",
+            Self::Invitation(_) => "invitation",
+            Self::StoreList(..) => "store-list",
+        }
+    }
+}
+
+/// The first entry of a new cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Initialize {
+    /// The identity of the new history.
+    pub cluster: ClusterId,
+    /// The trust domain.
+    pub name: ClusterName,
+    /// The organisation's offline recovery recipient.
+    pub offline_recipient: String,
+    /// The first node; its `admitted_at` is set by apply.
+    pub node: NodeRecord,
+    /// The first keyring.
+    pub keyring: KeyringRecord,
+}
+
+/// A recovery key to store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Escrow {
+    /// The id to store it under if it is new.
+    pub key_id: KeyId,
+    /// Whether the caller named the id. If not, a key of the same machine, volume, kind and fingerprint
+    /// counts as the same key, so that repeating a command line does not store it twice.
+    pub key_id_given: bool,
+    /// The machine it belongs to.
+    pub machine: MachineId,
+    /// The volume it unlocks.
+    pub volume: VolumeId,
+    /// The kind of secret.
+    pub kind: SecretKind,
+    /// The secret.
+    pub sealed: Sealed,
+    /// A BitLocker key package, if any.
+    pub sealed_package: Option<Sealed>,
+    /// Keyed hash of the secret.
+    pub fingerprint: Fingerprint,
+    /// A user of the machine, if known.
+    pub user: Option<UserName>,
+}
+
+impl Escrow {
+    /// The key as it is stored if `by` escrows it at the time `at`, in the log entry at `position`.
+    pub(super) fn to_record(
+        &self,
+        state: KeyState,
+        by: &Identity,
+        at: Timestamp,
+        position: LogPosition,
+    ) -> KeyRecord {
+        KeyRecord {
+            id: self.key_id,
+            machine: self.machine.clone(),
+            volume: self.volume.clone(),
+            kind: self.kind,
+            sealed: self.sealed.clone(),
+            sealed_package: self.sealed_package.clone(),
+            fingerprint: self.fingerprint,
+            state,
+            escrowed_at: at,
+            escrowed_by: by.clone(),
+            position,
+        }
+    }
+}
+
+/// One of many recovery keys to store.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchedEscrow {
+    /// The id of this escrow, the same for every retry in whatever batch: a contradiction leaves one audit
+    /// record.
+    pub request: RequestId,
+    /// The key.
+    pub escrow: Escrow,
+}
+
+/// One of many recovery keys from another system.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedKey {
+    /// As in [`BatchedEscrow`].
+    pub request: RequestId,
+    /// The key.
+    pub escrow: Escrow,
+    /// The domain of the machine, if the source gives it in a field of its own; otherwise empty.
+    pub domain: String,
+    /// When the key was made, if the source says so.
+    pub made_at: Option<Timestamp>,
+}
+
+impl From<ImportedKey> for BatchedEscrow {
+    /// The form for releases that know no domain and no time of making.
+    fn from(key: ImportedKey) -> Self {
+        Self { request: key.request, escrow: key.escrow }
+    }
+}
+
+/// A machine to migrate, as an older release stored it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReviewedMachine {
+    /// The machine.
+    pub machine: MachineId,
+    /// The machine to join it with, if both are one under two names.
+    pub into: Option<MachineId>,
+    /// Some of its keys, sealed for that machine.
+    pub keys: Vec<ResealedKey>,
+}
+
+/// A recovery key to reveal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reveal {
+    /// The key.
+    pub key_id: KeyId,
+    /// The user it is for; required from [`Role::Helpdesk`].
+    pub user: Option<UserName>,
+    /// The reason; not blank.
+    pub reason: String,
+}
+
+/// A node to register.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdmitNode {
+    /// The node; its `admitted_at` is set by apply.
+    pub node: NodeRecord,
+    /// The keyring, sealed to this node as well. It must directly follow the stored generation.
+    pub keyring: KeyringRecord,
+}
+
+/// A new history on what one node has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoverCluster {
+    /// The identity of the new history.
+    pub cluster: ClusterId,
+    /// The node that goes on. Every other registered node has departed.
+    pub survivor: NodeId,
+    /// The keyring with a new data key, sealed to the survivor and the offline recipients alone. It must
+    /// directly follow the stored generation.
+    pub keyring: KeyringRecord,
+}
+
+/// A node that leaves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveNode {
+    /// The node.
+    pub node: NodeId,
+    /// The keyring with a new data key, no longer sealed to the node. It must directly follow the stored
+    /// generation.
+    pub keyring: KeyringRecord,
+}
+
+/// A new policy: of reveals, or of compliance.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetPolicy {
+    /// The whole policy, as JSON.
+    pub policy: String,
+    /// The version that it replaces, so that two officers do not overwrite each other. 0 stands for the
+    /// policy that every cluster begins with.
+    pub replaces: u64,
+}
+
+/// The decision of a second person about a reveal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideApproval {
+    /// The request for approval that the person looked at. A later request by the same caller is not decided
+    /// by this.
+    pub approval: RequestId,
+    /// Whether the key may be revealed.
+    pub granted: bool,
+}
+
+/// One step of a pass that seals all stored keys under the current data key, in the order of their ids.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reseal {
+    /// The version of the data key; must be the current one.
+    pub key_version: u32,
+    /// The last key of the step before; `None` begins a new pass.
+    pub after: Option<KeyId>,
+    /// How many keys are under older data keys, if this step begins a pass.
+    pub to_do: u64,
+    /// How many keys after `after` this step covers, whether they need resealing or not; at most
+    /// [`RESEAL_ROWS_MAX`](crate::apply::RESEAL_ROWS_MAX).
+    pub rows: u32,
+    /// Those of them that were sealed under the new data key.
+    pub keys: Vec<ResealedKey>,
+}
+
+/// A stored key, sealed under another data key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ResealedKey {
+    /// The key.
+    pub key_id: KeyId,
+    /// [`sealed_digest`](crate::apply::sealed_digest) of the stored key that this was made from. Nothing else
+    /// is replaced.
+    pub was: [u8; 32],
+    /// The same secret.
+    pub sealed: Sealed,
+    /// The same package, if there is one.
+    pub sealed_package: Option<Sealed>,
+}
+
+/// A key that a device confirms to use.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmKey {
+    /// The machine.
+    pub machine: MachineId,
+    /// The key.
+    pub key_id: KeyId,
+}
+
+/// One device that repeats its last report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contact {
+    /// The machine.
+    pub machine: MachineId,
+    /// The time, by the device's clock.
+    pub at: Timestamp,
+    /// [`MachineReport::digest`] of the report.
+    pub digest: [u8; 32],
+}
+
+/// A sign-in at the portal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteSignIn {
+    /// The credential.
+    pub way: SignInWay,
+    /// All roles of the session.
+    pub roles: Vec<Role>,
+    /// The time, by the clock of the node. Without a quorum, the command comes much later.
+    pub at: Timestamp,
+}
+
+/// The credential of a sign-in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignInWay {
+    /// A certificate in the browser.
+    Certificate,
+    /// A link from `strongroom portal`.
+    Link,
+    /// The identity provider.
+    Provider,
+}
+
+/// An exemption to ask for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestExemption {
+    /// The machine.
+    pub machine: MachineId,
+    /// The reason; not blank.
+    pub reason: String,
+    /// Until when; `None` for good.
+    pub until: Option<Timestamp>,
+}
+
+/// The decision of an officer about an exemption.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideExemption {
+    /// The machine.
+    pub machine: MachineId,
+    /// The request that the officer looked at, or the one that led to the grant that is to end. Nothing else
+    /// is decided by this.
+    pub exemption: RequestId,
+    /// The decision.
+    pub decision: ExemptionRuling,
+}
+
+/// A key that the cluster lost and that was found on some disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SalvagedKey {
+    /// The key as it was, sealed under the current data key.
+    pub key: KeyRecord,
+    /// Its history, if there is any.
+    pub history: Option<KeyHistory>,
+    /// The users seen on its machine, and when.
+    pub seen: Vec<(UserName, Timestamp)>,
+    /// Its original id, if the cluster has another secret under that one now.
+    pub instead_of: Option<KeyId>,
+}

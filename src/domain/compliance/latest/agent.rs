@@ -1,0 +1,135 @@
+//! What the cluster and our own agents tell each other, beside the released requirements and reports.
+
+use serde::{Deserialize, Serialize};
+
+use crate::compliance::{self, DeviceError};
+use crate::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, check_length, check_text};
+use crate::values::ids::{Invalid, Timestamp};
+use crate::values::json;
+use crate::values::named::named;
+use crate::values::secrets::check_is_none;
+
+/// What agents may change on their machines. Each value allows all that the one before it does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MayChange {
+    /// They escrow what they find, and report what they would do.
+    Nothing,
+    /// They also add and replace recovery keys, and give a user the usual way in again after a recovery.
+    Passwords,
+    /// They also make the machine comply.
+    Everything,
+}
+
+impl MayChange {
+    /// What a caller says who understands the setting, and knows no value of it.
+    pub const UNSET: &str = "unset";
+}
+
+named!(MayChange, "may_change":
+    Nothing = "nothing",
+    Passwords = "passwords",
+    Everything = "everything",
+);
+
+/// The requirements for one machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Requirements {
+    /// Those that agents of 0.2.0 get too.
+    pub released: compliance::Requirements,
+    /// If it is set, it overrules `enforce`, MBAM's policy and the agent's own settings.
+    pub may_change: Option<MayChange>,
+}
+
+/// What an agent says of its own work, beside the report on its machine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AgentReport {
+    /// Every error of the round. The released report has only one.
+    pub errors: Vec<DeviceError>,
+    /// What it would do if it were allowed to, such as `C: encrypt behind the TPM`.
+    pub would_do: Vec<String>,
+    /// When it last changed how a drive is protected or unlocked, by the clock of the device. A rotation does not count.
+    pub changed_at: Option<Timestamp>,
+    /// Whether BitLocker can bind to Secure Boot, which is PCR 7.
+    pub secure_boot_binding: SecureBootBinding,
+    /// BitLocker's test of a start before the encryption.
+    pub hardware_test: HardwareTest,
+}
+
+impl AgentReport {
+    /// Most errors, and most lines of `would_do`. Each has at most [`ERROR_TEXT_MAX_BYTES`].
+    pub const LINES_MAX: usize = 16;
+    /// The field of errors about it.
+    const FIELD: &str = "agent_report";
+
+    /// Reads the report of an agent. Fields of a newer release are ignored.
+    ///
+    /// # Errors
+    /// [`Invalid`] if it is malformed or too large, or has a recovery key in a text.
+    pub fn from_json(text: &str) -> Result<Self, Invalid> {
+        let report: Self = json::read(Self::FIELD, Self::FIELD, text)?;
+        report.check()?;
+        report.texts().try_for_each(|text| check_is_none(Self::FIELD, text))?;
+        Ok(report)
+    }
+
+    /// As JSON.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("names and numbers only, by construction")
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        check_length("agent_report.errors", &self.errors, Self::LINES_MAX)?;
+        check_length("agent_report.would_do", &self.would_do, Self::LINES_MAX)?;
+        self.texts().try_for_each(|text| check_text(Self::FIELD, text, ERROR_TEXT_MAX_BYTES))
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &str> {
+        self.errors.iter().map(|error| &error.text).chain(&self.would_do).map(String::as_str)
+    }
+}
+
+/// Without this binding, more updates of the firmware end in a recovery.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SecureBootBinding {
+    /// The system does not say.
+    #[default]
+    Unknown,
+    /// The firmware or its settings do not allow it.
+    NotPossible,
+    /// Group policy forbids it.
+    Disabled,
+    /// It is possible, and not in use.
+    Possible,
+    /// It is in use.
+    Bound,
+}
+
+named!(SecureBootBinding, "secure_boot_binding":
+    Unknown = "unknown",
+    NotPossible = "not-possible",
+    Disabled = "disabled",
+    Possible = "possible",
+    Bound = "bound",
+);
+
+/// The state of BitLocker's hardware test.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HardwareTest {
+    /// None waits, and none has failed.
+    #[default]
+    None,
+    /// It runs at the next restart.
+    Pending,
+    /// The computer did not start with its protectors.
+    Failed,
+}
+
+named!(HardwareTest, "hardware_test":
+    None = "none",
+    Pending = "pending",
+    Failed = "failed",
+);

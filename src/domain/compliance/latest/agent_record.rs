@@ -1,0 +1,141 @@
+//! What the cluster remembers of the agent of one machine, and of the recoveries that may be its fault.
+
+use serde::{Deserialize, Serialize};
+
+use crate::latest::AgentReport;
+use crate::state::growth::AddedRow;
+use crate::state::records::KeyRecord;
+use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::tally::{DAY_MS, HOUR_MS};
+
+/// A recovery is unusual this long after a change or another recovery. The finding then lasts as long.
+const UNUSUAL_FOR_MS: u64 = 7 * DAY_MS;
+/// Reveals belong to one lock-out up to this pause between them, even if the machine runs: its user opens one drive after
+/// the other, or has mistyped a key.
+const LOCK_OUT_PAUSE_MS: u64 = 4 * HOUR_MS;
+/// Changes that follow an audited one within this time get no record, so that a device cannot fill the trail.
+const AUDIT_PAUSE_MS: u64 = HOUR_MS / 6;
+
+/// One row for each machine that has sent an [`AgentReport`], or was recovered. All its times are the cluster's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AgentRecord {
+    /// The machine.
+    pub machine: MachineId,
+    /// What came with the newest report of the machine.
+    pub report: Option<AgentReport>,
+    /// When the agent last changed how a drive is protected or unlocked.
+    pub changed_at: Option<Timestamp>,
+    /// When a change was last audited.
+    pub audited_at: Option<Timestamp>,
+    /// The last recovery.
+    pub recovery: Option<Recovery>,
+    /// The beginning of the last unusual one.
+    pub unusual_at: Option<Timestamp>,
+}
+
+/// The reveals of one lock-out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Recovery {
+    /// The time of the first.
+    pub first_at: Timestamp,
+    /// The time of the last.
+    pub last_at: Timestamp,
+    /// The key of the last.
+    pub key_id: KeyId,
+}
+
+/// Why a recovery is unusual.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RecoveryCause {
+    /// The agent changed the machine in the week before.
+    AfterChange,
+    /// There was another one in the week before.
+    TwiceInAWeek,
+}
+
+/// What the audit trail gets after an edit of an [`AgentRecord`].
+#[derive(Debug, Default)]
+pub(crate) struct Noted {
+    /// The time of a change by the agent.
+    pub change: Option<Timestamp>,
+    /// The last recovery has turned out to be unusual.
+    pub unusual: Option<RecoveryCause>,
+}
+
+impl AddedRow for AgentRecord {
+    const TABLE: u8 = 150;
+
+    fn machine(&self) -> Option<&MachineId> {
+        Some(&self.machine)
+    }
+}
+
+impl AgentRecord {
+    pub(crate) fn none(machine: MachineId) -> Self {
+        Self { machine, report: None, changed_at: None, audited_at: None, recovery: None, unusual_at: None }
+    }
+
+    /// The beginning and the end of the last finding `unusual-recovery`.
+    pub(crate) fn finding(&self) -> Option<std::ops::Range<Timestamp>> {
+        self.unusual_at.map(|since| since..Timestamp(since.0.saturating_add(UNUSUAL_FOR_MS)))
+    }
+
+    /// Notes a change of which the device says that it was `age_ms` before `now`. An age is right even if the clock of the
+    /// device is not. The report of a change may arrive only after the recovery that it has caused.
+    pub(crate) fn note_change(&mut self, age_ms: u64, now: Timestamp) -> Noted {
+        self.changed_at = Some(Timestamp(now.0.saturating_sub(age_ms)));
+        let is_audited = self.audited_at.is_none_or(|at| now.0.saturating_sub(at.0) >= AUDIT_PAUSE_MS);
+        if is_audited {
+            self.audited_at = Some(now);
+        }
+        Noted { change: self.changed_at.filter(|_| is_audited), unusual: self.judge(None) }
+    }
+
+    /// Notes that `key` was shown at the time `at`. The machine last reported at `contact_at`.
+    pub(crate) fn note_reveal(
+        &mut self,
+        key: &KeyRecord,
+        at: Timestamp,
+        contact_at: Timestamp,
+    ) -> Option<RecoveryCause> {
+        let before = self.recovery;
+        if let Some(last) = before.filter(|last| !self.is_over(last, key, at, contact_at)) {
+            self.recovery = Some(Recovery { last_at: last.last_at.max(at), key_id: key.id, ..last });
+            return None;
+        }
+        self.recovery = Some(Recovery { first_at: at, last_at: at, key_id: key.id });
+        self.judge(before.map(|before| before.last_at))
+    }
+
+    /// Takes the later of each time from `other`, which is a record of the same computer.
+    pub(crate) fn absorb(&mut self, other: &Self) {
+        self.changed_at = self.changed_at.max(other.changed_at);
+        self.audited_at = self.audited_at.max(other.audited_at);
+        self.unusual_at = self.unusual_at.max(other.unusual_at);
+        self.recovery = self.recovery.into_iter().chain(other.recovery).max_by_key(|own| own.last_at);
+    }
+
+    /// Whether the lock-out `last` had ended before `key` was shown. A machine that has not reported since is still locked.
+    fn is_over(&self, last: &Recovery, key: &KeyRecord, at: Timestamp, contact_at: Timestamp) -> bool {
+        let is_since = |time: Timestamp| time > last.last_at;
+        let is_needed_again = key.id == last.key_id && self.changed_at.is_some_and(is_since);
+        let is_long_ago = at.0.saturating_sub(last.last_at.0) > LOCK_OUT_PAUSE_MS;
+        is_since(at) && is_since(contact_at) && (is_since(key.escrowed_at) || is_needed_again || is_long_ago)
+    }
+
+    /// The cause, if the last recovery is unusual, and that is new. The one `before` it had ended by then.
+    fn judge(&mut self, before: Option<Timestamp>) -> Option<RecoveryCause> {
+        let began = self.recovery.map(|own| own.first_at).filter(|began| self.unusual_at != Some(*began))?;
+        let is_recent = |time: Timestamp| time <= began && began.0 - time.0 <= UNUSUAL_FOR_MS;
+        let cause = match () {
+            () if self.changed_at.is_some_and(is_recent) => RecoveryCause::AfterChange,
+            () if before.is_some_and(is_recent) => RecoveryCause::TwiceInAWeek,
+            () => return None,
+        };
+        self.unusual_at = Some(began);
+        Some(cause)
+    }
+}

@@ -1,0 +1,4 @@
+//! Escrowed keys, and what becomes of them.
+
+pub mod rotation;
+pub mod sources;

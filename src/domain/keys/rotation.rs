@@ -1,0 +1,204 @@
+//! Rotation: a device must replace a key that a person saw.
+//!
+//! The device escrows the new key as pending, puts it on the volume, removes every older key of that kind
+//! from the volume, and confirms. At each step the key that opens the volume is stored, whatever is lost or
+//! repeated: the new key since before it was used, and the old one for ever. A confirmation changes only the
+//! states of keys:
+//!
+//! - The confirmed key becomes active, or disclosed if somebody saw it while it was pending.
+//! - The keys of its volume and kind that were escrowed *before* it are retired. Later ones are not, since a
+//!   confirmation may arrive after the next rotation began.
+//!
+//! A directory does not know the device's names for volumes. If a key from a directory owes a rotation, the
+//! next confirmed key settles it, unless the last report of the device has the old key on another volume.
+//!
+//! A report that lists the protectors of each volume counts as a confirmation if a rotation is owed. Keys
+//! that are no longer listed are retired, as far as there is a newer one.
+
+use crate::reports::lookup::{self, FIND_ROWS_MAX};
+use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineRecord};
+use crate::state::rows::{MachineKey, OlderKey};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{KeyId, MachineId, Timestamp};
+
+/// Most pending keys of one volume and kind. A device that never confirms leaves them behind. Beyond the
+/// limit the oldest is retired. It can still be revealed, and confirmed unless a newer one was.
+pub const PENDING_PER_VOLUME_MAX: usize = 8;
+
+/// A key of a machine, with its history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MachineKeyState {
+    /// The key; its secret is sealed.
+    pub key: KeyRecord,
+    /// Its history.
+    pub history: KeyHistory,
+}
+
+impl MachineKeyState {
+    /// Reads the history of `key`. An active key has none, and most keys are active, so they need no read.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn of<R: Rows>(rows: &R, key: KeyRecord) -> Result<Self, StateError> {
+        let history = match key.state {
+            KeyState::Active => KeyHistory::none(key.id),
+            _ => lookup::history(rows, key.id)?,
+        };
+        Ok(Self { key, history })
+    }
+
+    /// Whether the device may be using this key without having confirmed it.
+    pub fn is_unconfirmed(&self) -> bool {
+        match self.key.state {
+            KeyState::Pending => true,
+            KeyState::Retired => self.history.replaced_by.is_none(),
+            KeyState::Active | KeyState::Disclosed | KeyState::Disputed | KeyState::Withdrawn => false,
+        }
+    }
+
+    /// The state of the key at `at`; `None` if it was not escrowed yet. The time of a confirmation is not
+    /// stored, so a key counts as confirmed since its escrow.
+    pub fn state_as_of(&self, at: Timestamp) -> Option<KeyState> {
+        let Self { key, history } = self;
+        if key.escrowed_at > at {
+            return None;
+        }
+        let was_seen = match history.disclosed_at {
+            Some(seen) => seen <= at,
+            // The key was revealed before the cluster recorded when.
+            None => key.state == KeyState::Disclosed,
+        };
+        let is_retired_later = history.retired_at.is_some_and(|retired| at < retired);
+        Some(match key.state {
+            KeyState::Pending | KeyState::Disputed | KeyState::Withdrawn => key.state,
+            KeyState::Retired if !is_retired_later => KeyState::Retired,
+            // Displaced before it was confirmed, so it was never known to be in use.
+            KeyState::Retired if history.replaced_by.is_none() => KeyState::Pending,
+            KeyState::Active | KeyState::Disclosed | KeyState::Retired if was_seen => KeyState::Disclosed,
+            KeyState::Active | KeyState::Disclosed | KeyState::Retired => KeyState::Active,
+        })
+    }
+
+    /// Since when the device must replace this key: a person saw it, and no other key was confirmed since.
+    /// `machine` has the time for keys that were revealed before the cluster recorded it with the key.
+    pub fn owes_since(&self, machine: &MachineRecord) -> Option<Timestamp> {
+        let Self { key, history } = self;
+        if history.replaced_by.is_some() || key.state.is_aside() {
+            return None;
+        }
+        let of_old = || machine.rotation_owed_since.filter(|_| key.state == KeyState::Disclosed);
+        history.disclosed_at.or_else(of_old)
+    }
+
+    /// Whether a confirmation of this key retires `other`, if both are of one volume.
+    pub fn follows(&self, other: &Self) -> bool {
+        let (new, old) = (&self.key, &other.key);
+        new.kind == old.kind
+            && old.position < new.position
+            && other.history.replaced_by.is_none()
+            && !(old.state.is_aside() || new.state.is_aside())
+    }
+}
+
+/// The answer to a device that asks whether it owes a rotation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RotationStatus {
+    /// Since when the machine owes a rotation; `None` if it owes none.
+    pub owed_since: Option<Timestamp>,
+    /// The keys that the device must replace, each with the time since when, and the pending keys.
+    pub keys: Vec<(KeyRecord, Option<Timestamp>)>,
+}
+
+/// The rotation status of `machine`.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn status<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<RotationStatus, StateError> {
+    status_with(rows, machine, &[])
+}
+
+/// As [`status`], and also with those of the keys `named` that `machine` has.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn status_with<R: Rows>(
+    rows: &R,
+    machine: &MachineRecord,
+    named: &[KeyId],
+) -> Result<RotationStatus, StateError> {
+    let keys = keys_of(rows, machine)?.into_iter().filter_map(|known| {
+        let owes = known.owes_since(machine);
+        (owes.is_some() || known.key.state == KeyState::Pending || named.contains(&known.key.id))
+            .then_some((known.key, owes))
+    });
+    Ok(RotationStatus { owed_since: machine.rotation_owed_since, keys: keys.collect() })
+}
+
+/// The keys of `machine` that may still open something, in the order of their ids. Keys that were [set
+/// aside](OlderKey), disputed or withdrawn are not among them.
+///
+/// # Errors
+/// [`StateError`] if the storage fails or a key is missing.
+pub fn keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
+    let mut keys = recent_keys_of(rows, &machine.id)?;
+    keys.retain(|known| !known.key.state.is_aside());
+    Ok(keys)
+}
+
+/// As [`keys_of`], with the disputed and the withdrawn ones.
+///
+/// # Errors
+/// As [`keys_of`].
+pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineKeyState>, StateError> {
+    let index: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, KEYS_PER_MACHINE_MAX)?;
+    index.iter().map(|row| key_of(rows, row.key_id)).collect()
+}
+
+/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] of those that were set aside.
+///
+/// # Errors
+/// As [`keys_of`].
+pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
+    let mut keys = recent_keys_of(rows, &machine.id)?;
+    keys.extend(older_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
+    keys.sort_by_key(|known| known.key.id);
+    Ok(keys)
+}
+
+/// The last `limit` keys of `machine` that were set aside, in any state.
+pub(crate) fn older_keys_of<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    limit: usize,
+) -> Result<Vec<MachineKeyState>, StateError> {
+    let index: Vec<OlderKey> = rows.rows(&OlderKey::prefix(machine), None, limit)?;
+    index.iter().map(|row| key_of(rows, row.key_id)).collect()
+}
+
+/// Whether `key` is among the [recent keys](recent_keys_of) of its machine. Otherwise it was set aside.
+pub(crate) fn is_listed<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_some())
+}
+
+/// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.
+///
+/// # Errors
+/// As [`keys_of`].
+pub(crate) fn first_keys_of<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    limit: usize,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let recent: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
+    let older: Vec<OlderKey> = rows.rows(&OlderKey::prefix(machine), None, limit)?;
+    let ids = recent.iter().map(|row| row.key_id).chain(older.iter().map(|row| row.key_id));
+    ids.take(limit).map(|id| rows.required(&id.row_key())).collect()
+}
+
+/// The key with this id, which must be there.
+///
+/// # Errors
+/// As [`keys_of`].
+pub fn key_of<R: Rows>(rows: &R, id: KeyId) -> Result<MachineKeyState, StateError> {
+    MachineKeyState::of(rows, rows.required(&id.row_key())?)
+}

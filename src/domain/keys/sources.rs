@@ -1,0 +1,158 @@
+//! Where keys came from, and which of them have the same secret. Corrections rest on these rows, which exist from
+//! [`FeatureLevel::VERSION_0_2`](crate::state::features::FeatureLevel::VERSION_0_2) on.
+
+use serde::{Deserialize, Serialize};
+
+use crate::state::records::Fingerprint;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+
+/// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
+pub const COPIES_MAX: usize = 1_024;
+/// Most imports that are remembered of a key. A key that more have named stays when they are undone.
+pub const CLAIMS_MAX: usize = 4;
+
+/// The keys that have one secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretRecord {
+    /// The secret.
+    pub fingerprint: Fingerprint,
+    /// Its keys, the oldest first.
+    pub keys: Vec<KeyId>,
+    /// When a person first saw it, under any of them.
+    pub seen_at: Option<Timestamp>,
+    /// Ids that it had before a purge or a correction. Salvage does not store it under these again.
+    pub former_ids: Vec<KeyId>,
+}
+
+/// How far the keys of older releases are in the index of secrets: one row, absent once all are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IndexProgress {
+    /// The last key that is in it.
+    pub after: KeyId,
+}
+
+/// The imports that named a key, and its relation to other secrets that came with the same id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeySources {
+    /// The key.
+    pub key_id: KeyId,
+    /// What imports have said, the oldest first. Empty for a key that no recorded import has brought or moved.
+    pub claims: Vec<KeyClaim>,
+    /// Why it is withdrawn.
+    pub withdrawal: Option<Withdrawal>,
+    /// The id that it came with, if another key has that one.
+    pub stands_for: Option<KeyId>,
+    /// The keys that stand for this id.
+    pub rivals: Vec<KeyId>,
+    /// The index of the last entry that gave this id to another secret or machine; 0 if none did.
+    pub refiled_at: u64,
+}
+
+/// The place that an import or an officer gave a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyClaim {
+    /// The import; `None` for a claim that cannot be undone.
+    pub import: Option<RequestId>,
+    /// The machine.
+    pub machine: MachineId,
+    /// The volume.
+    pub volume: VolumeId,
+    /// When the key was made, if the claim says so.
+    pub made_at: Option<Timestamp>,
+    /// It overrules earlier claims.
+    pub overrules: bool,
+}
+
+/// Why a key is withdrawn. That decides what brings it back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Withdrawal {
+    /// An officer withdrew it. A repeated import does not bring it back.
+    ByOfficer,
+    /// This import overruled it, or disputed it as invalid. It comes back if that one is undone.
+    Overruled(RequestId),
+    /// This import was the last that named it, and was undone. The next import of the key brings it back.
+    Undone(RequestId),
+}
+
+/// An import.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportLog {
+    /// Its id.
+    pub id: RequestId,
+    /// The importer.
+    pub by: Identity,
+    /// Its first command.
+    pub began_at: Timestamp,
+    /// The keys that it added.
+    pub keys: u64,
+    /// The machines about which it said something new.
+    pub machines: u64,
+    /// When it was undone.
+    pub undone_at: Option<Timestamp>,
+}
+
+impl SecretRecord {
+    /// The record of a secret; an empty one if there is none.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R, fingerprint: Fingerprint) -> Result<Self, StateError> {
+        let none = || Self { fingerprint, keys: Vec::new(), seen_at: None, former_ids: Vec::new() };
+        Ok(rows.row(&fingerprint.0)?.unwrap_or_else(none))
+    }
+
+    /// Whether a purge has deleted its last key.
+    pub fn is_purged(&self) -> bool {
+        self.keys.is_empty() && !self.former_ids.is_empty()
+    }
+}
+
+impl KeySources {
+    /// The sources of a key; empty ones if there are none.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R, key_id: KeyId) -> Result<Self, StateError> {
+        Ok(rows.row(&key_id.row_key())?.unwrap_or_else(|| Self::none(key_id)))
+    }
+
+    pub(crate) fn none(key_id: KeyId) -> Self {
+        let (claims, rivals) = (Vec::new(), Vec::new());
+        Self { key_id, claims, withdrawal: None, stands_for: None, rivals, refiled_at: 0 }
+    }
+
+    /// The claim that decides the key's place: the last that overrules, or else the first.
+    pub fn ruling(&self) -> Option<&KeyClaim> {
+        self.claims.iter().rfind(|claim| claim.overrules).or(self.claims.first())
+    }
+
+    /// Whether an officer has decided about the key. No import overrules that.
+    pub fn is_vouched(&self) -> bool {
+        self.claims.iter().any(|claim| claim.import.is_none() && claim.overrules)
+    }
+
+    /// Whether undoing `import` concerns this key.
+    pub fn concerns(&self, import: RequestId) -> bool {
+        self.claims.iter().any(|claim| claim.import == Some(import))
+            || matches!(self.withdrawal, Some(Withdrawal::Overruled(by) | Withdrawal::Undone(by)) if by == import)
+    }
+
+    /// Adds a claim. A nightly import stops adding them once the key is there to stay.
+    pub(crate) fn claim(&mut self, claim: KeyClaim) {
+        let is_final = self.claims.iter().any(|old| old.import.is_none());
+        let is_repeated = self.claims.iter().any(|old| old.import == claim.import);
+        if self.is_vouched() || (!claim.overrules && (is_final || is_repeated)) {
+            return;
+        }
+        self.claims.retain(|old| old.import != claim.import);
+        if self.claims.len() >= CLAIMS_MAX {
+            self.claims = self
+                .ruling()
+                .map(|old| KeyClaim { import: None, overrules: false, ..old.clone() })
+                .into_iter()
+                .collect();
+        }
+        self.claims.push(claim);
+    }
+}

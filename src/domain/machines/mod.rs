@@ -1,0 +1,4 @@
+//! Machines, and what devices and imports say about them.
+
+pub mod inventory;
+pub mod reported;

@@ -1,0 +1,458 @@
+//! Finding keys by id, machine or user.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use super::user_filter::UserFilter;
+use crate::access::names;
+use crate::compliance::{ComplianceRecord, VolumeReport};
+use crate::keys::rotation::MachineKeyState;
+use crate::keys::sources::KeySources;
+use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
+use crate::policy::Domains;
+use crate::state::records::{KeyHistory, KeyRecord, KeyState, LogPosition, MachineRecord};
+use crate::state::rows::{MachineKey, OlderKey, UserMachine};
+use crate::state::{Row, Rows, StateError};
+use crate::values::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName, VolumeId};
+use crate::values::typed::{hex_digit, is_separator};
+
+/// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
+pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;
+/// Most keys found, if no limit is given.
+pub const FIND_LIMIT_DEFAULT: usize = 100;
+/// Highest limit that can be given.
+pub const FIND_LIMIT_MAX: usize = 1_000;
+/// Most rows read for one query. If there are more, the result is marked as truncated.
+pub const FIND_ROWS_MAX: usize = 10_000;
+/// Most rows read by [`find_briefly`].
+pub const FIND_BRIEFLY_ROWS_MAX: usize = 8;
+/// How many rows are read at a time.
+const PAGE: usize = 128;
+/// Most words and separators before a key id that are skipped.
+const LABEL_WORDS_MAX: usize = 16;
+
+/// Why a lookup failed.
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    /// The query is not well formed.
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    /// The storage failed.
+    #[error(transparent)]
+    State(#[from] StateError),
+}
+
+/// The first digits of a key id, hexadecimal in lower case, at least [`KEY_ID_PREFIX_MIN_DIGITS`] of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyIdPrefix(String);
+
+impl KeyIdPrefix {
+    /// The digits.
+    pub fn digits(&self) -> &str {
+        &self.0
+    }
+
+    pub(crate) fn matches(&self, id: KeyId) -> bool {
+        id.0.simple().to_string().starts_with(&self.0)
+    }
+
+    /// The whole bytes of it. An odd last digit is left to [`KeyIdPrefix::matches`].
+    fn row_prefix(&self) -> Vec<u8> {
+        let even = &self.0.as_bytes()[..self.0.len() & !1];
+        data_encoding::HEXLOWER.decode(even).expect("an even number of lower-case digits, by construction")
+    }
+}
+
+impl FromStr for KeyIdPrefix {
+    type Err = Invalid;
+    /// Ignores case, braces, separators, and the label that a screen has before the id: `Recovery key ID: `.
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let text = without_label(text);
+        let expected = format!("the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 hexadecimal digits of a key id");
+        if is_part_of_password(text) {
+            return Err(Invalid::new("key_id", format!("{expected}, not of a recovery password")));
+        }
+        let mut digits = String::new();
+        for (place, letter) in text.chars().enumerate() {
+            if is_separator(letter) || matches!(letter, '{' | '}') {
+                continue;
+            }
+            let none = || Invalid::new("key_id", format!("{expected}: character {} is none", place + 1));
+            digits.push(hex_digit(letter).ok_or_else(none)?);
+        }
+        if (KEY_ID_PREFIX_MIN_DIGITS..=32).contains(&digits.len()) {
+            return Ok(Self(digits));
+        }
+        Err(Invalid::new("key_id", format!("{expected}, not {}", digits.len())))
+    }
+}
+
+fn without_label(mut text: &str) -> &str {
+    let is_between = |letter: char| is_separator(letter) || letter == ':';
+    for _ in 0..LABEL_WORDS_MAX {
+        let Some((word, behind)) = text.split_once(is_between) else { break };
+        if !["", "id", "key", "recovery", "identifier"].contains(&word.to_lowercase().as_str()) {
+            break;
+        }
+        text = behind;
+    }
+    text
+}
+
+/// Whether a text is several groups of six digits: then it is part of a recovery password in the wrong field.
+fn is_part_of_password(text: &str) -> bool {
+    let groups: Vec<&str> = text.split(is_separator).filter(|group| !group.is_empty()).collect();
+    // The last group may be incomplete.
+    let is_group = |(place, group): (usize, &&str)| {
+        let is_whole = group.len() == 6 || (place + 1 == groups.len() && group.len() < 6);
+        is_whole && group.bytes().all(|digit| digit.is_ascii_digit())
+    };
+    groups.len() > 1 && groups.iter().enumerate().all(is_group)
+}
+
+/// A search for keys that match everything given here. At least one of id, machine and user must be given.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Query {
+    /// The beginning of the key's id.
+    pub key_id_prefix: Option<KeyIdPrefix>,
+    /// The machine, by [any of its names](names::find_by_name).
+    pub machine: Option<MachineId>,
+    /// A user who may have the key.
+    pub user: Option<UserName>,
+    /// Most keys to find; 0 stands for [`FIND_LIMIT_DEFAULT`].
+    pub limit: usize,
+    /// Name no users of a machine but the one in this query, whom the caller must know.
+    pub names_asked_only: bool,
+    /// The caller, if an end user. Only machines of that user are searched, and no other users of them are
+    /// named.
+    pub seen_by: Option<UserName>,
+    /// Names of one domain.
+    pub domains: Domains,
+}
+
+impl Query {
+    /// Restricts the query to what an end user may see. An empty query then finds all keys of that user's
+    /// machines.
+    #[must_use]
+    pub fn seen_by(mut self, user: UserName) -> Self {
+        if self.key_id_prefix.is_none() && self.machine.is_none() && self.user.is_none() {
+            self.user = Some(user.clone());
+        }
+        self.seen_by = Some(user);
+        self
+    }
+}
+
+/// A key, with what is known of it and its machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundKey {
+    /// The key; its secret is sealed.
+    pub key: KeyRecord,
+    /// Its history.
+    pub history: KeyHistory,
+    /// When it was made, if the source of an import says so.
+    pub made_at: Option<Timestamp>,
+    /// Since when the device must replace this key.
+    pub owes_since: Option<Timestamp>,
+    /// Users seen on its machine, the last one at the end.
+    pub users: Vec<UserName>,
+    /// Since when its machine owes a rotation.
+    pub rotation_owed_since: Option<Timestamp>,
+    /// Whether the key is on a volume, by the last report of its device.
+    pub is_on_disk: Option<bool>,
+}
+
+/// The result of a query.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FoundKeys {
+    /// The keys, sorted by machine. Those on a volume come first, by the last report of the device. Then they
+    /// are sorted by volume, the newest first, so that no old key stands before the one that replaced it.
+    /// Disputed and withdrawn keys come after all others.
+    pub keys: Vec<FoundKey>,
+    /// There may be more than these.
+    pub truncated: bool,
+}
+
+/// Finds keys, with the assignments that held at the last command. [`find_at`] takes the time.
+///
+/// # Errors
+/// [`LookupError::Invalid`] if the query is empty or its limit is above [`FIND_LIMIT_MAX`];
+/// [`LookupError::State`] if the storage fails.
+pub fn find<S: Rows>(rows: &S, query: &Query) -> Result<FoundKeys, LookupError> {
+    find_at(rows, query, crate::reports::lookup::heads(rows)?.last_stamp)
+}
+
+/// As [`find`], with the assignments that hold at the time `at`.
+///
+/// # Errors
+/// As [`find`].
+pub fn find_at<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<FoundKeys, LookupError> {
+    Ok(search(rows, query, at, FIND_ROWS_MAX)?.found)
+}
+
+/// As [`find`], but `None` if it would have to read more than [`FIND_BRIEFLY_ROWS_MAX`] rows.
+///
+/// # Errors
+/// As [`find`].
+pub fn find_briefly<S: Rows>(rows: &S, query: &Query) -> Result<Option<FoundKeys>, LookupError> {
+    find_briefly_at(rows, query, crate::reports::lookup::heads(rows)?.last_stamp)
+}
+
+/// As [`find_briefly`], with the assignments that hold at the time `at`.
+///
+/// # Errors
+/// As [`find`].
+pub fn find_briefly_at<S: Rows>(
+    rows: &S,
+    query: &Query,
+    at: Timestamp,
+) -> Result<Option<FoundKeys>, LookupError> {
+    let search = search(rows, query, at, FIND_BRIEFLY_ROWS_MAX)?;
+    Ok((!search.gave_up).then_some(search.found))
+}
+
+fn search<'a, S: Rows>(
+    rows: &'a S,
+    query: &'a Query,
+    at: Timestamp,
+    rows_max: usize,
+) -> Result<KeySearch<'a, S>, LookupError> {
+    let limit = match query.limit {
+        0 => FIND_LIMIT_DEFAULT,
+        limit if limit <= FIND_LIMIT_MAX => limit,
+        _ => return Err(Invalid::new("limit", format!("at most {FIND_LIMIT_MAX}")).into()),
+    };
+    let mut search = KeySearch {
+        rows,
+        query,
+        users: UserFilter::new(rows, query, at)?,
+        machines: match &query.machine {
+            Some(name) => names::find_by_name(rows, name)?,
+            None => Vec::new(),
+        },
+        limit,
+        rows_max,
+        rows_read: 0,
+        gave_up: false,
+        found: FoundKeys::default(),
+        last_report: None,
+    };
+    // The result says whether the search was stopped.
+    let _ = match (&query.key_id_prefix, &query.machine, &query.user) {
+        (Some(prefix), _, _) => search.by_prefix(prefix)?,
+        (None, Some(_), _) => search.by_machines()?,
+        (None, None, Some(_)) => search.by_user()?,
+        (None, None, None) => {
+            return Err(Invalid::new("query", "a key id prefix, a machine or a user").into());
+        }
+    };
+    search.found.keys.sort_by(|one, other| {
+        fn place(found: &FoundKey) -> (bool, &MachineId, bool) {
+            (found.key.state.is_aside(), &found.key.machine, found.is_on_disk != Some(true))
+        }
+        let newest = || newest_first((&one.key, one.made_at), (&other.key, other.made_at));
+        place(one).cmp(&place(other)).then_with(newest)
+    });
+    Ok(search)
+}
+
+/// The order of two keys of a machine. An imported key is as old as its source says, not as its escrow.
+fn newest_first(one: (&KeyRecord, Option<Timestamp>), other: (&KeyRecord, Option<Timestamp>)) -> Ordering {
+    fn place(
+        (key, made_at): (&KeyRecord, Option<Timestamp>),
+    ) -> (&VolumeId, Reverse<(Timestamp, LogPosition)>, KeyId) {
+        (&key.volume, Reverse((made_at.unwrap_or(key.escrowed_at), key.position)), key.id)
+    }
+    place(one).cmp(&place(other))
+}
+
+/// A query that is being answered. Its steps return whether to go on.
+struct KeySearch<'a, S> {
+    rows: &'a S,
+    query: &'a Query,
+    users: UserFilter,
+    /// The machines that the query may mean.
+    machines: Vec<MachineId>,
+    limit: usize,
+    rows_max: usize,
+    rows_read: usize,
+    /// There were more than `rows_max` rows.
+    gave_up: bool,
+    found: FoundKeys,
+    /// The last report of the machine whose keys are being read.
+    last_report: Option<(MachineId, Option<ComplianceRecord>)>,
+}
+
+impl<S: Rows> KeySearch<'_, S> {
+    fn by_prefix(&mut self, prefix: &KeyIdPrefix) -> Result<bool, StateError> {
+        self.each(&prefix.row_prefix(), |search, key: KeyRecord| {
+            if !prefix.matches(key.id) {
+                return Ok(true);
+            }
+            // Other secrets that came with this id. One of them may be the key of the locked screen.
+            let mut rivals = Vec::new();
+            for rival in KeySources::read(search.rows, key.id)?.rivals {
+                rivals.extend(
+                    crate::reports::lookup::key(search.rows, rival)?
+                        .filter(|rival| rival.state == KeyState::Disputed),
+                );
+            }
+            for key in [key].into_iter().chain(rivals) {
+                let is_wanted = search.query.machine.is_none() || search.machines.contains(&key.machine);
+                let Some(machine) = search.machine(&key.machine)?.filter(|_| is_wanted) else { continue };
+                let made_at = search.made_at(&key)?;
+                if !search.take(key, made_at, &machine)? {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
+    }
+
+    fn by_machines(&mut self) -> Result<bool, StateError> {
+        for id in self.machines.clone() {
+            if !self.by_machine(&id)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn by_user(&mut self) -> Result<bool, StateError> {
+        let mut searched = BTreeSet::new();
+        for name in self.users.asked_names() {
+            let goes_on = self.each(&UserMachine::prefix(&name), |search, row: UserMachine| {
+                // A machine may have the same person under two names.
+                if searched.insert(row.machine.clone()) { search.by_machine(&row.machine) } else { Ok(true) }
+            })?;
+            if !goes_on {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn by_machine(&mut self, id: &MachineId) -> Result<bool, StateError> {
+        let Some(machine) = self.machine(id)? else { return Ok(true) };
+        // All keys are read before any is taken: the newest are wanted first, and ids do not tell them.
+        let mut keys: Vec<(KeyRecord, Option<Timestamp>)> = Vec::new();
+        let mut read = |search: &Self, id: KeyId| {
+            if let Some(key) = search.rows.row::<KeyRecord>(&id.row_key())? {
+                let made_at = search.made_at(&key)?;
+                keys.push((key, made_at));
+            }
+            Ok(true)
+        };
+        let goes_on = self
+            .each(&MachineKey::prefix(id), |search, row: MachineKey| read(search, row.key_id))?
+            && self.each(&OlderKey::prefix(id), |search, row: OlderKey| read(search, row.key_id))?;
+        keys.sort_by(|(one, made), (other, other_made)| newest_first((one, *made), (other, *other_made)));
+        for (key, made_at) in keys {
+            if !self.take(key, made_at, &machine)? {
+                return Ok(false);
+            }
+        }
+        Ok(goes_on)
+    }
+
+    fn made_at(&self, key: &KeyRecord) -> Result<Option<Timestamp>, StateError> {
+        // Only imported keys have an origin.
+        let is_imported = key.escrowed_by.role == Role::Importer;
+        let origin = if is_imported { crate::reports::lookup::origin(self.rows, key.id)? } else { None };
+        Ok(origin.map(|origin| origin.made_at))
+    }
+
+    /// The machine, if it has the user of the query, and the end user who asks.
+    fn machine(&self, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
+        Ok(crate::reports::lookup::machine(self.rows, id)?
+            .filter(|machine| self.users.admits_machine(machine)))
+    }
+
+    fn take(
+        &mut self,
+        key: KeyRecord,
+        made_at: Option<Timestamp>,
+        machine: &MachineRecord,
+    ) -> Result<bool, StateError> {
+        let known = MachineKeyState::of(self.rows, key)?;
+        if !self.users.admits_key(self.rows, machine, &known)? {
+            return Ok(true);
+        }
+        if self.found.keys.len() == self.limit {
+            self.found.truncated = true;
+            return Ok(false);
+        }
+        let owes_since = known.owes_since(machine);
+        let MachineKeyState { key, history } = known;
+        let MachineRecord { mut users, rotation_owed_since, .. } = machine.clone();
+        users.retain(|user| self.users.may_name(user, self.query.names_asked_only));
+        // A report lists ids, and cannot tell which of two secrets has one.
+        let is_on_disk = if key.state.is_aside() { None } else { self.is_on_disk(&key)? };
+        self.found.keys.push(FoundKey {
+            key,
+            history,
+            made_at,
+            owes_since,
+            users,
+            rotation_owed_since,
+            is_on_disk,
+        });
+        Ok(true)
+    }
+
+    /// Whether the key is on a volume, by the last report of its device. `None` if that does not list the
+    /// keys of the volume, or may be older than the key.
+    fn is_on_disk(&mut self, key: &KeyRecord) -> Result<Option<bool>, StateError> {
+        if self.last_report.as_ref().is_none_or(|(machine, _)| *machine != key.machine) {
+            self.last_report =
+                Some((key.machine.clone(), crate::reports::lookup::compliance(self.rows, &key.machine)?));
+        }
+        let Some((_, Some(ComplianceRecord { at, report, .. }))) = &self.last_report else {
+            return Ok(None);
+        };
+        let volumes = &report.volumes;
+        if volumes.iter().any(|volume| volume.lists(key.id)) {
+            return Ok(Some(true));
+        }
+        let lists_keys = |volume: &VolumeReport| volume.recovery_keys.is_some();
+        let is_listed = match key.volume.is_of_directory() {
+            true => !volumes.is_empty() && volumes.iter().all(lists_keys),
+            false => volumes.iter().any(|volume| volume.volume.is_same(&key.volume) && lists_keys(volume)),
+        };
+        // The device's clock may be ahead by this much.
+        let is_older = key.escrowed_at.0.saturating_add(CLOCK_AHEAD_MAX_MS) < at.0;
+        Ok((is_listed && is_older).then_some(false))
+    }
+
+    /// Calls `step` for the rows under `prefix`, page by page, until it says to stop or the limit of rows is
+    /// reached.
+    fn each<R: Row>(
+        &mut self,
+        prefix: &[u8],
+        mut step: impl FnMut(&mut Self, R) -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        let mut after: Option<Vec<u8>> = None;
+        loop {
+            // One more than the limit allows, to find out whether there are more.
+            let size = PAGE.min(self.rows_max - self.rows_read + 1);
+            let page: Vec<R> = self.rows.rows(prefix, after.as_deref(), size)?;
+            let is_last = page.len() < size;
+            after = page.last().map(Row::key);
+            for row in page {
+                if self.rows_read == self.rows_max {
+                    self.gave_up = true;
+                    self.found.truncated = true;
+                    return Ok(false);
+                }
+                self.rows_read += 1;
+                if !step(self, row)? {
+                    return Ok(false);
+                }
+            }
+            if is_last {
+                return Ok(true);
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The part of a search that concerns people: it finds only keys that the named user may have, and the end user who
+//! asks.
+
+use super::Query;
+use crate::access::MachineAccess;
+use crate::access::people::UserNames;
+use crate::keys::rotation::MachineKeyState;
+use crate::legacy;
+use crate::state::records::MachineRecord;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Timestamp, UserName};
+
+pub(super) struct UserFilter {
+    /// The names of the user in the query.
+    asked: Option<UserNames>,
+    /// The names of the end user who asks.
+    own: Option<UserNames>,
+    /// An end user who names somebody else must not learn who else uses a machine.
+    names_another: bool,
+    /// The time of the search; `None` if assignments do not matter.
+    at: Option<Timestamp>,
+    /// The access of the machine whose keys are being read.
+    access: Option<MachineAccess>,
+}
+
+impl UserFilter {
+    pub fn new<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<Self, StateError> {
+        let names =
+            |user: &Option<UserName>| user.as_ref().map(|user| UserNames::of(rows, &query.domains, user));
+        let (asked, own) = (names(&query.user).transpose()?, names(&query.seen_by).transpose()?);
+        let names_another =
+            own.as_ref().zip(query.user.as_ref()).is_some_and(|(own, user)| !own.contains(user));
+        let has_assignments = (asked.is_some() || own.is_some()) && !legacy::NO_ASSIGNMENTS.holds(rows)?;
+        Ok(Self { asked, own, names_another, at: has_assignments.then_some(at), access: None })
+    }
+
+    pub fn asked_names(&self) -> Vec<UserName> {
+        self.asked.iter().flat_map(UserNames::iter).cloned().collect()
+    }
+
+    pub fn admits_machine(&self, machine: &MachineRecord) -> bool {
+        !self.names_another
+            && self.people().all(|names| machine.users.iter().any(|user| names.contains(user)))
+    }
+
+    pub fn admits_key<S: Rows>(
+        &mut self,
+        rows: &S,
+        machine: &MachineRecord,
+        key: &MachineKeyState,
+    ) -> Result<bool, StateError> {
+        let Some(at) = self.at else { return Ok(true) };
+        let access = match self.access.take().filter(|access| access.machine == machine.id) {
+            Some(access) => access,
+            None => MachineAccess::read(rows, machine, at)?,
+        };
+        let mut admits = true;
+        for names in self.people() {
+            admits = admits && !access.grants(rows, names, key)?.is_empty();
+        }
+        self.access = Some(access);
+        Ok(admits)
+    }
+
+    /// Whether the answer may name `user`.
+    pub fn may_name(&self, user: &UserName, asked_only: bool) -> bool {
+        self.own.as_ref().is_none_or(|own| own.contains(user))
+            && (!asked_only || self.asked.as_ref().is_some_and(|asked| asked.contains(user)))
+    }
+
+    fn people(&self) -> impl Iterator<Item = &UserNames> {
+        self.asked.iter().chain(&self.own)
+    }
+}

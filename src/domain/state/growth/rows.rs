@@ -1,0 +1,132 @@
+//! Added fields of released rows, and the rows of new tables.
+//!
+//! The added fields of a row are a row of their own, under the same key. So code that rewrites the released row cannot
+//! lose them, and tools that read it need not know them.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::by_name::ByName;
+use crate::state::{Row, Rows, State, StateError, Table};
+use crate::values::ids::MachineId;
+
+/// The lowest number of a table that [`Table`] does not have.
+pub const NEW_TABLES_FROM: u8 = 128;
+/// The released tables whose rows have added fields.
+const GROWN_TABLES: [u8; 3] = [Table::Audit as u8, Table::FeatureLevel as u8, Table::Request as u8];
+
+/// [`Table`] cannot gain a variant, so the table of this row also stores all added rows, each under the number of its own
+/// table and its key. This row is the only released one there, and has the empty key.
+type HostRow = crate::state::records::ReviewRecord;
+
+/// The added fields of a released row, or a row of a new table.
+///
+/// Reading fails with a [`StateError`] if the storage fails, or if a later release wrote the row.
+pub trait AddedRow: Serialize + DeserializeOwned {
+    /// The number of the released table, or a new one from [`NEW_TABLES_FROM`] on. Only one type has each number.
+    const TABLE: u8;
+
+    /// As [`Row::machine`].
+    fn machine(&self) -> Option<&MachineId> {
+        None
+    }
+
+    /// The key of the row, if this number of a table and this stored key are those of such a row.
+    fn key_in(table: u8, stored: &[u8]) -> Option<&[u8]> {
+        stored.strip_prefix(&[Self::TABLE]).filter(|_| table == <HostRow as Row>::TABLE as u8)
+    }
+
+    /// As [`Rows::row`].
+    fn read<R: Rows>(rows: &R, key: &[u8]) -> Result<Option<Self>, StateError> {
+        Ok(rows.row(&hosted_key(Self::TABLE, key))?.map(|hosted: Hosted<Self>| hosted.row.0))
+    }
+
+    /// As [`Rows::rows`].
+    fn list<R: Rows>(
+        rows: &R,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<Self>, StateError> {
+        let after = after.map(|after| hosted_key(Self::TABLE, after));
+        let page: Vec<Hosted<Self>> = rows.rows(&hosted_key(Self::TABLE, prefix), after.as_deref(), limit)?;
+        Ok(page.into_iter().map(|hosted| hosted.row.0).collect())
+    }
+
+    /// As [`State::put`].
+    fn put<S: State>(self, state: &mut S, key: &[u8]) {
+        debug_assert!(
+            Self::TABLE >= NEW_TABLES_FROM || GROWN_TABLES.contains(&Self::TABLE),
+            "add table {} to GROWN_TABLES, or these fields outlive their row",
+            Self::TABLE
+        );
+        state.put(&Hosted { key: key.to_vec(), row: ByName(self) });
+    }
+
+    /// As [`State::delete`]. Added fields are also deleted with their released row.
+    fn delete<S: State>(state: &mut S, key: &[u8]) {
+        state.delete::<Hosted<Self>>(&hosted_key(Self::TABLE, key));
+    }
+}
+
+/// An added row as it is stored.
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "A: AddedRow")]
+pub struct Hosted<A> {
+    #[serde(with = "serde_bytes")]
+    key: Vec<u8>,
+    row: ByName<A>,
+}
+
+impl<A> Hosted<A> {
+    /// The row.
+    pub fn into_row(self) -> A {
+        self.row.0
+    }
+}
+
+impl<A: AddedRow> Row for Hosted<A> {
+    const TABLE: Table = <HostRow as Row>::TABLE;
+
+    fn key(&self) -> Vec<u8> {
+        hosted_key(A::TABLE, &self.key)
+    }
+
+    fn machine(&self) -> Option<&MachineId> {
+        self.row.0.machine()
+    }
+}
+
+fn hosted_key(table: u8, key: &[u8]) -> Vec<u8> {
+    [&[table], key].concat()
+}
+
+/// A state that deletes the added fields of a row with that row. Apply writes only through this.
+pub struct Cascading<'a, S>(pub &'a mut S);
+
+impl<S: Rows> Rows for Cascading<'_, S> {
+    fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
+        self.0.row(key)
+    }
+
+    fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
+        self.0.rows(prefix, after, limit)
+    }
+}
+
+impl<S: State> State for Cascading<'_, S> {
+    fn put<R: Row>(&mut self, row: &R) {
+        self.0.put(row);
+    }
+
+    fn put_new<R: Row>(&mut self, row: &R) {
+        self.0.put_new(row);
+    }
+
+    fn delete<R: Row>(&mut self, key: &[u8]) {
+        self.0.delete::<R>(key);
+        if GROWN_TABLES.contains(&(R::TABLE as u8)) {
+            self.0.delete::<HostRow>(&hosted_key(R::TABLE as u8, key));
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Each kind of addition, by the examples that `latest` has in tests.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::*;
+use crate::access::scope::Scope;
+use crate::audit::kind::EventKind;
+use crate::audit::query::{Filter, Window};
+use crate::audit::readers::Reader;
+use crate::audit::{ChainHead, follow_stored, line, notify};
+use crate::command::{Action, Refusal, Reply, SetPolicy};
+use crate::compliance;
+use crate::latest::{self, AddedAction, AuditRecord, StoredCommand};
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{LogPosition, ReviewRecord};
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows as _, State as _};
+use crate::testing::{TestReplica, command, day, machine, reveal};
+use crate::tests::pinned::{decode, encode};
+use crate::values::ids::{MachineId, Role};
+
+fn is_refused<T: DeserializeOwned>(bytes: &[u8]) -> bool {
+    bincode::serde::decode_from_slice::<T, _>(bytes, bincode::config::standard()).is_err()
+}
+
+#[track_caller]
+fn assert_too_new(reply: &Reply) {
+    let is_too_new =
+        matches!(reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("feature level 13"));
+    assert!(is_too_new, "{reply:?}");
+}
+
+/// Applies the added action as it comes out of the log.
+fn note_example(replica: &mut TestReplica) -> Reply {
+    let action = Grown::Added(AddedAction::Example(machine()));
+    let sent = latest::Command { action, ..(&command(99, Role::Officer, reveal())).into() };
+    let bytes = encode(&sent.stored(FeatureLevel::VERSION_0_3));
+    assert!(is_refused::<crate::command::Command>(&bytes));
+    let received = decode::<StoredCommand<'_>>(&bytes).into_command();
+    assert_eq!(received, sent);
+    received.apply(&mut replica.state, LogPosition::default()).unwrap().reply
+}
+
+#[test]
+fn fields_grow_from_release_to_release_and_no_release_passes_over_one() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct First {
+        one: u8,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Second {
+        one: u8,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        two: Option<u8>,
+    }
+    // The number after it shows that it can stand inside another value.
+    let second = |fields| (WithFields { value: reveal(), fields }, 7_u8);
+    let released = encode(&(reveal(), 7_u8));
+    let first = encode(&(WithFields { value: reveal(), fields: Some(First { one: 1 }) }, 7_u8));
+    for (bytes, value) in [(&released, second(None)), (&first, second(Some(Second { one: 1, two: None })))] {
+        assert_eq!((encode(&value), decode(bytes)), (bytes.clone(), value));
+    }
+    assert!(is_refused::<Action>(&first));
+    assert!(is_refused::<WithFields<Action, First>>(&encode(&second(Some(Second { one: 1, two: Some(2) })))));
+}
+
+#[test]
+fn an_added_action_waits_for_its_level_and_takes_effect_once() {
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_2);
+    assert_too_new(&note_example(&mut replica));
+    replica.apply(Role::Node, Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+    assert_eq!(note_example(&mut replica), Reply::Noted);
+    let once = replica.state.clone();
+    assert_eq!((note_example(&mut replica), replica.state), (Reply::Noted, once));
+}
+
+#[test]
+fn an_added_event_is_chained_exported_found_and_expired() {
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+    note_example(&mut replica);
+    replica.keep_audit_for(30, 1);
+    let (rows, head) = (&replica.state, lookup::heads(&replica.state).unwrap().audit);
+    assert_eq!(follow_stored(rows, ChainHead::default()).unwrap(), Ok(head));
+
+    let filter = Filter {
+        machines: vec![machine().to_string()],
+        kinds: vec![EventKind::Machines],
+        ..Filter::default()
+    };
+    let found = Window { after: 0, to: head.sequence }.next_records(rows, &filter, false).unwrap();
+    let [record] = &found[..] else { panic!("{found:?}") };
+    assert_eq!(decode::<AuditRecord>(&encode(record)), *record);
+    let text = record.line();
+    assert!(
+        text.contains(r#""event":"example-noted""#) && text.contains(r#""details":{"machine":"PC-0001"}"#)
+    );
+    assert_eq!(line::read(&text).unwrap(), (record.clone(), record.hash()));
+    assert!(
+        line::link(&text).unwrap().genuine && !line::link(&text.replace("PC-0001", "PC-2")).unwrap().genuine
+    );
+    assert!(notify::is_event("example-noted") && !record.is_readable_by(Reader::SecondRelease));
+
+    // A released program that reads page by page does not take it for the end of the trail.
+    assert_eq!(lookup::audit(rows, record.sequence - 1, 1).unwrap()[0].sequence, head.sequence);
+    assert_eq!(replica.expire_on(100), record.sequence);
+}
+
+#[test]
+fn a_new_table_is_listed_in_pages_and_by_scope_and_does_not_disturb_its_host() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Note<const TABLE: u8>(MachineId);
+    impl<const TABLE: u8> AddedRow for Note<TABLE> {
+        const TABLE: u8 = NEW_TABLES_FROM + TABLE;
+
+        fn machine(&self) -> Option<&MachineId> {
+            Some(&self.0)
+        }
+    }
+    let (mut state, note) = (Memory::new(), |name: &str| Note::<0>(name.parse().unwrap()));
+    state.put(&ReviewRecord { done_at: day(1) });
+    Note::<1>(machine()).put(&mut state, b"PC-1");
+    for name in ["PC-3", "LAB-1", "PC-1", "PC-2"] {
+        note(name).put(&mut state, name.as_bytes());
+    }
+    Note::<0>::delete(&mut state, b"PC-2");
+    assert_eq!(Note::<0>::list(&state, b"PC", Some(b"PC-1"), 9).unwrap(), [note("PC-3")]);
+    assert_eq!(Note::read(&state, b"PC-1").unwrap(), Some(note("PC-1")));
+    assert_eq!(state.row(ONLY_ROW).unwrap(), Some(ReviewRecord { done_at: day(1) }));
+
+    let policy = latest::Policy::from_json(r#"{"groups": {"desks": ["PC-*"]}}"#).unwrap();
+    let members = Scope::new(["desks"]).unwrap().members(&policy);
+    assert_eq!(Note::<0>::list(&members.over(&state), &[], None, 1).unwrap(), [note("PC-1")]);
+}
+
+#[test]
+fn an_added_setting_waits_for_its_level_and_is_stored_beside_the_released_ones() {
+    let text = r#"{"example_days": 3, "grace_days": 7}"#;
+    let set = || Action::SetCompliancePolicy(SetPolicy { policy: text.to_owned(), replaces: 0 });
+    assert_too_new(&TestReplica::new(FeatureLevel::VERSION_0_2).apply(Role::Officer, set()));
+
+    let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+    assert_eq!(replica.apply(Role::Officer, set()), Reply::CompliancePolicySet { version: 1 });
+    let stored = lookup::compliance_policy_record(&replica.state).unwrap().unwrap().policy;
+    assert_eq!(latest::CompliancePolicy::stored(&stored).unwrap().added.example_days, Some(3));
+    assert_eq!(lookup::compliance_policy(&replica.state).unwrap().grace_days, 7);
+    assert_eq!(
+        latest::CompliancePolicy::default().to_json(),
+        compliance::CompliancePolicy::default().to_json()
+    );
+}
+
+#[test]
+fn a_wrong_setting_beside_an_added_one_is_named() {
+    for (text, field, part) in [
+        ("{\"example_days\": \"3\"}", "policy.example_days", "a whole number"),
+        ("{\"example_days\": 3,\n\"grace_days\": -1}", "policy.grace_days", "line 2"),
+        ("{\"example_days\": 3,\n\"grace\": 1}", "policy.grace", "unknown field"),
+        ("{\"example_days\": 3, \"stale_days\": 0}", "policy.stale_days", "1 to"),
+    ] {
+        let error = latest::CompliancePolicy::from_json(text).unwrap_err();
+        assert!(error.field == field && error.expected.contains(part), "{text}: {error}");
+    }
+}

@@ -1,0 +1,160 @@
+//! The census that is kept equals a fresh count, whatever happens to the machines and however time passes.
+
+mod lists;
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use proptest::prelude::*;
+
+use super::properties::commands::commands;
+use crate::access::scope::Scope;
+use crate::apply::apply;
+use crate::command::Action;
+use crate::compliance::ExemptionRuling;
+use crate::latest::{self, Bundle};
+use crate::reports::census::Census;
+use crate::reports::kept::{CensusKeeper, ChangedRows, KeptCensus};
+use crate::reports::{Cell, MachineFilter, MachineQuery, ReportBuilder, ReportKind, lookup};
+use crate::state::memory::Memory;
+use crate::state::records::{LogPosition, MachineRecord};
+use crate::values::ids::Timestamp;
+use crate::values::tally::{DAY_MS, HOUR_MS};
+
+/// A keeper that learns of the changes as from a store.
+#[derive(Default)]
+pub(super) struct Follower {
+    keeper: CensusKeeper,
+    changed: ChangedRows,
+    seen: Memory,
+}
+
+impl Follower {
+    fn note(&mut self, state: &Memory) {
+        state.differences(&self.seen).for_each(|(table, key)| self.changed.note(*table as u8, key));
+        self.seen.clone_from(state);
+        self.keeper.note(&self.changed.take());
+    }
+
+    /// Returns whether the census is current.
+    fn step(&mut self, now: Timestamp) -> bool {
+        self.keeper.step(&self.seen, LogPosition::default(), now).unwrap();
+        self.keeper.census().is_current
+    }
+
+    pub fn follow(&mut self, state: &Memory, now: Timestamp) -> Arc<KeptCensus> {
+        self.note(state);
+        assert!((0..100).any(|_| self.step(now)), "it never catches up");
+        self.keeper.census().clone()
+    }
+
+    /// Follows the changes, and compares with a fresh count and a fresh report: of now, and of the end of earlier days.
+    #[track_caller]
+    pub fn check(&mut self, state: &Memory, now: Timestamp, days_ago: &[u64]) {
+        let census = self.follow(state, now);
+        let (bundles, policy) = (bundles(state), lookup::compliance_policy(state).unwrap());
+        assert_eq!(census.policy(), &policy);
+        check_rows(&census, &Scope::ALL, &MachineQuery::of_all(None, census.at), bundles.iter());
+
+        let day_ends = days_ago.iter().map(|days| Some(Timestamp((now.0 / DAY_MS + 1 - days) * DAY_MS - 1)));
+        for past in day_ends.chain([None]) {
+            assert!(past.is_none_or(|past| census.has_past(past)));
+            let mut fresh = Census::new(&MachineQuery::of_all(past, census.at), policy.clone());
+            bundles.iter().for_each(|bundle| drop(fresh.add(bundle)));
+            let Census { mut course, unprotected, .. } = fresh;
+            // The released census knows no row of an agent.
+            let mut findings = std::collections::BTreeMap::new();
+            let query = MachineQuery::of_all(past, census.at);
+            let lines =
+                bundles.iter().filter_map(|bundle| latest::MachineLine::judge(bundle, &query, &policy));
+            lines.flat_map(|line| line.kinds).for_each(|kind| *findings.entry(kind).or_default() += 1);
+            let figures = latest::Figures { statuses: course.pop().unwrap().1, findings, unprotected };
+            let course: Vec<_> = course.into_iter().map(|(week, counts)| (week.at, counts)).collect();
+            let any = MachineFilter::default();
+            let kept = census.select(past, &Scope::ALL, &any);
+            assert_eq!((kept.all_figures(), kept.course()), (figures, course), "{past:?} at {now}");
+        }
+    }
+}
+
+/// Compares the reports that a census has with fresh ones of the same `bundles`.
+#[track_caller]
+fn check_rows<'a>(
+    census: &KeptCensus,
+    scope: &Scope,
+    query: &MachineQuery,
+    bundles: impl Iterator<Item = &'a Bundle> + Clone,
+) {
+    for kind in ReportKind::ALL.into_iter().filter(|kind| KeptCensus::has_report(*kind)) {
+        let query = MachineQuery { kind, ..query.clone() };
+        let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
+        let rows = bundles.clone().flat_map(|bundle| fresh.add_machine(bundle));
+        let rows: Vec<Vec<_>> = rows.map(|row| row.into_iter().map(Cell::into_text).collect()).collect();
+        if kind == ReportKind::Enterprise {
+            assert_eq!(
+                census.select(None, scope, &query.filter).overview(),
+                (fresh.finish(), fresh.machines())
+            );
+        } else {
+            let mut kept = Vec::new();
+            let take = |cells: &[&str]| {
+                kept.push(cells.iter().map(ToString::to_string).collect::<Vec<_>>());
+                Ok::<_, ()>(ControlFlow::Continue(()))
+            };
+            census.rows(scope, &query).read(take).unwrap();
+            assert_eq!((kept.concat(), kept.len() as u64), (rows.concat(), fresh.machines()));
+        }
+    }
+}
+
+fn bundles(state: &Memory) -> Vec<Bundle> {
+    state
+        .all::<MachineRecord>()
+        .unwrap()
+        .into_iter()
+        .map(|machine| Bundle::read(state, machine).unwrap())
+        .collect()
+}
+
+/// The random commands have times of up to two seconds. This spreads them over 80 days, on whole hours, so that some fall on
+/// the end of a day or of a period.
+fn spread(at: &mut Timestamp) {
+    at.0 = 2_000 * DAY_MS + at.0 * HOUR_MS;
+}
+
+proptest! {
+    #[test]
+    fn kept_figures_and_rows_equal_a_fresh_count(
+        mut commands in commands(),
+        (grace_days, stale_days) in (0..9_u32, 1..9_u32),
+        waits in prop::collection::vec((0..150_u64, 0..2_u64, 1..30_u64), 12),
+    ) {
+        let (mut state, mut follower, mut now) = (Memory::new(), Follower::default(), Timestamp(0));
+        let mut times: Vec<_> = commands.iter().map(|command| command.at).collect();
+        times.sort();
+        for (index, (command, at)) in (1..).zip(commands.iter_mut().zip(times)) {
+            command.at = at;
+            spread(&mut command.at);
+            match &mut command.action {
+                Action::ReportCompliance(reports) => reports.iter_mut().for_each(|report| spread(&mut report.at)),
+                Action::NoteContact(contacts) => contacts.iter_mut().for_each(|contact| spread(&mut contact.at)),
+                Action::DecideExemption(decided) => {
+                    if let ExemptionRuling::Grant { until: Some(until) } = &mut decided.decision {
+                        spread(until);
+                    }
+                }
+                Action::SetCompliancePolicy(set) => {
+                    set.policy = format!(r#"{{"stale_days": {stale_days}, "grace_days": {grace_days}, "rotation_days": 2}}"#);
+                }
+                _ => {}
+            }
+            apply(&mut state, LogPosition { term: 1, index }, command).unwrap();
+            now = command.at;
+            follower.check(&state, now, &[]);
+        }
+        for (hours, millisecond, days_ago) in waits {
+            now = Timestamp((now.0 / HOUR_MS + hours) * HOUR_MS + millisecond);
+            follower.check(&state, now, &[days_ago]);
+        }
+    }
+}

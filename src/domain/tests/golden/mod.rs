@@ -1,0 +1,721 @@
+//! Runs the scripts under `scripts/`: commands against a state in memory, and what they answer. After an intended
+//! change, `UPDATE_GOLDENFILES=1 cargo test -p strongroom-domain golden` writes the answers anew, to be read before they
+//! are committed.
+//!
+//! | command | does |
+//! |---|---|
+//! | `init [cluster=HEX] [by=]` | initialises the cluster |
+//! | `escrow machine= [volume=] [kind=] [fp=HEX] [key=HEX] [package=BYTES] [size=BYTES] [user=] [sealed=VERSION] [by=]` | escrows |
+//! | `reveal key=HEX [reason=] [user=] [by=]` | reveals |
+//! | `admit node= [storage=HEX] [generation=] [version=] [peer=] [by=]` | admits a node |
+//! | `level level= [by=]` | raises the feature level |
+//! | `recover-cluster cluster=HEX survivor= [generation=] [version=] [by=]` | begins a new history |
+//! | `remove node= [generation=] [version=] [by=]` | removes a node |
+//! | `policy [replaces=] [policy=JSON] [by=]` | sets the policy |
+//! | `decide approval=HEX [granted=] [by=]` | decides about a reveal |
+//! | `reconcile key=HEX [journal=HEX] [sequence=] [of=HEX] [shown=SECONDS] [asked-by=] [denied=] [approval=HEX] [by=]` | puts a reveal without a quorum on record |
+//! | `alone key=HEX [reason=] [user=] [by=] [node=] [drawn=HEX] [times=]` | asks for a reveal at a node that has no quorum; several times for different reasons |
+//! | `alone-decide approval=HEX [granted=] [by=] [node=]` | decides about one there |
+//! | `alone-list [node=] [at=]` | shows what can be approved or used there |
+//! | `heal [entries=SEQUENCE/…] [node=]` | puts entries of its journal on record, all by default, and drops them as the node does |
+//! | `rotate [generation=] [version=] [by=]` | rotates the data key |
+//! | `reseal version= [after=HEX] [rows=] [keys=HEX/…] [was=VERSION] [size=BYTES] [todo=] [by=]` | seals keys anew that were escrowed under version `was` |
+//! | `drop-keys [generation=] [version=] [by=]` | drops older data keys |
+//! | `pending …` | escrows ahead of use; as `escrow` |
+//! | `batch … [times=]` | puts an escrow into the next batch, or several that are the same; as `escrow` |
+//! | `escrow-many [by=]` | escrows the batch in one entry |
+//! | `import-keys [domain=] [made=SECONDS] [by=]` | the same, as out of a system that says in which domain the machines are, and when the keys were made |
+//! | `review [machine=] [into=] [keys=HEX/…] [by=]` | brings a machine to how it is kept now, its keys sealed anew; without one, says that all are |
+//! | `confirm key=HEX machine= [by=]` | confirms a key; by default as an importer |
+//! | `standing machine=` | shows what a machine is told when it asks |
+//! | `put machine=ID/… [told=SECONDS] [c=CONVERSION] [protection=] [method=] [protectors=…] [keys=HEX/…] [reasons=CODE/…] [percent=] [d=CONVERSION] [user=] [enforcement=] [error=CODE] [model=] [label=] [seen=SECONDS] [by=]` | reports compliance; `C:` by default is as it should be |
+//! | `contact …` | notes that this was reported before; as `put` |
+//! | `exempt machine= [reason=] [until=SECONDS] [by=]` | asks for an exemption |
+//! | `decide-exemption machine= exemption=HEX [decision=grant\|reject\|revoke] [until=SECONDS] [by=]` | decides about one |
+//! | `compliance-policy [replaces=] [policy=JSON] [by=]` | sets the policy of compliance |
+//! | `judge machine= [now=SECONDS] [as-of=SECONDS]` | shows verdict and findings; as of a time by what was known then |
+//! | `history machine=` | shows the changes of state that are kept |
+//! | `report report= [now=SECONDS] [as-of=SECONDS] [machine=] [filter=PATTERN] [status=…/…] [finding=…/…] [domain=] [user=] [after=] [days=] [users=] [since=SECONDS] [until=SECONDS] [actor=]` | shows the rows of a report, what is empty left out |
+//! | `find [key=PREFIX] [machine=] [user=] [limit=] [asked-only=] [seen-by=]` | looks keys up |
+//! | `salvage … [state=] [kept=SECONDS] [index=] [seen=SECONDS] [replaced-by=HEX] [instead-of=HEX] [by=]` | offers a key that was lost; as `escrow` |
+//! | `requests [now=SECONDS] [node=]` | shows the recent requests for keys, with those in the journal of that node |
+//! | `sign-out [generation=] [by=]` | ends sessions of the portal |
+//! | `audit [after=]` | verifies the audit chain, and shows the records behind that number |
+//! | `count` | shows how many rows each table has |
+//! | `dump TABLE…` | shows the rows of tables |
+//!
+//! Commands that are applied also take `at=SECONDS` since the beginning (by default one more than the last),
+//! `request=HEX` (by default a new one), `address=`, and `times=` for that many requests at one time, of which the
+//! last answer is shown. `by=role/name` is who asks, `by=cluster:role/name` one of
+//! another cluster. `HEX` is repeated until an id is full.
+
+mod backup;
+mod compliance;
+mod enrolment;
+mod reports;
+mod salvage;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt::{Display, Write as _};
+use std::str::FromStr;
+
+use goldenscript::ArgumentConsumer;
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::apply::{apply, sealed_digest};
+use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use crate::audit::line::render;
+use crate::audit::{ChainHead, follow};
+use crate::command::{
+    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow, EscrowAnswer, Escrowed,
+    ImportedKey, Initialize, RecoverCluster, Refusal, RemoveNode, Reply, Reseal, ResealedKey, Reveal,
+    ReviewedMachine, SetPolicy,
+};
+use crate::keys::rotation;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
+use crate::state::memory::Memory;
+use crate::state::records::{
+    AuditRecord, Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
+};
+use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Timestamp};
+
+mod alone;
+
+type Outcome<T = String> = Result<T, Box<dyn Error>>;
+
+/// One test a script, of the same name.
+macro_rules! scripts {
+    ($($name:ident),*) => {
+        mod scripts {
+            $(
+                #[test]
+                fn $name() {
+                    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts/", stringify!($name));
+                    goldenscript::run(&mut super::Script::default(), path).unwrap();
+                }
+            )*
+        }
+    };
+}
+
+scripts!(
+    admit,
+    alone,
+    alone_limits,
+    approval,
+    backup,
+    clock,
+    compliance,
+    compliance_policy,
+    compliance_verdict,
+    denials,
+    enrolment,
+    escrow,
+    escrow_many,
+    exemption,
+    feature_level,
+    find,
+    initialize,
+    inventory,
+    key_requests,
+    limits,
+    machines,
+    names,
+    old_data_key,
+    policy,
+    reconcile,
+    recover_cluster,
+    remove,
+    replay,
+    reports,
+    reseal,
+    reveal,
+    rotate,
+    rotation,
+    salvage,
+    self_service,
+    sign_out
+);
+
+/// 2026-01-01T00:00:00Z, where every script begins.
+const BEGINNING_MS: u64 = 1_767_225_600_000;
+
+#[derive(Default)]
+struct Script {
+    state: Memory,
+    index: u64,
+    seconds: u64,
+    requests: u128,
+    /// Of each node that decides without a quorum; all others are told.
+    journals: BTreeMap<u64, alone::NodeJournal>,
+    batch: Vec<BatchedEscrow>,
+}
+
+impl goldenscript::Runner for Script {
+    type Command = goldenscript::Command;
+
+    fn run(&mut self, command: &goldenscript::Command, _: &goldenscript::Context) -> Outcome {
+        let mut args = command.consume_args();
+        let drawn = self.requests + 1;
+        let output = match command.name.as_str() {
+            "alone" => self.alone(&mut args)?,
+            "alone-decide" => self.alone_decide(&mut args)?,
+            "alone-list" => self.alone_list(&mut args)?,
+            "heal" => self.heal(&mut args)?,
+            "admit" => self.apply(&mut args, "operator/ops1", admit)?,
+            "audit" => self.audit(&mut args)?,
+            "compliance-policy" => self.apply(&mut args, "officer/olga", compliance::set_policy)?,
+            "contact" => {
+                let told = self.next(command)?;
+                self.apply(&mut args, "importer/imp", |args| compliance::contact(args, told))?
+            }
+            "decide-exemption" => self.apply(&mut args, "officer/olga", compliance::decide)?,
+            "exempt" => self.apply(&mut args, "helpdesk/desk1", compliance::exempt)?,
+            "history" => compliance::history(&self.state, &mut args)?,
+            "judge" => compliance::judge(&self.state, &mut args, at(self.seconds))?,
+            "report" => reports::report(&self.state, &mut args, at(self.seconds))?,
+            "put" => {
+                let told = self.next(command)?;
+                self.apply(&mut args, "importer/imp", |args| compliance::put(args, told))?
+            }
+            "import" => self.apply(&mut args, "importer/imp", compliance::import)?,
+            "enrolment-key" => self.apply(&mut args, "officer/olga", enrolment::create)?,
+            "backup" => self.apply(&mut args, "node/1", backup::action)?,
+            "backups" => backup::records(&self.state)?,
+            "enrol" => self.apply(&mut args, "agent/holder", enrolment::enrol)?,
+            "revoke" => self.apply(&mut args, "officer/olga", enrolment::revoke)?,
+            "enrolled" => enrolment::enrolled(&self.state, &mut args)?,
+            "count" => self.count(),
+            "decide" => self.apply(&mut args, "officer/olga", decide)?,
+            "dump" => self.dump(&mut args)?,
+            "batch" => self.batch(&mut args)?,
+            "escrow" => self.apply(&mut args, "importer/imp", |args| escrow(args, drawn))?,
+            "escrow-many" => {
+                let batch = std::mem::take(&mut self.batch);
+                self.apply(&mut args, "importer/imp", |_| Ok(Action::EscrowMany(batch)))?
+            }
+            "import-keys" => {
+                let batch = std::mem::take(&mut self.batch);
+                let (domain, made_at) =
+                    (optional(&mut args, "domain")?, optional(&mut args, "made")?.map(at));
+                let import = |BatchedEscrow { request, escrow }| {
+                    let domain = domain.clone().unwrap_or_default();
+                    ImportedKey { request, escrow, domain, made_at }
+                };
+                let keys = batch.into_iter().map(import).collect();
+                self.apply(&mut args, "importer/imp", |_| Ok(Action::ImportKeys(keys)))?
+            }
+            "review" => {
+                let state = self.state.clone();
+                self.apply(&mut args, "node/1", |args| review(args, &state))?
+            }
+            "find" => self.find(&mut args)?,
+            "level" => self.apply(&mut args, "node/1", raise)?,
+            "init" => self.apply(&mut args, "node/1", initialize)?,
+            "pending" => self.apply(&mut args, "importer/imp", |args| pending(args, drawn))?,
+            "confirm" => self.apply(&mut args, "importer/imp", confirm)?,
+            "requests" => self.key_requests(&mut args)?,
+            "sign-out" => self.apply(&mut args, "helpdesk/desk1", |args| {
+                Ok(Action::SignOut(optional(args, "generation")?.unwrap_or(0)))
+            })?,
+            "standing" => self.standing(&mut args)?,
+            "policy" => self.apply(&mut args, "officer/olga", set_policy)?,
+            "reconcile" => self.apply(&mut args, "node/2", |args| reconcile(args, drawn))?,
+            "recover-cluster" => self.apply(&mut args, "node/1", recover_cluster)?,
+            "remove" => self.apply(&mut args, "operator/ops1", remove)?,
+            "rotate" => self.apply(&mut args, "operator/ops1", rotate)?,
+            "reseal" => {
+                let state = self.state.clone();
+                self.apply(&mut args, "node/1", |args| reseal(args, &state))?
+            }
+            "drop-keys" => self.apply(&mut args, "node/1", drop_keys)?,
+            "reveal" => self.apply(&mut args, "helpdesk-advanced/desk2", reveal)?,
+            "salvage" => self.apply(&mut args, "node/2", |args| salvage::salvage(args, drawn))?,
+            other => return Err(format!("no command {other}").into()),
+        };
+        args.reject_next()?;
+        Ok(output)
+    }
+}
+
+impl Script {
+    /// The stamp of the command that comes next.
+    fn next(&self, command: &goldenscript::Command) -> Outcome<Timestamp> {
+        Ok(at(optional(&mut command.consume_args(), "at")?.unwrap_or(self.seconds + 1)))
+    }
+
+    fn apply(
+        &mut self,
+        args: &mut ArgumentConsumer<'_>,
+        by: &str,
+        action: impl FnOnce(&mut ArgumentConsumer<'_>) -> Outcome<Action>,
+    ) -> Outcome {
+        self.index += 1;
+        self.requests += 1;
+        self.seconds = optional(args, "at")?.unwrap_or(self.seconds + 1);
+        let times: u64 = optional(args, "times")?.unwrap_or(1);
+        let mut command = Command {
+            request: RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests))),
+            at: at(self.seconds),
+            by: identity(args.take_key("by").unwrap_or(by))?,
+            source: Source { node: 1, address: args.take_key("address").unwrap_or("192.0.2.7").to_owned() },
+            action: action(args)?,
+        };
+        let mut reply = self.commit(&command)?;
+        for _ in 1..times {
+            (self.index, self.requests) = (self.index + 1, self.requests + 1);
+            command.request = RequestId(Uuid::from_u128(self.requests));
+            reply = self.commit(&command)?;
+        }
+        Ok(describe(&reply))
+    }
+
+    fn commit(&mut self, command: &Command) -> Outcome<Reply> {
+        Ok(apply(&mut self.state, LogPosition { term: 1, index: self.index }, command)?)
+    }
+
+    fn batch(&mut self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        self.requests += 1;
+        let times: usize = optional(args, "times")?.unwrap_or(1);
+        let request = RequestId(id(args, "request")?.unwrap_or(Uuid::from_u128(self.requests)));
+        if let Action::Escrow(escrow) = escrow(args, self.requests)? {
+            self.batch.extend(vec![BatchedEscrow { request, escrow }; times]);
+        }
+        Ok(String::new())
+    }
+
+    fn find(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        let query = lookup::Query {
+            key_id_prefix: optional(args, "key")?,
+            machine: optional(args, "machine")?,
+            user: optional(args, "user")?,
+            limit: optional(args, "limit")?.unwrap_or(0),
+            names_asked_only: optional(args, "asked-only")?.unwrap_or(false),
+            domains: lookup::policy(&self.state)?.domains,
+            ..Default::default()
+        };
+        let query = match optional(args, "seen-by")? {
+            Some(user) => query.seen_by(user),
+            None => query,
+        };
+        let found = lookup::find(&self.state, &query)?;
+        let mut text = String::new();
+        for found in found.keys {
+            let lookup::FoundKey {
+                key,
+                history,
+                made_at,
+                owes_since,
+                users,
+                rotation_owed_since,
+                is_on_disk,
+            } = found;
+            write!(text, "{} {} {} {} {}", key.id, key.machine, key.volume, key.kind, key.state)?;
+            let users: Vec<String> = users.iter().map(ToString::to_string).collect();
+            write!(text, " users={}", users.join(","))?;
+            if let Some(since) = rotation_owed_since {
+                write!(text, " rotation-owed-since={since}")?;
+            }
+            if let Some(since) = owes_since.filter(|since| Some(*since) != rotation_owed_since) {
+                write!(text, " owes-since={since}")?;
+            }
+            if let Some(at) = history.retired_at {
+                write!(text, " retired-at={at} replaced-by={}", or_none(history.replaced_by))?;
+            }
+            if let Some(is_on_disk) = is_on_disk {
+                write!(text, " on-disk={is_on_disk}")?;
+            }
+            if let Some(at) = made_at {
+                write!(text, " made-at={at}")?;
+            }
+            writeln!(text)?;
+        }
+        if found.truncated {
+            writeln!(text, "truncated")?;
+        }
+        Ok(if text.is_empty() { "nothing".to_owned() } else { text })
+    }
+
+    fn standing(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        let id = required(args, "machine")?;
+        let Some(machine) = lookup::machine(&self.state, &id)? else { return Ok("no machine".to_owned()) };
+        let standing = rotation::status(&self.state, &machine)?;
+        let mut text = format!("owed since {}\n", or_none(standing.owed_since));
+        for (key, owes) in standing.keys {
+            writeln!(text, "{} {} {} {} owes={}", key.id, key.volume, key.kind, key.state, or_none(owes))?;
+        }
+        Ok(text)
+    }
+
+    /// The audit trail, in the words of its export.
+    fn audit(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        let records = lookup::audit(&self.state, 0, lookup::AUDIT_PAGE_MAX)?;
+        assert_eq!(follow(&records, ChainHead::default())?, lookup::heads(&self.state)?.audit);
+        let mut text = String::new();
+        for record in records.into_iter().skip(optional(args, "after")?.unwrap_or(0)) {
+            let line: Value = serde_json::from_str(&render(&record))?;
+            let (event, details) = (line["event"].as_str().unwrap_or_default(), details(&line["details"]));
+            let AuditRecord { sequence, at, by, position, .. } = record;
+            writeln!(text, "{sequence} {at} {by} index={} {event}{details}", position.index)?;
+        }
+        Ok(text)
+    }
+
+    fn count(&self) -> String {
+        let counts = self.state.counts().into_iter().map(|(table, count)| format!("{table:?}={count}"));
+        counts.collect::<Vec<_>>().join(" ")
+    }
+
+    fn dump(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
+        let mut text = String::new();
+        while let Some(table) = args.next_pos() {
+            let rows = self.state.dump();
+            let rows = rows.lines().filter(|line| line.starts_with(&format!("{table}(")));
+            rows.for_each(|line| text.extend([line, "\n"]));
+        }
+        Ok(text)
+    }
+}
+
+fn initialize(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::Initialize(Initialize {
+        cluster: ClusterId(id(args, "cluster")?.unwrap_or(Uuid::from_u128(0xc))),
+        name: "acme".parse()?,
+        offline_recipient: "age1offline".to_owned(),
+        node: node(args, 1)?,
+        keyring: keyring(args, 1)?,
+    }))
+}
+
+fn escrow(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
+    let given = id(args, "key")?;
+    let key_version = optional(args, "sealed")?.unwrap_or(1);
+    let sealed = |length: usize| Sealed { key_version, nonce: [7; 12], ciphertext: vec![7; length] };
+    let mut fingerprint = [0; 32];
+    let half = id(args, "fp")?.unwrap_or(Uuid::from_u128(0xf));
+    fingerprint[..16].copy_from_slice(half.as_bytes());
+    Ok(Action::Escrow(Escrow {
+        key_id: match optional::<bool>(args, "made-up")? {
+            Some(true) => {
+                KeyId(uuid::Builder::from_custom_bytes(Uuid::from_u128(drawn).into_bytes()).into_uuid())
+            }
+            _ => KeyId(given.unwrap_or(Uuid::from_u128(drawn))),
+        },
+        key_id_given: given.is_some(),
+        machine: required(args, "machine")?,
+        volume: optional(args, "volume")?.map_or_else(|| "C:".parse(), Ok)?,
+        kind: optional(args, "kind")?.map_or_else(|| "bitlocker-password".parse(), Ok)?,
+        sealed: sealed(optional(args, "size")?.unwrap_or(20)),
+        sealed_package: optional(args, "package")?.map(sealed),
+        fingerprint: Fingerprint(fingerprint),
+        user: optional(args, "user")?,
+    }))
+}
+
+fn pending(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
+    match escrow(args, drawn)? {
+        Action::Escrow(escrow) => Ok(Action::EscrowPending(escrow)),
+        other => Ok(other),
+    }
+}
+
+fn confirm(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::ConfirmKey(ConfirmKey {
+        machine: required(args, "machine")?,
+        key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
+    }))
+}
+
+fn reveal(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::Reveal(Reveal {
+        key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
+        user: optional(args, "user")?,
+        reason: args.take_key("reason").unwrap_or("lost PIN").to_owned(),
+    }))
+}
+
+fn admit(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    let node_id = required(args, "node")?;
+    Ok(Action::AdmitNode(AdmitNode { node: node(args, node_id)?, keyring: keyring(args, 2)? }))
+}
+
+fn raise(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::RaiseFeatureLevel(FeatureLevel(required(args, "level")?)))
+}
+
+fn recover_cluster(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::RecoverCluster(RecoverCluster {
+        cluster: ClusterId(id(args, "cluster")?.ok_or("cluster= is missing")?),
+        survivor: required(args, "survivor")?,
+        keyring: keyring(args, 2)?,
+    }))
+}
+
+fn remove(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::RemoveNode(RemoveNode { node: required(args, "node")?, keyring: keyring(args, 2)? }))
+}
+
+fn set_policy(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::SetPolicy(SetPolicy {
+        policy: args.take_key("policy").unwrap_or("{}").to_owned(),
+        replaces: optional(args, "replaces")?.unwrap_or(0),
+    }))
+}
+
+fn reconcile(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {
+    let seconds: u64 = optional(args, "shown")?.unwrap_or(1);
+    Ok(Action::Reconcile(JournalEntry {
+        place: JournalPlace {
+            journal: id(args, "journal")?.unwrap_or(Uuid::from_u128(0x10)),
+            sequence: optional(args, "sequence")?.unwrap_or(1),
+        },
+        previous: [0; 32],
+        what: JournalEvent::Reveal(DegradedReveal {
+            request: RequestId(id(args, "of")?.unwrap_or(Uuid::from_u128(drawn << 32))),
+            at: Timestamp(BEGINNING_MS + 1_000 * seconds),
+            by: identity(args.take_key("asked-by").unwrap_or("helpdesk-advanced/desk2"))?,
+            source: Source { node: 3, address: "192.0.2.9".to_owned() },
+            key_id: KeyId(id(args, "key")?.ok_or("key= is missing")?),
+            machine: optional(args, "machine")?,
+            user: optional(args, "user")?,
+            reason: args.take_key("reason").unwrap_or("lost PIN").to_owned(),
+            denied: args.take_key("denied").map(|why| Refusal::Denied(why.to_owned())),
+            approval: id(args, "approval")?.map(RequestId),
+            knowledge: Knowledge {
+                position: LogPosition { term: 1, index: 2 },
+                quorum_age_ms: Some(5_000),
+                policy_version: 0,
+            },
+        }),
+    }))
+}
+
+fn decide(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::DecideApproval(DecideApproval {
+        approval: RequestId(id(args, "approval")?.ok_or("approval= is missing")?),
+        granted: optional(args, "granted")?.unwrap_or(true),
+    }))
+}
+
+fn rotate(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::RotateKeyring(keyring(args, 2)?))
+}
+
+fn drop_keys(args: &mut ArgumentConsumer<'_>) -> Outcome<Action> {
+    Ok(Action::DropDataKeys(keyring(args, 3)?))
+}
+
+/// Keys as the state has them, but for what they are sealed as.
+fn reseal(args: &mut ArgumentConsumer<'_>, state: &Memory) -> Outcome<Action> {
+    let key_version = required(args, "version")?;
+    let was: Option<u32> = optional(args, "was")?;
+    let size: Option<usize> = optional(args, "size")?;
+    let keys = resealed(args, state, key_version, was, size)?;
+    Ok(Action::Reseal(Reseal {
+        key_version,
+        after: id(args, "after")?.map(KeyId),
+        to_do: optional(args, "todo")?.unwrap_or(0),
+        rows: optional(args, "rows")?.unwrap_or(2),
+        keys,
+    }))
+}
+
+fn resealed(
+    args: &mut ArgumentConsumer<'_>,
+    state: &Memory,
+    key_version: u32,
+    was: Option<u32>,
+    size: Option<usize>,
+) -> Outcome<Vec<ResealedKey>> {
+    let anew = |sealed: &Sealed| Sealed {
+        key_version,
+        nonce: [8; 12],
+        ciphertext: vec![8; size.unwrap_or(sealed.ciphertext.len())],
+    };
+    let mut keys = Vec::new();
+    for digits in args.take_key("keys").unwrap_or_default().split('/').filter(|digits| !digits.is_empty()) {
+        let key_id = KeyId(full(digits)?);
+        let mut key = lookup::key(state, key_id)?.ok_or("no such key")?;
+        if let Some(was) = was {
+            key.sealed.key_version = was;
+        }
+        let (sealed, sealed_package) = (anew(&key.sealed), key.sealed_package.as_ref().map(anew));
+        keys.push(ResealedKey { key_id, was: sealed_digest(&key), sealed, sealed_package });
+    }
+    Ok(keys)
+}
+
+fn review(args: &mut ArgumentConsumer<'_>, state: &Memory) -> Outcome<Action> {
+    let keys = resealed(args, state, 1, None, None)?;
+    let Some(machine) = optional(args, "machine")? else { return Ok(Action::Review(Vec::new())) };
+    Ok(Action::Review(vec![ReviewedMachine { machine, into: optional(args, "into")?, keys }]))
+}
+
+fn node(args: &mut ArgumentConsumer<'_>, node: u64) -> Outcome<NodeRecord> {
+    Ok(NodeRecord {
+        id: node,
+        peer_address: args.take_key("peer").unwrap_or("192.0.2.1:7421").to_owned(),
+        api_address: "192.0.2.1:7420".to_owned(),
+        zone: "north".to_owned(),
+        storage: id(args, "storage")?.unwrap_or(Uuid::from_u128(u128::from(node))),
+        recipient: "age1node".to_owned(),
+        admitted_at: Timestamp(0),
+    })
+}
+
+fn keyring(args: &mut ArgumentConsumer<'_>, generation: u64) -> Outcome<KeyringRecord> {
+    let generation = optional(args, "generation")?.unwrap_or(generation);
+    let current_key_version = optional(args, "version")?.unwrap_or(1);
+    Ok(KeyringRecord { generation, current_key_version, age_file: generation.to_be_bytes().to_vec() })
+}
+
+fn describe(reply: &Reply) -> String {
+    match reply {
+        Reply::Escrowed(kept) => escrowed(kept),
+        Reply::EscrowedMany(answers) => {
+            let mut lines: Vec<String> = answers.iter().map(answered).collect();
+            // Of many that are the same, one is enough to read.
+            lines.dedup();
+            lines.join("\n")
+        }
+        Reply::Salvaged(outcomes) => salvage::describe(outcomes),
+        Reply::Reviewed => "reviewed".to_owned(),
+        Reply::AuditExpired => "expired".to_owned(),
+        Reply::SignedOut => "signed out".to_owned(),
+        Reply::AccessChanged | Reply::BackupRecorded | Reply::EnrolmentChanged => "done".to_owned(),
+        Reply::Corrected
+        | Reply::RecipientsChanged
+        | Reply::ListPartStored
+        | Reply::Noted
+        | Reply::NeedsSealing(_)
+        | Reply::PeopleImported(_)
+        | Reply::Unfinished
+        | Reply::Repeatable(..) => format!("{reply:?}"),
+        Reply::ClusterRecovered => "recovered".to_owned(),
+        Reply::FeatureLevel(level) => format!("feature level {level}"),
+        Reply::Initialized => "initialized".to_owned(),
+        Reply::NodeAdmitted => "admitted".to_owned(),
+        Reply::NodeRemoved => "removed".to_owned(),
+        Reply::PolicySet { version } => format!("policy version {version}"),
+        Reply::ApprovalAsked(asked) => {
+            format!("needs approval {} until {}", asked.approval, asked.expires_at)
+        }
+        Reply::ComplianceNoted(outcomes) => compliance::describe(outcomes),
+        Reply::MachinesImported(outcomes) => compliance::describe_import(outcomes),
+        Reply::ExemptionRequested { exemption } => format!("exemption {exemption} requested"),
+        Reply::ExemptionDecided => "exemption decided".to_owned(),
+        Reply::CompliancePolicySet { version } => format!("compliance policy version {version}"),
+        Reply::ApprovalDecided => "decided".to_owned(),
+        Reply::Reconciled { audit_sequence } => format!("reconciled audit={}", or_none(*audit_sequence)),
+        Reply::KeyringRotated { key_version } => format!("rotated to data key {key_version}"),
+        Reply::DataKeysDropped => "dropped".to_owned(),
+        Reply::Resealed(pass) => format!(
+            "resealed={} left={} remaining={} after={}{}",
+            pass.resealed,
+            pass.left,
+            pass.remaining(),
+            or_none(pass.after),
+            if pass.done { " done" } else { "" }
+        ),
+        Reply::OldDataKey { current } => old_data_key(*current),
+        Reply::KeyConfirmed(confirmed) => format!(
+            "confirmed key={} {} replaced={} owed-since={}",
+            confirmed.key_id,
+            confirmed.state,
+            ids(&confirmed.replaced),
+            or_none(confirmed.rotation_owed_since)
+        ),
+        Reply::Refused(refusal) => refused(refusal),
+        Reply::Revealed(shown) => format!(
+            "revealed key={} audit={} at={} index={}",
+            shown.key_id, shown.audit_sequence, shown.at, shown.position.index
+        ),
+    }
+}
+
+/// The fields of an audit event that are not empty.
+fn details(fields: &Value) -> String {
+    let shown = fields.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
+    let shown = shown.map(|(name, value)| match (value, value.as_u64()) {
+        (_, Some(at)) if at >= BEGINNING_MS => format!(" {name}={}", Timestamp(at)),
+        (Value::Object(_), _) => format!(" {name}={{{} }}", details(value)),
+        // A whole policy.
+        (Value::String(text), _) if text.len() > 300 => format!(" {name}={} bytes", text.len()),
+        _ => format!(" {name}={value}"),
+    });
+    shown.collect()
+}
+
+/// Seconds since the beginning.
+fn at(seconds: u64) -> Timestamp {
+    Timestamp(BEGINNING_MS + 1_000 * seconds)
+}
+
+fn answered(answer: &EscrowAnswer) -> String {
+    match answer {
+        EscrowAnswer::Escrowed(kept) => escrowed(kept),
+        EscrowAnswer::Deferred | EscrowAnswer::NeedsSealing(_) => format!("{answer:?}"),
+        EscrowAnswer::OldDataKey { current } => old_data_key(*current),
+        EscrowAnswer::Refused(refusal) => refused(refusal),
+    }
+}
+
+fn escrowed(kept: &Escrowed) -> String {
+    format!(
+        "escrowed key={} {} {} fp={} at={} index={}{}",
+        kept.key_id,
+        kept.machine,
+        kept.volume,
+        &kept.fingerprint.to_string()[..8],
+        kept.at,
+        kept.position.index,
+        if kept.already_escrowed { " already" } else { "" }
+    )
+}
+
+fn old_data_key(current: u32) -> String {
+    format!("sealed with an old data key, the current one is {current}")
+}
+
+fn refused(refusal: &Refusal) -> String {
+    let kind = format!("{refusal:?}");
+    format!("refused, {}: {refusal}", kind.split('(').next().unwrap())
+}
+
+fn identity(text: &str) -> Outcome<Identity> {
+    let (cluster, path) = text.split_once(':').unwrap_or(("acme", text));
+    Ok(format!("spiffe://{cluster}/{path}").parse()?)
+}
+
+fn optional<T: FromStr<Err: Error + 'static>>(
+    args: &mut ArgumentConsumer<'_>,
+    key: &str,
+) -> Outcome<Option<T>> {
+    Ok(args.take_key(key).map(str::parse).transpose()?)
+}
+
+fn required<T: FromStr<Err: Error + 'static>>(args: &mut ArgumentConsumer<'_>, key: &str) -> Outcome<T> {
+    optional(args, key)?.ok_or_else(|| format!("{key}= is missing").into())
+}
+
+/// The digits given, repeated until they fill an id.
+fn id(args: &mut ArgumentConsumer<'_>, key: &str) -> Outcome<Option<Uuid>> {
+    args.take_key(key).map(full).transpose()
+}
+
+fn full(digits: &str) -> Outcome<Uuid> {
+    let digits: String = digits.chars().filter(|c| *c != '-').cycle().take(32).collect();
+    Ok(digits.parse()?)
+}
+
+fn ids(ids: &[KeyId]) -> String {
+    let ids: Vec<String> = ids.iter().map(|id| id.to_string()[..8].to_owned()).collect();
+    if ids.is_empty() { "none".to_owned() } else { ids.join(",") }
+}
+
+fn or_none(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "none".to_owned(), |value| value.to_string())
+}

@@ -1,0 +1,195 @@
+//! Users of machines.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::{Invalid, is_plain};
+use crate::values::secrets::check_is_none;
+use crate::values::typed::{composed, letters, lower};
+
+/// Longest domain or account name of a user, in bytes (an Active Directory account name has at most 20, the
+/// local part of a user principal name 64).
+pub const USER_PART_MAX_BYTES: usize = 64;
+/// The domain of a machine's local users, as Windows writes it.
+pub const LOCAL_DOMAIN: &str = ".";
+/// The domain under which a Windows security identifier is stored.
+const SID_DOMAIN: &str = "SID";
+
+/// A user of a machine, `DOMAIN\NAME`. Stored as written, compared without regard to case, as Windows does.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(try_from = "String")]
+pub struct UserName {
+    pub(super) domain: String,
+    pub(super) name: String,
+}
+
+impl PartialEq for UserName {
+    fn eq(&self, other: &Self) -> bool {
+        let is_ascii = |user: &Self| user.domain.is_ascii() && user.name.is_ascii();
+        // The fast path: every user of a report is compared with every known one, and nearly all names are
+        // ASCII. Both must be: the lower case of some other letters is an ASCII letter.
+        if is_ascii(self) && is_ascii(other) {
+            return self.domain.eq_ignore_ascii_case(&other.domain)
+                && self.name.eq_ignore_ascii_case(&other.name);
+        }
+        self.folded() == other.folded()
+    }
+}
+
+impl Eq for UserName {}
+
+impl UserName {
+    /// The domain.
+    pub fn domain(&self) -> &str {
+        &self.domain
+    }
+
+    /// The account name, without the domain.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The form by which users are compared and indexed: both parts in lower case.
+    pub fn folded(&self) -> String {
+        lower(&self.text())
+    }
+
+    fn text(&self) -> String {
+        [&self.domain, r"\", &self.name].concat()
+    }
+
+    /// The same name in another domain.
+    pub fn in_domain(&self, domain: &str) -> Option<Self> {
+        Self::of_parts(domain, &self.name)
+    }
+
+    /// Whether the name has a space. Releases below
+    /// [`FeatureLevel::NAMES`](crate::state::features::FeatureLevel::NAMES) cannot read such a name.
+    pub fn has_space(&self) -> bool {
+        self.domain.contains(' ') || self.name.contains(' ')
+    }
+
+    /// Whether this is a Windows security identifier.
+    pub fn is_sid(&self) -> bool {
+        self.domain.eq_ignore_ascii_case(SID_DOMAIN) && is_sid(&self.name)
+    }
+
+    /// Whether `text` can be the name of a domain.
+    pub fn is_domain(text: &str) -> bool {
+        (1..=USER_PART_MAX_BYTES).contains(&text.len())
+            && is_plain(text)
+            && text.trim() == text
+            && !text.chars().any(|c| (c.is_whitespace() && c != ' ') || c == '\\')
+    }
+
+    /// Reads a user as people and systems write one: `DOMAIN\name`, `DOMAIN/name`, `name@domain` or a SID.
+    /// With a default `domain`, also the name alone.
+    ///
+    /// # Errors
+    /// [`Invalid`] for the field `user`, without the text.
+    pub fn typed(text: &str, domain: Option<&str>) -> Result<Self, Invalid> {
+        let text = composed(text.trim());
+        check_is_none("user", &text)?;
+        let parts = text
+            .split_once(['\\', '/'])
+            .or_else(|| text.rsplit_once('@').map(|(name, domain)| (domain, name)));
+        let domain = if is_sid(&text) { Some(SID_DOMAIN) } else { domain };
+        let parts = parts.or_else(|| domain.map(|domain| (domain, text.as_str())));
+        let user = parts.and_then(|(domain, name)| Self::of_parts(domain, name));
+        user.filter(|user| !user.is_nobody()).ok_or_else(not_a_user)
+    }
+
+    /// Whether this is a system account, or a placeholder for an unknown user in a table.
+    fn is_nobody(&self) -> bool {
+        const NOBODY: [&str; 6] = ["", "a", "na", "none", "null", "unknown"];
+        let (domain, name) = (letters(&self.domain), letters(&self.name));
+        // `N/A` is read as the user A of the domain N.
+        let is_placeholder =
+            NOBODY.contains(&name.as_str()) && (self.domain == LOCAL_DOMAIN || domain == "n");
+        name.is_empty()
+            || is_placeholder
+            || self.name.ends_with('$')
+            || self.domain.to_uppercase().starts_with("NT ")
+    }
+
+    fn of_parts(domain: &str, name: &str) -> Option<Self> {
+        // The same characters are allowed in both parts.
+        let is_valid = Self::is_domain(domain) && Self::is_domain(name);
+        is_valid.then(|| Self { domain: domain.to_owned(), name: name.to_owned() })
+    }
+}
+
+/// Whether `text` is the SID of an account in a domain or in Entra.
+fn is_sid(text: &str) -> bool {
+    let numbers = ["S-1-5-21-", "S-1-12-1-"].iter().find_map(|begin| text.strip_prefix(begin));
+    numbers.is_some_and(|numbers| numbers.split('-').all(|number| number.parse::<u32>().is_ok()))
+}
+
+fn not_a_user() -> Invalid {
+    let bound = format!("each part 1 to {USER_PART_MAX_BYTES} bytes");
+    Invalid::new(
+        "user",
+        format!(r"DOMAIN\NAME (in quotes for a shell), NAME@DOMAIN or .\NAME for a local user, {bound}"),
+    )
+}
+
+impl FromStr for UserName {
+    type Err = Invalid;
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        Self::typed(text, None)
+    }
+}
+
+impl TryFrom<String> for UserName {
+    type Error = Invalid;
+    /// Reads the stored form, `DOMAIN\NAME`, and no other.
+    fn try_from(text: String) -> Result<Self, Invalid> {
+        let parts = text.split_once('\\');
+        parts.and_then(|(domain, name)| Self::of_parts(domain, name)).ok_or_else(not_a_user)
+    }
+}
+
+impl From<UserName> for String {
+    fn from(user: UserName) -> String {
+        user.to_string()
+    }
+}
+
+impl fmt::Display for UserName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text())
+    }
+}
+
+impl Serialize for UserName {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&self.text())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_are_compared_without_regard_to_case() {
+        let user = |text: &str| text.parse::<UserName>().unwrap();
+        for (one, other) in [
+            (r"CORP\Jane", r"corp\jANE"),
+            (r"CORP\ΟΔΥΣΣΕΥΣ", r"corp\οδυσσευσ"),
+            // The Kelvin sign is outside ASCII, and its lower case is not.
+            ("CORP\\\u{212a}im", r"corp\kim"),
+        ] {
+            assert_eq!(user(one), user(other));
+            assert_eq!(user(one).folded(), user(other).folded());
+        }
+        for (one, other) in
+            [(r"CORP\jane", r"CORP\janet"), (r"CORP\jane", r"CORPS\jane"), (r"CORP\jané", r"CORP\jane")]
+        {
+            assert_ne!(user(one), user(other));
+            assert_ne!(user(one).folded(), user(other).folded());
+        }
+    }
+}
