@@ -5,10 +5,12 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::command::{Action, Command, Escrow};
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::records::{Fingerprint, LogPosition, Sealed, Source};
+use strongroom::domain::state::LogPosition;
 use strongroom::domain::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom::domain::values::sealed::{Fingerprint, Sealed};
 use strongroom::domain::values::secrets::SecretKind;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::log::{Log, LogOptions};

@@ -54,7 +54,8 @@ pub mod rpc {
         use std::sync::Arc;
 
         use strongroom_domain::audit::journal::DegradedAsk;
-        use strongroom_domain::command::{ApprovalAsked, Refusal};
+        use strongroom_domain::command::ApprovalAsked;
+        use strongroom_domain::values::refusal::Refusal;
         pub use strongroom_node::grpc::status::detail;
         use strongroom_node::raft::NodeError;
         use strongroom_node::service::error;

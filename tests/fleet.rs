@@ -10,7 +10,7 @@ use serde_json::json;
 use strongroom::agent::{Agent, AgentError, AgentErrorKind, KeyStanding, Uplink};
 use strongroom::client::CALL_TIMEOUT;
 use strongroom::config::AgentSettings;
-use strongroom::domain::compliance::MachineReport;
+use strongroom::domain::machines::reported::MachineReport;
 use strongroom::domain::values::ids::Role;
 use strongroom::domain::values::secrets::luks;
 use strongroom::tls::ca::{Authority, IssueRequest};

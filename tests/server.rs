@@ -6,8 +6,8 @@ use common::*;
 use futures_util::stream;
 use hyper_util::rt::TokioIo;
 use strongroom::config::Config;
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::command::{Action, Command, Reveal};
-use strongroom::domain::state::records::Source;
 use strongroom::domain::values::ids::{KeyId, NodeId, RequestId, Role, Timestamp};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::proto::peer::{

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::compliance::{
-    ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
-};
 use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::facts::{
     ERROR_TEXT_MAX_BYTES, TEXT_MAX_BYTES, USERS_MAX, VOLUMES_MAX,
 };
 use strongroom_domain::machines::reported::words::{MachineType, TpmState};
+use strongroom_domain::machines::reported::{
+    ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
+};
 use strongroom_domain::values::ids::{UserName, is_plain};
 use strongroom_domain::values::secrets::check_is_none;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::{ArgGroup, Args};
-use strongroom_domain::reports::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::Term;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};

@@ -1,7 +1,7 @@
 //! `strongroom key`: corrections of one key, none of which deletes a secret. `host/` has `key show`.
 
 use clap::{Args, Subcommand};
-use strongroom_domain::reports::lookup::KeyIdPrefix;
+use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::ChangeKeyRequest;
 

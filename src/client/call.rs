@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
 use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;
-use strongroom_domain::state::records::USERS_PER_MACHINE_MAX;
 use strongroom_domain::values::ids::USER_PART_MAX_BYTES;
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::proto::access_service_client::AccessServiceClient;

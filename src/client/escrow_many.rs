@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
-use strongroom_domain::state::records::Fingerprint;
 use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::escrow_service_client::EscrowServiceClient;

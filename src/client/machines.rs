@@ -113,10 +113,10 @@ pub(super) fn read(answer: MachineAnswer) -> MachineNoted {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use strongroom_domain::access::labels::UNIT_MAX_BYTES;
     use strongroom_domain::machines::inventory::Description;
     use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, USERS_MAX};
     use strongroom_domain::machines::reported::words::MachineType;
+    use strongroom_domain::policy::patterns::UNIT_MAX_BYTES;
     use strongroom_domain::values::ids::{MACHINE_ID_MAX_BYTES, USER_PART_MAX_BYTES};
     use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 

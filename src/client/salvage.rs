@@ -2,12 +2,13 @@
 //! lacks, without their secrets.
 
 use prost::Message as _;
-use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, package_bytes};
+use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::deposit::LostKey;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::records::KeyRecord;
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::sealed::package_bytes;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::latest::{ChangeAnswer, SalvageChangesRequest, SalvageKeyringRequest};
@@ -174,12 +175,13 @@ fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::command::deposit::OpenedKey;
-    use strongroom_domain::state::records::{
-        Fingerprint, KeyHistory, KeyState, LogPosition, Sealed, USERS_PER_MACHINE_MAX,
-    };
+    use strongroom_domain::keys::{KeyHistory, KeyState};
+    use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
+    use strongroom_domain::state::LogPosition;
     use strongroom_domain::values::ids::{
         MACHINE_ID_MAX_BYTES, Timestamp, USER_PART_MAX_BYTES, VOLUME_ID_MAX_BYTES,
     };
+    use strongroom_domain::values::sealed::{Fingerprint, Sealed};
     use strongroom_domain::values::secret::Secret;
     use strongroom_domain::values::secrets::{SECRET_MAX_BYTES, SecretKind};
 

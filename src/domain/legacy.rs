@@ -7,12 +7,11 @@
 //! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` and
 //! `tests/pinned` notice if the results of a released level change.
 
-use crate::access::names::{names_of, with_domain};
-use crate::policy::document::Policy;
-use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
+use crate::state::features::{self, FeatureLevel};
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
+
+/// Up to level 7, a pattern such as `PC-1.*` also matches a machine without a domain.
+pub const EMPTY_DOMAIN_MATCHES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 
 /// A rule that a later feature level has replaced.
 #[derive(Debug, Clone, Copy)]
@@ -23,7 +22,7 @@ pub struct LegacyRule {
 impl LegacyRule {
     /// Whether the rule holds in this state.
     pub fn holds<R: Rows>(self, rows: &R) -> Result<bool, StateError> {
-        Ok(self.holds_at(lookup::feature_level(rows)?))
+        Ok(self.holds_at(features::feature_level(rows)?))
     }
 
     /// Whether the rule holds at `level`.
@@ -62,8 +61,6 @@ pub const RETIRED_IDS_ANSWER: LegacyRule = before(FeatureLevel::MACHINES);
 
 /// Up to level 7, a machine is not found by a name with spaces.
 pub const NO_NAMES_WITH_SPACES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
-/// Up to level 7, a pattern such as `PC-1.*` also matches a machine without a domain.
-const EMPTY_DOMAIN_MATCHES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 /// Up to level 7, an escrow conflicts with its own key while a merge of two machines moves that key.
 pub const MOVED_KEYS_CONFLICT: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 
@@ -96,7 +93,7 @@ pub const NEWCOMER_TAKES_NAME: LegacyRule = before(FeatureLevel::VERSION_0_2);
 pub const NAMESAKES_BY_HOST_ONLY: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, the refusal of a name that is taken mentions only a reinstallation.
 pub const SHORT_ENROLMENT_ADVICE: LegacyRule = before(FeatureLevel::VERSION_0_2);
-/// Up to level 11, approval patterns match only the id of a machine and its host name: see [`needs_approval`].
+/// Up to level 11, approval patterns match only the id of a machine and its host name.
 pub const APPROVAL_BY_ID: LegacyRule = before(FeatureLevel::VERSION_0_2);
 
 /// Up to level 12, a credential is text after the caller's address, and an agent or importer without one is trusted.
@@ -111,19 +108,3 @@ pub const DENIALS_AS_TEXT: LegacyRule = before(FeatureLevel::VERSION_0_3);
 pub const NO_AGENT_RECORDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, a refusal calls the command `key accept` by its older name.
 pub(crate) const KEY_RESTORE: LegacyRule = before(FeatureLevel::VERSION_0_3);
-
-/// Whether `policy` requires a second person for the keys of `machine`, under [`APPROVAL_BY_ID`].
-pub fn needs_approval<R: Rows>(
-    rows: &R,
-    (policy, level): (&Policy, FeatureLevel),
-    machine: &MachineId,
-) -> Result<bool, StateError> {
-    if policy.needs_approval(machine) || EXACT_MACHINE_NAMES.holds_at(level) {
-        return Ok(policy.needs_approval(machine));
-    }
-    let mut names = names_of(rows, machine)?;
-    if EMPTY_DOMAIN_MATCHES.holds_at(level) && with_domain(rows, machine)?.is_none() {
-        names.extend(MachineId::try_from(format!("{}.", machine.parts().0)));
-    }
-    Ok(names.iter().any(|name| policy.needs_approval(name)))
-}

@@ -4,19 +4,22 @@
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use uuid::Uuid;
 
+use crate::access::credential::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::expiry::AuditExpiry;
+use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
 use crate::command::{
     Action, BatchedEscrow, Command, Escrow, EscrowAnswer, ImportedKey, Initialize, Reply, ResealedKey,
     Reveal, SetPolicy,
 };
-use crate::compliance::MachineReport;
+use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::state::records::{Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source};
 use crate::values::ids::{ClusterId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::values::sealed::{Fingerprint, Sealed};
 use crate::values::secrets::SecretKind;
 use crate::values::tally::DAY_MS;
 

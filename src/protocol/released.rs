@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 
 use prost::Message as _;
 use strongroom_domain::command::Escrowed;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{ClusterId, Invalid};
 
 use crate::proto;

@@ -6,8 +6,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup::{FoundKeys, Query};
-use strongroom_domain::state::records::{ClusterRecord, KeyRecord, LogPosition};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_node::raft::NodeError;
 use strongroom_node::seal::{NodeKey, SealError};

@@ -100,12 +100,12 @@ impl Records {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::access::scope::Scope;
+    use strongroom_domain::machines::MachineRecord;
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;
     use strongroom_domain::reports::kept::CensusKeeper;
-    use strongroom_domain::state::State as _;
     use strongroom_domain::state::memory::Memory;
-    use strongroom_domain::state::records::{LogPosition, MachineRecord};
+    use strongroom_domain::state::{LogPosition, State as _};
     use strongroom_domain::values::ids::Timestamp;
     use uuid::Uuid;
 

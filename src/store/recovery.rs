@@ -8,7 +8,7 @@
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{ClusterId, NodeId};
 
 use super::StoreError;

@@ -9,12 +9,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::audit::Heads;
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::salvage::is_ending;
 use strongroom_domain::state::Table;
-use strongroom_domain::state::records::KeyRecord;
-use strongroom_domain::state::rows::{Heads, ONLY_ROW, number_key};
+use strongroom_domain::state::rows::{ONLY_ROW, number_key};
 
 use super::database::Database;
 use super::database_dir::{DatabaseDir, REPLACED};

@@ -14,8 +14,7 @@ use std::time::{Duration, Instant};
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{Answer, Command};
 use strongroom_domain::reports::kept::ChangedRows;
-use strongroom_domain::state::Table;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::{LogPosition, Table};
 use strongroom_util::mutex::lock;
 use tokio::sync::oneshot;
 

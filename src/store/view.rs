@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use sled::IVec;
-use strongroom_domain::state::records::LogPosition;
-use strongroom_domain::state::{Row, Rows, State, StateError};
+use strongroom_domain::state::{LogPosition, Row, Rows, State, StateError};
 
 use super::applied::{Applied, Effect};
 use super::database::Database;
@@ -295,7 +294,7 @@ impl State for Transaction {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::state::records::DepartedNode;
+    use strongroom_domain::cluster::DepartedNode;
     use strongroom_domain::values::ids::Timestamp;
 
     use super::*;

@@ -1,6 +1,8 @@
 //! Compares two states row by row.
 
 use strongroom::domain::access::MachineAccess;
+use strongroom::domain::access::approval::{Approval, UsedApproval};
+use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom::domain::access::enrolment::UsedCertificates;
 use strongroom::domain::access::invitations::{
     InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
@@ -8,19 +10,26 @@ use strongroom::domain::access::invitations::{
 use strongroom::domain::access::names::MachineName;
 use strongroom::domain::access::people::{Person, PersonIndex};
 use strongroom::domain::access::revocation::{ListPart, ListRecord};
+use strongroom::domain::audit::Heads;
 use strongroom::domain::audit::expiry::AuditExpiry;
+use strongroom::domain::audit::journal::ReconciledEntry;
 use strongroom::domain::audit::notify::ReceiverRecord;
 use strongroom::domain::cluster::lineage::Lineage;
 use strongroom::domain::cluster::recipients::OfflineRecipients;
-use strongroom::domain::compliance::{
-    ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
-};
+use strongroom::domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom::domain::command::requests::{RequestRow, RequestSlot};
+use strongroom::domain::compliance::exemption::ExemptionTally;
+use strongroom::domain::compliance::{CompliancePolicyRecord, Exemption};
 use strongroom::domain::keys::sources::{ImportLog, IndexProgress, KeySources, SecretRecord};
+use strongroom::domain::keys::{KeyHistory, KeyOrigin, KeyRecord, MachineKey, OlderKey};
 use strongroom::domain::machines::inventory::InventoryRecord;
+use strongroom::domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom::domain::machines::{MachineRecord, UserMachine};
+use strongroom::domain::policy::PolicyRecord;
+use strongroom::domain::state::features::{FeatureLevelRecord, ReviewRecord};
 use strongroom::domain::state::growth::AddedRow as _;
 use strongroom::domain::state::memory::Memory;
-use strongroom::domain::state::records::*;
-use strongroom::domain::state::rows::*;
+use strongroom::domain::state::rows::ONLY_ROW;
 use strongroom::domain::state::{Row, Rows};
 use strongroom::domain::{latest, salvage};
 

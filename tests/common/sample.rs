@@ -1,8 +1,10 @@
 //! Sample commands that fill a state.
 
+use strongroom::domain::access::credential::Source;
+use strongroom::domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom::domain::command::{Action, Command, Escrow, Initialize, Reveal};
-use strongroom::domain::state::records::{Fingerprint, KeyringRecord, NodeRecord, Sealed, Source};
 use strongroom::domain::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use strongroom::domain::values::sealed::{Fingerprint, Sealed};
 use strongroom::domain::values::secrets::SecretKind;
 use strongroom::raft::types::EncodedCommands;
 use uuid::Uuid;

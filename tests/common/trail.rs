@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use strongroom::client::RecoveredKey;
 use strongroom::domain::audit::journal::JournalPlace;
-use strongroom::domain::audit::{self, ChainHead, line};
+use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead, line};
 use strongroom::domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom::domain::state::records::{AuditEvent, AuditRecord};
 use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{NodeStatus, ReadAuditRequest, StatusResponse};
 use strongroom::raft::storage::{Storage, StorageOptions};

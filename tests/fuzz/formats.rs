@@ -4,15 +4,22 @@ use std::fmt::Debug;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use strongroom::domain::audit::journal::JournalEntry;
+use strongroom::domain::access::approval::{Approval, UsedApproval};
+use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom::domain::audit::journal::{JournalEntry, ReconciledEntry};
+use strongroom::domain::audit::{AuditRecord, Heads};
+use strongroom::domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom::domain::command::requests::{RequestRow, RequestSlot};
 use strongroom::domain::command::{Command, Reply};
-use strongroom::domain::compliance::{
-    ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, HistoryIndex, LastContact,
-};
+use strongroom::domain::compliance::exemption::ExemptionTally;
+use strongroom::domain::compliance::{CompliancePolicyRecord, Exemption};
+use strongroom::domain::keys::{KeyHistory, KeyRecord, MachineKey};
 use strongroom::domain::latest::{self, Answer, StoredCommand};
 use strongroom::domain::machines::inventory::InventoryRecord;
-use strongroom::domain::state::records::*;
-use strongroom::domain::state::rows::*;
+use strongroom::domain::machines::reported::{ComplianceChange, ComplianceRecord, HistoryIndex, LastContact};
+use strongroom::domain::machines::{MachineRecord, UserMachine};
+use strongroom::domain::policy::PolicyRecord;
+use strongroom::domain::state::features::FeatureLevelRecord;
 use strongroom::raft::leader::Forwarded;
 use strongroom::store::applied::Applied;
 use strongroom::store::block::{self, Block, LAST_BOUND, Packer};

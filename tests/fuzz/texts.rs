@@ -8,10 +8,10 @@ use std::str::FromStr;
 
 use strongroom::client::EndpointAddress;
 use strongroom::config::Config;
-use strongroom::domain::audit::line;
-use strongroom::domain::compliance::{CompliancePolicy, MachineReport};
+use strongroom::domain::audit::{AuditRecord, line};
+use strongroom::domain::compliance::CompliancePolicy;
+use strongroom::domain::machines::reported::MachineReport;
 use strongroom::domain::policy::document::Policy;
-use strongroom::domain::state::records::AuditRecord;
 use strongroom::domain::values::ids::{ClusterName, Identity, KeyId, MachineId, UserName, VolumeId};
 use strongroom::domain::values::secrets::{self, SecretKind, bitlocker, filevault, luks};
 use strongroom::import::{self, ImportDefaults, ImportFormat, LINE_MAX_BYTES};

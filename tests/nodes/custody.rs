@@ -4,9 +4,10 @@
 use futures_util::StreamExt as _;
 use serde_json::Value;
 use strongroom::client::Deposit;
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::command::{Action, Command, Escrow, Reply};
-use strongroom::domain::state::records::{Fingerprint, Sealed, Source};
 use strongroom::domain::values::ids::{KeyId, NodeId, RequestId, Timestamp};
+use strongroom::domain::values::sealed::{Fingerprint, Sealed};
 use strongroom::proto::NodeStatus;
 use uuid::Uuid;
 

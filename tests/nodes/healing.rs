@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use strongroom::client::Deposit;
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::state::Row;
-use strongroom::domain::state::records::KeyRecord;
 use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{Consistency, FindRequest, NodeStatus, StatusResponse};
 use strongroom::secret::Secret;

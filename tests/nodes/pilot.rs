@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom::client::{ClientError, Deposit};
-use strongroom::domain::compliance::DeviceError;
+use strongroom::domain::machines::reported::DeviceError;
 use strongroom::domain::state::features::FeatureLevel;
 use strongroom::domain::values::ids::{MachineId, NodeId};
 use strongroom::proto::{Consistency, StatusResponse};

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom::client::{Client, ClientError, Deposit};
-use strongroom::domain::audit;
+use strongroom::domain::audit::{self, AuditEvent};
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::records::AuditEvent;
 use strongroom::domain::values::ids::{ClusterId, NodeId};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use strongroom::raft::storage::{Storage, StorageOptions};

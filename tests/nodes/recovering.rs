@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use strongroom::domain::audit::ChainHead;
-use strongroom::domain::state::records::AuditEvent;
+use strongroom::domain::audit::{AuditEvent, ChainHead};
 use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{FindRequest, StatusResponse};
 

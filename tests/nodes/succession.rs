@@ -4,12 +4,15 @@ use std::fs;
 
 use strongroom::backup::{Backup, BackupContents};
 use strongroom::client::ClientError;
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::apply::unapplied::Unapplied;
 use strongroom::domain::audit::ChainHead;
 use strongroom::domain::command::{Action, Command, Escrow};
+use strongroom::domain::keys::KeyState;
+use strongroom::domain::state::LogPosition;
 use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::state::records::{Fingerprint, KeyState, LogPosition, Sealed, Source};
 use strongroom::domain::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
+use strongroom::domain::values::sealed::{Fingerprint, Sealed};
 use strongroom::domain::values::secrets::SecretKind;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::latest::ClusterOrigin;

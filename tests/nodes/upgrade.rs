@@ -7,9 +7,10 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use strongroom::client::Deposit;
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::command::{Action, Command as Entry};
+use strongroom::domain::state::LogPosition;
 use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::state::records::{LogPosition, Source};
 use strongroom::domain::values::ids::{NodeId, RequestId, Timestamp};
 use strongroom::proto::StatusResponse;
 use strongroom::raft::storage::{Storage, StorageOptions};

@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use strongroom::domain::audit::{self, ChainHead};
+use strongroom::domain::audit::{self, AuditRecord, ChainHead};
 use strongroom::domain::reports::lookup;
 use strongroom::domain::state::memory::Memory;
-use strongroom::domain::state::records::AuditRecord;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::storage::Storage;
 use strongroom::raft::storage::log_store::{log_id, position};

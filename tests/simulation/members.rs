@@ -7,9 +7,9 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime as _, ChangeMembers};
+use strongroom::domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom::domain::command::{Action, AdmitNode, RemoveNode};
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::records::{KeyringRecord, NodeRecord};
 use strongroom::domain::values::ids::{NodeId, Role};
 
 use crate::clients::Clients;

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom::domain::access::disclosure::REPEAT_MAX_MS;
+use strongroom::domain::audit::{AuditEvent, AuditRecord};
 use strongroom::domain::command::{Escrowed, Revealed};
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::reports::lookup;
 use strongroom::domain::state::Rows;
-use strongroom::domain::state::records::{AuditEvent, AuditRecord, Fingerprint, KeyRecord};
 use strongroom::domain::values::ids::{KeyId, Timestamp};
+use strongroom::domain::values::sealed::Fingerprint;
 use strongroom::raft::Committed;
 
 /// See the module.

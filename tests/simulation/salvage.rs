@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime as _;
-use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing, package_bytes};
+use strongroom::domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
 use strongroom::domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::records::KeyRecord;
+use strongroom::domain::values::sealed::package_bytes;
 use strongroom::raft::disk_loss::recovering::VotingState;
 use strongroom::store::replaced::Replaced;
 

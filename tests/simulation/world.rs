@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use strongroom::domain::state::records::LogPosition;
+use strongroom::domain::state::LogPosition;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::raft::storage::log_store::log_id;
 use strongroom::raft::types::LogId;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::state::Rows;
-use strongroom::domain::state::records::KeyRecord;
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::compaction::CompactionLimits;
 use strongroom::store::state_store::StateStoreOptions;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use strongroom::domain::apply::apply;
 use strongroom::domain::command::Reply;
-use strongroom::domain::state::records::LogPosition;
+use strongroom::domain::state::LogPosition;
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::StoreError;
 use strongroom::store::directory::DataDir;

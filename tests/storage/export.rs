@@ -4,12 +4,12 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use strongroom::domain::command::Action;
-use strongroom::domain::compliance::MachineReport;
-use strongroom::domain::machines::reported::history;
+use strongroom::domain::keys::KeyRecord;
+use strongroom::domain::machines::MachineRecord;
+use strongroom::domain::machines::reported::{MachineReport, history};
 use strongroom::domain::reports::Bundle;
 use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::state::records::{KeyRecord, LogPosition, MachineRecord};
-use strongroom::domain::state::{Rows, Table};
+use strongroom::domain::state::{LogPosition, Rows, Table};
 use strongroom::domain::values::ids::{KeyId, Role, Timestamp};
 use strongroom::raft::storage::StorageOptions;
 use strongroom::store::StoreError;

@@ -5,9 +5,10 @@ use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::audit::journal::{DegradedReveal, JournalEvent, Knowledge};
 use strongroom::domain::command::{Action, Command};
-use strongroom::domain::state::records::{LogPosition, Source};
+use strongroom::domain::state::LogPosition;
 use strongroom::domain::values::ids::{KeyId, RequestId, Timestamp};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::directory::DataDir;

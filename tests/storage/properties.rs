@@ -2,9 +2,10 @@
 
 use proptest::prelude::*;
 use strongroom::domain::command::Command;
+use strongroom::domain::keys::MachineKey;
+use strongroom::domain::machines::UserMachine;
 use strongroom::domain::state::Rows;
 use strongroom::domain::state::memory::Memory;
-use strongroom::domain::state::rows::{MachineKey, UserMachine};
 use strongroom::raft::storage::StorageOptions;
 
 use super::sample;

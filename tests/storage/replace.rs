@@ -96,7 +96,7 @@ async fn while_a_state_is_replaced_nothing_is_applied_out_of_turn() {
     let next = node.next;
     let command = sample::escrow(next, 100);
     let bytes = strongroom::store::format::encode(&command);
-    let position = strongroom::domain::state::records::LogPosition { term: 1, index: next };
+    let position = strongroom::domain::state::LogPosition { term: 1, index: next };
     let record = Payload::Commands(vec![&bytes]).encode();
     node.storage.log.append(vec![(position, record)], drop).await.unwrap();
     let applying = {

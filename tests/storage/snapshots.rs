@@ -5,10 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
+use strongroom::domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::Rows as _;
-use strongroom::domain::state::records::{LogPosition, USERS_PER_MACHINE_MAX};
-use strongroom::domain::state::rows::UserMachine;
+use strongroom::domain::state::{LogPosition, Rows as _};
 use strongroom::raft::storage::StorageOptions;
 use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::store::StoreError;

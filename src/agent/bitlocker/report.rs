@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::compliance::{Code, DevicePolicy, VolumeReport};
 use strongroom_domain::latest::AgentReport;
 use strongroom_domain::machines::reported::facts::RECOVERY_KEYS_MAX;
 use strongroom_domain::machines::reported::words::{
     Conversion, DriveRule, Enforcement, Protection, Protector, TpmState, VolumeKind,
 };
+use strongroom_domain::machines::reported::{Code, DevicePolicy, VolumeReport};
 
 use super::Cluster;
 use super::policy::{Policies, has_mbam_client};

@@ -1,9 +1,9 @@
 //! What a round asks of the cluster. It is a trait, so that thousands of rounds can be tested in a second.
 
 use strongroom_client::{ClientError, Deposit, ENDPOINTS_MAX};
-use strongroom_domain::compliance::ComplianceDocument;
+use strongroom_domain::keys::KeyState;
 use strongroom_domain::latest::{AgentReport, Requirements};
-use strongroom_domain::state::records::KeyState;
+use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_protocol::proto::RotationKey;
 use strongroom_protocol::signed::receipt::Receipt;

@@ -10,7 +10,7 @@ mod enrolment;
 use std::sync::OnceLock;
 
 use strongroom_client::{Client, ClientError, Deposit};
-use strongroom_domain::state::records::KeyState;
+use strongroom_domain::keys::KeyState;
 use strongroom_domain::values::ids::{KeyId, MachineId, Role, UserName, VolumeId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
@@ -213,8 +213,9 @@ fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use strongroom_domain::command::Escrowed;
-    use strongroom_domain::state::records::{Fingerprint, LogPosition};
+    use strongroom_domain::state::LogPosition;
     use strongroom_domain::values::ids::{ClusterId, Timestamp};
+    use strongroom_domain::values::sealed::Fingerprint;
     use strongroom_protocol::clock::unix_now;
     use strongroom_protocol::tls::ca::{Authority, IssueRequest};
     use uuid::Uuid;

@@ -68,7 +68,7 @@ pub(in crate::cli) struct ListCommand {
 }
 
 fn key_id(text: &str) -> Result<String, Invalid> {
-    text.parse::<strongroom_domain::reports::lookup::KeyIdPrefix>().map(|_| text.to_owned())
+    text.parse::<strongroom_domain::keys::prefix::KeyIdPrefix>().map(|_| text.to_owned())
 }
 
 /// The listed records.

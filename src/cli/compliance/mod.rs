@@ -6,7 +6,7 @@ mod put;
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use strongroom_domain::compliance::DeviceError;
+use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::machines::reported::facts::SCHEMA;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto::latest as proto;

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::compliance::ComplianceDocument;
+use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_domain::machines::reported::facts::DOCUMENT_MAX_BYTES;
 use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_domain::values::text::Utf8;

@@ -350,7 +350,7 @@ fn members_text(members: &[MemberReport<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::state::records::LogPosition;
+    use strongroom_domain::state::LogPosition;
     use strongroom_node::raft::recovery::{KnownMembership, SurveyedMember};
     use strongroom_node::raft::types::Member;
     use strongroom_store::recovery::RecoveryNote;

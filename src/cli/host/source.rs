@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use strongroom_domain::cluster::lineage::{Fork, Lineage};
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::ClusterId;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
 use strongroom_protocol::signed::Manifest;

@@ -6,11 +6,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
+use crate::machines::USERS_PER_MACHINE_MAX;
 use crate::machines::reported::facts::USERS_MAX;
 use crate::mutation::Mutation;
 use crate::policy::document::UserRules;
-use crate::reports::lookup;
-use crate::state::records::USERS_PER_MACHINE_MAX;
+use crate::policy::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
 use crate::values::named::named;

@@ -1,10 +1,11 @@
-//! Accounts at an identity provider.
+//! Accounts at an identity provider, sessions, and the source of a request as it is stored.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::ids::{Invalid, is_plain};
+use crate::state::rows::row;
+use crate::values::ids::{Invalid, NodeId, is_plain};
 
 /// Longest subject with its issuer, in bytes. OpenID Connect allows 255 for the subject alone.
 pub const SUBJECT_MAX_BYTES: usize = 512;
@@ -33,3 +34,37 @@ impl fmt::Display for Subject {
         f.write_str(&self.0)
     }
 }
+
+/// The node and the network address that a request came from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// The node that received the request from the caller.
+    pub node: NodeId,
+    /// The caller's network address as that node saw it; empty if there is none. A
+    /// [credential](super::credential) may follow it.
+    pub address: String,
+}
+
+/// Counts the sign-outs of a person. A session of the portal carries the count at its beginning, and ends when
+/// the count rises. This needs one row for each person, and no clock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionGeneration {
+    /// The [person](Identity::person).
+    pub person: String,
+    /// Sessions of a lower generation have ended.
+    pub current: u64,
+}
+
+/// The credential of a sign-in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SignInWay {
+    /// A certificate in the browser.
+    Certificate,
+    /// A link from `strongroom portal`.
+    Link,
+    /// The identity provider.
+    Provider,
+}
+
+row!(SessionGeneration, SessionGeneration, |row| row.person.as_bytes().to_vec());

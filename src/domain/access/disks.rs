@@ -11,14 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::imports::dated_users;
-use crate::compliance::{MachineReport, VolumeReport};
 use crate::keys::rotation::{MachineKeyState, keys_of, older_keys_of};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey, lookup};
+use crate::machines::MachineRecord;
 use crate::machines::reported::words::VolumeKind;
+use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::mutation::Mutation;
-use crate::policy::Domains;
-use crate::reports::lookup;
-use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord};
-use crate::state::rows::MachineKey;
+use crate::policy::{self, Domains};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
 
@@ -114,7 +113,7 @@ impl<'a> ReportedUsers<'a> {
         device: Option<DeviceId>,
         report: &'a MachineReport,
     ) -> Result<Self, StateError> {
-        Ok(Self { device, users: &report.users, domains: lookup::policy(rows)?.domains })
+        Ok(Self { device, users: &report.users, domains: policy::lookup::policy(rows)?.domains })
     }
 
     fn has(&self, assignment: &Assignment) -> bool {

@@ -8,9 +8,9 @@ use super::assignments::{AssignedBy, Assignment};
 use super::disks::{SystemVolume, system_volume_of};
 use super::enrolment::devices_of;
 use super::imports::UNRECORDED;
+use crate::cluster;
 use crate::keys::rotation::keys_of;
-use crate::reports::lookup;
-use crate::state::records::MachineRecord;
+use crate::machines::{MachineRecord, lookup};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Role, Timestamp};
 
@@ -37,7 +37,7 @@ pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Mach
     }
     let (keys, contact) = (keys_of(rows, machine)?, lookup::last_contact(rows, &machine.id)?);
     let enrolled = devices_of(rows, &machine.id)?.into_iter().find(|device| !device.is_revoked);
-    if let Some((device, cluster)) = enrolled.as_ref().zip(lookup::cluster(rows)?) {
+    if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
         let identity =
             Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
         access.meet(rows, (device.id(), &identity), &keys, device.enrolled_at)?;

@@ -4,7 +4,7 @@
 //! revocation needs no list of certificates, and a removed node, which could still sign a certificate, cannot
 //! pose as a device.
 //!
-//! Enrolling under a name gives no key: the device must [prove its disk](crate::access::devices). But it keeps the real
+//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). But it keeps the real
 //! device out, so only an enrolment key with a wider [`EnrolmentScope`] may take the name of a known machine.
 //!
 //! A [`ComputerCertificate`] does the work of an enrolment key for the one name in it. Its device must prove its disk too:
@@ -15,8 +15,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::lookup;
 use super::names::{CALLED_MAX, resolve};
-use crate::reports::lookup;
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{
@@ -242,3 +243,7 @@ pub fn is_enrolled<S: Rows>(
         _ => Ok(false),
     }
 }
+
+row!(DeviceRecord, Device, |device| Self::row_key(&device.machine));
+row!(EnrolmentKeyRecord, EnrolmentKey, |key| key.id.0.as_bytes().to_vec());
+row!(UsedCertificates, UsedCertificates, |used| used.name.to_vec());

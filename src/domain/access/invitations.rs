@@ -1,17 +1,17 @@
 //! Invitations: a person or a node gets a certificate from the cluster, in exchange for a token.
 //!
-//! As with [devices](crate::access::enrolment), the state has the public key of everybody who got one. So a revocation needs no
+//! As with [devices](super::enrolment), the state has the public key of everybody who got one. So a revocation needs no
 //! list of certificates, and a removed node, which could still sign one, cannot pose as anybody.
 
 use serde::{Deserialize, Serialize};
 
 use super::enrolment::PublicKeyHash;
 use super::scope::Scope;
-use crate::policy::Operation;
-use crate::reports::lookup;
-use crate::state::records::{ClusterRecord, KeyringRecord};
-use crate::state::rows::ONLY_ROW;
+use crate::cluster::{ClusterRecord, KeyringRecord, lookup};
+use crate::policy::{self, Operation};
+use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::state::{Rows, StateError};
+use crate::values::ids::person_of;
 use crate::values::ids::{ClusterId, ClusterName, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
 use crate::values::tally::DAY_MS;
 
@@ -247,7 +247,7 @@ impl InvitationRecord {
     pub fn waits_for_approval<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
         let is_harmless = matches!(&self.invitee, Invitee::Person { roles, .. } if roles == &[Role::Auditor]);
         let is_exempt = is_harmless || self.created_by.role == Role::Node || self.approved_by.is_some();
-        Ok(!is_exempt && lookup::policy(rows)?.invitations.need_second_person())
+        Ok(!is_exempt && policy::lookup::policy(rows)?.invitations.need_second_person())
     }
 }
 
@@ -315,7 +315,7 @@ pub fn is_meant(own: &str, name: &str) -> bool {
     }
 }
 
-/// The account in the name of an identity, in lower case.
-pub(crate) fn person_of(name: &str) -> String {
-    name.rsplit_once('/').map_or(name, |(_, account)| account).to_lowercase()
-}
+row!(InvitationRecord, Invitation, |invitation| invitation.id.row_key());
+row!(KnownAuthority, KnownAuthority, |known| known.holder.0.as_bytes().to_vec());
+row!(NodeKeyRecord, NodeKey, |node| number_key(node.id));
+row!(ProfileRecord, Profile, |profile| profile.id().0.as_bytes().to_vec());

@@ -5,14 +5,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::MachineAccess;
 use super::names::{NamedMachine, names_of, resolve};
+use super::{MachineAccess, lookup};
 use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
 use crate::policy::document::Policy;
-use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::reports::lookup;
+use crate::policy::patterns::{self, PatternSet, PatternTargets};
+pub use crate::released::paths::access::of_labels::*;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Invalid, MachineId};
 use crate::values::secrets::check_is_none;
@@ -20,8 +20,6 @@ use crate::values::typed::lower;
 
 /// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
-/// Longest path of an organisational unit, in bytes.
-pub const UNIT_MAX_BYTES: usize = 256;
 
 /// What a device or an importer says is written on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +69,7 @@ impl MachineLabel {
     /// # Errors
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
-        check_text("unit", &self.unit, UNIT_MAX_BYTES)?;
+        check_text("unit", &self.unit, patterns::UNIT_MAX_BYTES)?;
         check_text("domain", &self.domain, TEXT_MAX_BYTES).and(check_text("name", &self.name, TEXT_MAX_BYTES))
     }
 
@@ -198,11 +196,11 @@ impl MachineAccess {
 /// The path of a unit. If it is too long or cannot be stored, that of a unit above it.
 pub fn usable_unit(path: &str) -> &str {
     let mut unit = path.trim().trim_matches('/');
-    if unit.len() > UNIT_MAX_BYTES {
-        let last = unit.as_bytes()[..=UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
+    if unit.len() > patterns::UNIT_MAX_BYTES {
+        let last = unit.as_bytes()[..=patterns::UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
         unit = &unit[..last.unwrap_or(0)];
     }
-    while check_text("unit", unit, UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
+    while check_text("unit", unit, patterns::UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
         unit = unit.rsplit_once('/').map_or("", |(above, _)| above);
     }
     unit

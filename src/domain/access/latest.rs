@@ -26,9 +26,9 @@ pub enum Credential {
     /// A certificate that an administrator has issued for this name. Its holder is trusted as that machine or importer.
     IssuedByHand,
     /// The key of a device that chose its own name, or a fleet key. It is trusted only as far as it has
-    /// [proved](crate::access::devices) itself.
+    /// [proved](super::devices) itself.
     Device(DeviceId),
-    /// A [profile](crate::access::invitations::ProfileRecord) that the cluster has issued.
+    /// A [profile](super::invitations::ProfileRecord) that the cluster has issued.
     Profile(DeviceId),
     /// An account that the identity provider has vouched for.
     Account {

@@ -3,7 +3,7 @@
 use super::MachineAccess;
 use super::devices::{Standing, remember};
 use crate::keys::rotation::MachineKeyState;
-use crate::state::records::{KeyRecord, KeyState};
+use crate::keys::{KeyRecord, KeyState};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 use crate::values::tally::DAY_MS;
 

@@ -12,9 +12,15 @@
 //! | `marks` | what is noted about single keys |
 //! | `earlier` | the users that older releases stored, as assignments |
 //! | [`changes`] | the commands of officers, importers and the sign-in |
+//! | [`names`], [`people`] | which machine a name means, and which names a person has |
+//! | [`enrolment`], [`invitations`] | the devices, people and nodes that have their certificates from the cluster |
+//! | [`credential`], [`revocation`] | accounts at the identity provider, and the revocation lists of other CAs |
+//! | [`scope`], `targets` | the machines that a desk is limited to, and what patterns see of a machine |
+//! | [`disclosure`], [`approval`] | the rules of a reveal, and its second person |
 //!
 //! [`FeatureLevel::VERSION_0_2`]: crate::state::features::FeatureLevel::VERSION_0_2
 
+pub mod approval;
 pub mod assignments;
 pub mod changes;
 pub mod credential;
@@ -29,11 +35,13 @@ pub mod labels;
 #[doc(hidden)]
 pub mod latest;
 pub mod life;
+pub mod lookup;
 mod marks;
 pub mod names;
 pub mod people;
 pub mod revocation;
 pub mod scope;
+mod targets;
 
 use serde::{Deserialize, Serialize};
 
@@ -44,11 +52,12 @@ use self::imports::ImportStatement;
 use self::life::MachineLife;
 pub(crate) use self::marks::counts_as_clone_until;
 use self::people::UserNames;
+use crate::keys::KeyState;
 use crate::keys::rotation::{MachineKeyState, is_listed};
+use crate::machines::MachineRecord;
 use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
-use crate::reports::lookup;
-use crate::state::records::{KeyState, MachineRecord};
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 
@@ -251,3 +260,5 @@ impl MachineAccess {
         };
     }
 }
+
+row!(MachineAccess, Access, |access| access.machine.row_key(), of machine);

@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use super::assignments::Assignment;
 use super::credential::Subject;
-use crate::command::Refusal;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, PersonId, RequestId, Timestamp, UserName};
 use crate::values::named::named;
+use crate::values::refusal::Refusal;
 use crate::values::typed::lower;
 
 /// Most names of a person. Former ones are dropped first.
@@ -306,3 +307,6 @@ fn name_key(name: &UserName) -> String {
 fn subject_key(subject: &Subject) -> String {
     format!("subject\0{subject}")
 }
+
+row!(Person, Person, |person| person.id.0.as_bytes().to_vec());
+row!(PersonIndex, PersonIndex, |row| row.key.as_bytes().to_vec());

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::Timestamp;
@@ -178,3 +179,6 @@ pub fn list_scope(issuer: &[u8], public_key: &[u8], distribution_point: &[u8], i
     let canonical = Canonical::new("strongroom revocation scope v1").bytes(issuer).bytes(public_key);
     canonical.bytes(distribution_point).number(is_delta.into()).sha256()
 }
+
+row!(ListPart, RevocationPart, |part| Self::row_key(&part.list, part.place));
+row!(ListRecord, RevocationList, |record| record.scope.to_vec());

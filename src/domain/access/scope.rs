@@ -13,10 +13,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::invitations::ProfileRecord;
-use crate::latest::{self, Credential, Source};
+use super::latest::{Credential, Source};
 use crate::policy::document::Policy;
+use crate::policy::latest;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
-use crate::reports::Bundle;
 use crate::state::{Row, Rows, StateError};
 use crate::values::ids::{Invalid, MachineId, Role};
 
@@ -180,9 +180,9 @@ impl Members {
         Ok(!self.is_limited() || self.patterns.matches(&PatternTargets::read_without_reports(rows, machine)?))
     }
 
-    /// As [`Members::has`], for a machine whose rows were read.
-    pub fn has_bundle(&self, bundle: &Bundle) -> bool {
-        !self.is_limited() || self.patterns.matches(&bundle.targets())
+    /// Whether a pattern of the groups matches.
+    pub(crate) fn matches(&self, targets: &PatternTargets) -> bool {
+        self.patterns.matches(targets)
     }
 
     /// The state as if it had no other machines.

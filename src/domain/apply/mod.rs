@@ -22,7 +22,6 @@ mod requests;
 mod salvage;
 pub mod unapplied;
 
-pub use self::access::approval::{APPROVALS_MAX, gone};
 pub use self::access::computers::CERTIFICATE_NAME_MAX_BYTES;
 pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
 pub use self::access::reveal::{REASON_MAX_BYTES, check_reason};
@@ -31,12 +30,12 @@ pub use self::access::sign_in::SIGN_INS_PER_HOUR_MAX;
 pub use self::audit::reconcile::check as check_entry;
 pub use self::cluster::feature_level::too_new;
 pub use self::cluster::nodes::{
-    KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, NODES_MAX, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
+    KEYRING_MAX_BYTES, NODE_ADDRESS_MAX_BYTES, RECIPIENT_MAX_BYTES, ZONE_MAX_BYTES,
 };
 pub use self::compliance::COMPLIANCE_BATCH_MAX;
 pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
 pub use self::keys::disputes::DISPUTED_MAX;
-pub use self::keys::escrow::{SEALED_OVERHEAD_MAX_BYTES, package_bytes, sealed_bytes};
+pub use self::keys::escrow::SEALED_OVERHEAD_MAX_BYTES;
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
 pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
@@ -54,18 +53,22 @@ use self::keys::{batch, copies, escrow_many, reseal, rotation};
 use self::machines::{correction, inventory, labels, review};
 use crate::access::changes::AccessAction;
 use crate::access::credential::SUBJECT_MAX_BYTES;
+use crate::audit::Heads;
+use crate::cluster::ClusterRecord;
 use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
-use crate::command::{Action, Refusal, Reply};
+use crate::command::{Action, Reply};
+use crate::keys::KeyState;
 use crate::latest::{AddedAction, Answer, AuditRecord, Command, Credential, Denial, Event, Source};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 pub use crate::released::command::apply;
+pub use crate::released::paths::apply::*;
 use crate::reports::lookup;
 use crate::state::growth::{Cascading, Grown};
-use crate::state::records::{ClusterRecord, KeyState, LogPosition};
-use crate::state::rows::{Heads, ONLY_ROW};
-use crate::state::{State, StateError};
+use crate::state::rows::ONLY_ROW;
+use crate::state::{LogPosition, State, StateError};
 use crate::values::ids::{Identity, Invalid, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
 
 /// Longest network address of a caller, in bytes: an IPv6 address with zone and port.
 pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;

@@ -6,15 +6,17 @@
 
 use super::{ApplyContext, ApplyError};
 use crate::command::filing::Filing;
-use crate::command::{Action, Refusal, Reply};
+use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
+use crate::command::{Action, Reply};
+use crate::keys::KeyState;
 use crate::latest::{Command, Denial, RequestFields};
 use crate::legacy;
 use crate::mutation::Mutation;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::records::KeyState;
-use crate::state::rows::{REQUESTS_MAX, RequestRow, RequestSlot, number_key};
+use crate::state::rows::number_key;
 use crate::state::{State, StateError};
 use crate::values::digest::Canonical;
+use crate::values::refusal::Refusal;
 
 /// Names what is hashed and the version of its layout. If it changes, a retry across the upgrade is refused;
 /// nothing else depends on it.

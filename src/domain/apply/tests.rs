@@ -4,19 +4,21 @@
 use uuid::Uuid;
 
 use super::*;
+use crate::access::approval::Approval;
 use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
+use crate::audit::AuditEvent;
+use crate::command::requests::REQUESTS_MAX;
 use crate::command::{ConfirmKey, Contact, Escrow, ImportOutcome, Reveal, SetPolicy, UploadOutcome};
-use crate::compliance::MachineReport;
+use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::rotation::all_keys_of;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey, OlderKey};
 use crate::machines::inventory::{Description, ImportedMachine};
+use crate::machines::reported::MachineReport;
 use crate::machines::reported::facts::TEXT_MAX_BYTES;
 use crate::machines::reported::history::CHANGES_MAX;
-use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, FIND_ROWS_MAX, Query};
+use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
+use crate::reports::lookup::{self, FIND_BRIEFLY_ROWS_MAX, FIND_LIMIT_MAX, Query};
 use crate::state::features::FeatureLevel;
-use crate::state::records::{
-    Approval, AuditEvent, KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineRecord, USERS_PER_MACHINE_MAX,
-};
-use crate::state::rows::{MachineKey, OlderKey, REQUESTS_MAX};
 use crate::state::{Row as _, Table};
 use crate::testing::{TestReplica, command, escrow, machine, report, reveal};
 use crate::values::ids::{KeyId, Role};

@@ -9,17 +9,19 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{missing, package_bytes};
+use super::missing;
 use crate::access::names::speaks_for;
+use crate::cluster::KeyringRecord;
 use crate::command::filing::Filing;
 use crate::command::{Action, Escrow, SalvagedKey};
 use crate::keys::sources::SecretRecord;
+use crate::keys::{KeyRecord, KeyState};
 use crate::latest::{AddedAction, Command};
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::state::growth::Grown;
-use crate::state::records::{KeyRecord, KeyState, KeyringRecord, LogPosition};
-use crate::state::{Rows, StateError};
+use crate::state::{LogPosition, Rows, StateError};
+use crate::values::sealed::package_bytes;
 use crate::values::tally::DAY_MS;
 
 /// The keys of some commands, and the keyrings that may open them.
@@ -171,9 +173,9 @@ mod tests {
     use crate::command::BatchedEscrow;
     use crate::command::filing::Correction;
     use crate::state::features::FeatureLevel;
-    use crate::state::records::Fingerprint;
     use crate::testing::{TestReplica, command, escrow};
     use crate::values::ids::{KeyId, RequestId, Role, Timestamp};
+    use crate::values::sealed::Fingerprint;
 
     /// The state in which the key of a command is offered to `replica`.
     fn offered(replica: &TestReplica, role: Role, action: Action) -> Option<KeyState> {

@@ -1,8 +1,10 @@
 //! What earlier records say about a record: who approved a reveal, and which policy a change replaced.
 
 use super::AuditEvent;
+use super::latest::{AuditRecord, Event};
 use super::query::{Filter, PAGE_RECORDS_MAX, Window};
-use crate::latest::{AuditRecord, CompliancePolicy, Event, Policy};
+use crate::compliance::latest::CompliancePolicy;
+use crate::policy::latest::Policy;
 pub use crate::released::audit::approver;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};

@@ -3,14 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
+use crate::access::credential::SignInWay;
 use crate::access::enrolment::EnrolmentScope;
 use crate::access::invitations::Invitee;
 use crate::access::life::RetiredBy;
-use crate::command::SignInWay;
 use crate::compliance::ExemptionRuling;
+use crate::keys::KeyState;
 pub use crate::released::audit::AuditRecord;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{KeyState, LogPosition};
 use crate::values::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp,
     UserName,

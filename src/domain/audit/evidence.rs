@@ -12,8 +12,8 @@ use super::AuditEvent;
 use super::context::approver_of;
 use super::facts::AnsweredBy;
 use super::kind::EventKind;
+use super::latest::AuditRecord;
 use crate::compliance::Exemption;
-use crate::latest::AuditRecord;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, Timestamp};
 use crate::values::tally::DAY_MS;
@@ -112,7 +112,7 @@ impl<T: Serialize> BoundedList<T> {
 pub struct ListedRecord {
     /// The fields of its line in an export.
     pub record: Value,
-    /// See [`approver`](crate::audit::context::approver).
+    /// See [`approver`](super::context::approver).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approver: Option<String>,
     /// The policy that it replaced, if the trail still has that.

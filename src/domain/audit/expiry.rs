@@ -10,12 +10,12 @@
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
+use super::latest::{AuditRecord, Event};
 use super::query::{Window, last_before};
-use super::{AuditEvent, ChainHead, line};
-use crate::latest::{AuditRecord, Event};
+use super::{AuditEvent, ChainHead, line, lookup};
+use crate::policy;
 pub use crate::released::audit::due;
-use crate::reports::lookup;
-use crate::state::rows::number_key;
+use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::state::{Rows, StateError};
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
@@ -71,7 +71,7 @@ pub fn last_due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord
     if now < expiry.paused_until {
         return Ok(None);
     }
-    let Some(days) = lookup::policy(rows)?.retention.audit_days() else { return Ok(None) };
+    let Some(days) = policy::lookup::policy(rows)?.retention.audit_days() else { return Ok(None) };
     let limit = Timestamp(now.0.saturating_sub(u64::from(days) * DAY_MS));
     // The newest record stays, so that the last checkpoints of the nodes can still be compared.
     let window =
@@ -96,3 +96,5 @@ fn last_expired(event: &Event) -> Option<ChainHead> {
     let hash = HEXLOWER.decode(last_hash.as_bytes()).ok()?.try_into().ok()?;
     Some(ChainHead { sequence: *last_seq, hash })
 }
+
+row!(AuditExpiry, AuditExpiry, |_| ONLY_ROW.to_vec());

@@ -1,8 +1,9 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
+use super::AuditEvent;
+use crate::access::credential::Source;
 use crate::access::enrolment::EnrolmentScope;
 use crate::compliance::ExemptionRuling;
-use crate::state::records::{AuditEvent, Source};
 use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
 use crate::values::named::named;
 

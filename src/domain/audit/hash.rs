@@ -6,9 +6,9 @@
 use super::event::AuditEvent;
 use super::facts::Facts;
 use super::journal::JournalPlace;
+use super::latest::AuditRecord;
 use super::line;
 use crate::access::enrolment::EnrolmentScope;
-use crate::latest::AuditRecord;
 pub use crate::released::audit::record_hash;
 use crate::values::digest::Canonical;
 use crate::values::ids::Identity;

@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 
 use super::journal::approvals::open_approvals;
 use super::journal::{DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
+use super::latest::AuditRecord;
 use super::query::{Filter, Window};
-use crate::latest::AuditRecord;
-use crate::reports::lookup;
-use crate::state::records::{Approval, AuditEvent};
+use super::{AuditEvent, lookup};
+use crate::access::approval::Approval;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
+use crate::{access, policy};
 
 /// Most audit records that are read. Older requests are only in the audit trail.
 pub const RECORDS_MAX: u64 = 2_048;
@@ -100,9 +101,9 @@ pub fn recent<R: Rows>(
     now: Timestamp,
 ) -> Result<Vec<KeyRequest>, StateError> {
     let mut list = RequestList::default();
-    let policy = lookup::policy(rows)?;
+    let policy = policy::lookup::policy(rows)?;
     for (open, degraded) in
-        [(lookup::approvals(rows, now)?, false), (open_approvals(rows, journal, now)?, true)]
+        [(access::lookup::approvals(rows, now)?, false), (open_approvals(rows, journal, now)?, true)]
     {
         for approval in open {
             let state = if policy.grants(&approval) { RequestState::Approved } else { RequestState::Waiting };

@@ -4,14 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::Facts;
 use super::kind::EventKind;
+use super::lookup::AUDIT_PAGE_MAX;
 use super::{AuditEvent, ChainHead};
+use crate::access::credential::Source;
 use crate::access::disclosure::DenialCause;
-use crate::latest::{AuditFields, RecoveryCause};
-use crate::reports::lookup::AUDIT_PAGE_MAX;
-use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::records::{LogPosition, Source};
-use crate::state::rows::number_key;
-use crate::state::{Rows, StateError};
+use crate::access::disclosure::denial::Denial;
+use crate::compliance::latest::RecoveryCause;
+use crate::state::growth::{AddedRow, Grown};
+use crate::state::rows::{number_key, row};
+use crate::state::{LogPosition, Rows, StateError, Table};
 use crate::values::ids::{Identity, Timestamp};
 
 /// One link of the audit chain.
@@ -115,7 +116,7 @@ impl AuditRecord {
             return Ok(None);
         }
         let denial = AuditFields::read(rows, &number_key(self.sequence))?.and_then(|fields| fields.denial);
-        Ok(denial.map_or_else(|| self.cause_in_text(), crate::latest::Denial::cause))
+        Ok(denial.map_or_else(|| self.cause_in_text(), Denial::cause))
     }
 }
 
@@ -149,3 +150,19 @@ impl Event {
         }
     }
 }
+
+/// Added to an [`AuditRecord`](super::latest::AuditRecord). The chain does not cover these fields, so they may only restate what
+/// the record says. New evidence needs an [added event](super::latest::AddedEvent).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AuditFields {
+    /// The rule that denied a reveal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denial: Option<Denial>,
+}
+
+impl AddedRow for AuditFields {
+    const TABLE: u8 = Table::Audit as u8;
+}
+
+row!(AuditRecord, Audit, |record| number_key(record.sequence));

@@ -14,10 +14,10 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::access::credential::Subject;
-use crate::latest::{AuditRecord, Event};
+use super::latest::{AuditRecord, Event};
+use crate::access::credential::{Source, Subject};
 pub use crate::released::audit::{StatedRecord, parse, render};
-use crate::state::records::{LogPosition, Source};
+use crate::state::LogPosition;
 use crate::values::ids::{Identity, Invalid};
 use crate::values::json;
 

@@ -14,6 +14,9 @@
 //! | [`expiry`] | where the trail begins once old records have expired |
 //! | [`query`] | reads the trail in pages |
 //! | [`readers`] | which released programs can check a record |
+//! | [`journal`] | the decisions of a node without a quorum |
+//! | [`key_requests`] | recent requests for keys, and what became of them |
+//! | [`notify`] | how far each receiver of notifications has come in the trail |
 
 pub mod check;
 pub mod context;
@@ -28,6 +31,7 @@ pub mod kind;
 #[doc(hidden)]
 pub mod latest;
 pub mod line;
+pub mod lookup;
 pub mod notify;
 pub mod query;
 pub mod readers;
@@ -39,8 +43,9 @@ pub use self::hash::record_hash;
 use serde::{Deserialize, Serialize};
 
 pub use crate::released::audit::follow;
-use crate::reports::lookup;
+use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
+use crate::values::ids::Timestamp;
 
 /// The newest record of a chain, or of a part of it. All zeros before the first record.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +96,20 @@ pub fn follow_stored<S: Rows>(
         page.iter().try_fold(from, |head, record| record.follow(head))
     })
 }
+
+/// The values that move with every entry: one row.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Heads {
+    /// The stamp of the last applied command. No later command is applied with an earlier one.
+    pub last_stamp: Timestamp,
+    /// The newest audit record.
+    pub audit: ChainHead,
+    /// How many requests were ever remembered. The next one takes the slot of this number modulo
+    /// [`REQUESTS_MAX`].
+    pub requests: u64,
+}
+
+row!(Heads, Heads, |_| ONLY_ROW.to_vec());
 
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::AuditEvent;
+use super::latest::AddedEvent;
 use super::line::camel;
-use crate::latest::AddedEvent;
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, Timestamp};
 
@@ -97,3 +98,5 @@ pub fn is_event(name: &str) -> bool {
             .into_iter()
             .any(|error| error.is_none_or(|error| !error.to_string().starts_with("unknown variant")))
 }
+
+row!(ReceiverRecord, Receiver, |receiver| receiver.name.as_bytes().to_vec());

@@ -5,8 +5,9 @@
 
 use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
-use crate::latest::AuditRecord;
-use crate::reports::lookup::{self, KeyIdPrefix};
+use super::latest::AuditRecord;
+use super::lookup;
+use crate::keys::prefix::KeyIdPrefix;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Timestamp, UserName};
@@ -170,10 +171,9 @@ mod tests {
 
     use super::*;
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
-    use crate::audit::{AuditRecord, ChainHead};
+    use crate::audit::{AuditEvent, AuditRecord, ChainHead};
     use crate::state::State as _;
     use crate::state::memory::Memory;
-    use crate::state::records::AuditEvent;
 
     /// A trail whose stamps never go back, as apply makes them.
     fn trail(events: &[AuditEvent]) -> (Memory, Vec<AuditRecord>) {

@@ -4,7 +4,7 @@
 use super::event::AuditEvent;
 use super::facts::Facts;
 use super::hash::hash_of_fields;
-use crate::latest::AuditRecord;
+use super::latest::AuditRecord;
 
 /// A program that checks the audit trail. Later variants can check everything that earlier ones can.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

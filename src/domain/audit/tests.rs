@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::line::{StatedRecord, parse, render};
 use super::*;
-use crate::state::records::{LogPosition, Source};
+use crate::access::credential::Source;
+use crate::state::LogPosition;
 use crate::testing::identity;
 use crate::values::ids::{Role, Timestamp};
 
@@ -214,7 +215,7 @@ fn a_stored_chain_is_broken_wherever_a_record_is_altered() {
     let records = chain(&every_event()[..3]);
     for (place, broken_at) in [(None, None), (Some(0), Some(2)), (Some(2), Some(3))] {
         let mut state = crate::state::memory::Memory::default();
-        state.put(&crate::state::rows::Heads { audit: head(&records), ..Default::default() });
+        state.put(&super::Heads { audit: head(&records), ..Default::default() });
         records
             .iter()
             .cloned()

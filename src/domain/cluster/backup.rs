@@ -2,32 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::apply::NODES_MAX;
-use crate::audit::journal::JournalEntry;
-use crate::reports::lookup;
-use crate::state::records::{KeyringRecord, NodeRecord};
+use super::{KeyringRecord, NODES_MAX, NodeRecord, lookup};
+use crate::state::rows::{number_key, row};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{ClusterId, NodeId, Timestamp};
 
 /// Most characters that are stored of the reason why a drill failed.
 pub const FAULT_MAX_CHARS: usize = 500;
-
-/// The commands about backups.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BackupAction {
-    /// The proposing node has a verified backup in its folder.
-    Verified(BackupPoint),
-    /// The caller is about to receive a backup.
-    Export,
-    /// The proposing node has tried to restore its newest backup.
-    Drilled(DrillOutcome),
-    /// Begin a new cluster on this state. It is applied to a restored copy, and is never proposed.
-    Restore(Box<RestoreCluster>),
-    /// As [`BackupAction::Restore`], for a cluster that replaces no other.
-    RestoreCopy(Box<RestoreCluster>),
-    /// Record what a node of a replaced cluster has decided.
-    Inherit(Box<JournalEntry>),
-}
 
 /// The state in a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,3 +64,5 @@ pub fn backup_records<S: Rows>(rows: &S) -> Result<Vec<BackupRecord>, StateError
     records.retain(|record| departed.iter().all(|node| node.id != record.node));
     Ok(records)
 }
+
+row!(BackupRecord, Backup, |record| number_key(record.node));

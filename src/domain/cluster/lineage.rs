@@ -14,8 +14,8 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use crate::reports::lookup;
-use crate::state::rows::ONLY_ROW;
+use super::lookup;
+use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
 
@@ -196,6 +196,8 @@ impl Standing {
         self.origin.has_ended || self.pauses_for(other) || (!other.pauses_for(self) && ranks_below)
     }
 }
+
+row!(Lineage, Lineage, |_| ONLY_ROW.to_vec());
 
 #[cfg(test)]
 mod tests {

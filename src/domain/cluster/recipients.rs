@@ -2,15 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::life::PURGE_REQUEST_DAYS;
-use crate::state::records::ClusterRecord;
-use crate::state::rows::ONLY_ROW;
+use super::ClusterRecord;
+use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Timestamp};
 use crate::values::tally::DAY_MS;
 
 /// Most offline recipients, counting those that wait for a second officer.
 pub const OFFLINE_RECIPIENTS_MAX: usize = 8;
+/// How long a new recipient waits for the second officer.
+const REQUEST_DAYS: u64 = 7;
 /// Longest offline recipient, in bytes. One for shares contains the recipient of each share.
 pub const OFFLINE_RECIPIENT_MAX_BYTES: usize = 4_096;
 
@@ -72,9 +73,11 @@ impl OfflineRecipients {
 }
 
 impl OfflineRecipient {
-    /// The end of its wait for a second officer, which is as long as that of a purge; `None` if it is in use.
+    /// The end of its wait for a second officer; `None` if it is in use.
     pub fn waits_until(&self) -> Option<Timestamp> {
-        let until = Timestamp(self.since.0.saturating_add(PURGE_REQUEST_DAYS * DAY_MS));
+        let until = Timestamp(self.since.0.saturating_add(REQUEST_DAYS * DAY_MS));
         (self.asked_by.is_some() && self.agreed_by.is_none()).then_some(until)
     }
 }
+
+row!(OfflineRecipients, OfflineRecipients, |_| ONLY_ROW.to_vec());

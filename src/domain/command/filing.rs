@@ -7,10 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Escrow, ImportedKey, ResealedKey};
-use crate::apply::sealed_bytes;
+use crate::keys::{KeyRecord, KeyState};
 use crate::machines::inventory::ImportedMachine;
-use crate::state::records::{KeyRecord, KeyState};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
+use crate::values::sealed::sealed_bytes;
 
 /// Most keys that one command moves, and most machines or keys that one step of a correction names.
 pub const REFILED_PER_ENTRY_MAX: usize = 64;

@@ -6,13 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::filing::SealedCopy;
 use super::{Action, Reply, SalvagedKey};
-use crate::compliance::MachineReport;
-use crate::latest::{AgentReport, Credential, Denial, Source};
+use crate::access::credential;
+use crate::access::disclosure::denial::Denial;
+use crate::access::latest::{Credential, Source};
+use crate::compliance::latest::AgentReport;
 use crate::legacy;
+use crate::machines::reported::MachineReport;
 use crate::salvage::LostChange;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::{Grown, WithFields};
-use crate::state::records;
 use crate::values::ids::{Identity, NodeId, RequestId, Role, Timestamp};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.
@@ -92,7 +94,7 @@ pub struct StoredCommand<'a> {
     /// The leader replaces a stamp from the future.
     pub at: Timestamp,
     by: Cow<'a, Identity>,
-    source: records::Source,
+    source: credential::Source,
     action: WithFields<Cow<'a, AnyAction>, CommandFields>,
 }
 
@@ -119,7 +121,7 @@ impl Command {
                 (source.for_command_at(level), None)
             } else {
                 let Source { node, address, credential } = source.clone();
-                (records::Source { node, address }, Some(CommandFields { credential }))
+                (credential::Source { node, address }, Some(CommandFields { credential }))
             };
         let action = WithFields { value: Cow::Borrowed(action), fields };
         StoredCommand { request: *request, at: *at, by: Cow::Borrowed(by), source, action }

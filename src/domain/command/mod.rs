@@ -4,11 +4,13 @@ pub mod deposit;
 pub mod filing;
 #[doc(hidden)]
 pub mod latest;
+mod level;
 mod reply;
+pub mod requests;
 
 pub use self::reply::{
-    ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Refusal, Reply, Revealed,
-    SalvageOutcome, UploadOutcome,
+    ApprovalAsked, EscrowAnswer, Escrowed, ImportOutcome, KeyConfirmed, Reply, Revealed, SalvageOutcome,
+    UploadOutcome,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,21 +19,25 @@ use crate::access::changes::AccessAction;
 use crate::access::enrolment::EnrolmentAction;
 use crate::access::invitations::InvitationAction;
 use crate::access::revocation::{ListHeading, ListPart};
+use crate::access::{approval, credential};
 use crate::audit::journal::JournalEntry;
 use crate::audit::notify::NotifyAction;
-use crate::cluster::backup::BackupAction;
+use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster};
 use crate::cluster::recipients::RecipientChange;
-use crate::compliance::{ExemptionRuling, MachineReport};
+use crate::cluster::{KeyringRecord, NodeRecord};
+use crate::compliance::ExemptionRuling;
+use crate::keys::{KeyHistory, KeyRecord, KeyState};
 use crate::machines::inventory::ImportedMachine;
+use crate::machines::reported::MachineReport;
 pub use crate::released::command::Command;
+pub use crate::released::paths::command::*;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{
-    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, NodeRecord, Sealed,
-};
 use crate::values::ids::{
     ClusterId, ClusterName, Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName,
     VolumeId,
 };
+use crate::values::sealed::{Fingerprint, Sealed};
 use crate::values::secrets::SecretKind;
 
 /// What a command does. This list is closed: later releases add to `latest::AddedAction`.
@@ -55,7 +61,7 @@ pub enum Action {
     /// Replace the policy of reveals.
     SetPolicy(SetPolicy),
     /// Grant or reject a reveal that another person asked for.
-    DecideApproval(DecideApproval),
+    DecideApproval(approval::DecideApproval),
     /// Put on record what a node decided without a quorum: an entry of its journal.
     Reconcile(JournalEntry),
     /// Replace the keyring by one with a new data key, sealed to the same members. It must directly follow the
@@ -98,7 +104,7 @@ pub enum Action {
     /// done.
     Review(Vec<ReviewedMachine>),
     /// End the caller's sessions of the portal, up to and including those of this
-    /// [generation](crate::state::records::SessionGeneration).
+    /// [generation](crate::access::credential::SessionGeneration).
     SignOut(u64),
     /// Make or revoke an enrolment key, or enrol or revoke a device.
     Enrolment(EnrolmentAction),
@@ -351,16 +357,6 @@ pub struct SetPolicy {
     pub replaces: u64,
 }
 
-/// The decision of a second person about a reveal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DecideApproval {
-    /// The request for approval that the person looked at. A later request by the same caller is not decided
-    /// by this.
-    pub approval: RequestId,
-    /// Whether the key may be revealed.
-    pub granted: bool,
-}
-
 /// One step of a pass that seals all stored keys under the current data key, in the order of their ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reseal {
@@ -415,23 +411,11 @@ pub struct Contact {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteSignIn {
     /// The credential.
-    pub way: SignInWay,
+    pub way: credential::SignInWay,
     /// All roles of the session.
     pub roles: Vec<Role>,
     /// The time, by the clock of the node. Without a quorum, the command comes much later.
     pub at: Timestamp,
-}
-
-/// The credential of a sign-in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SignInWay {
-    /// A certificate in the browser.
-    Certificate,
-    /// A link from `strongroom portal`.
-    Link,
-    /// The identity provider.
-    Provider,
 }
 
 /// An exemption to ask for.
@@ -468,4 +452,21 @@ pub struct SalvagedKey {
     pub seen: Vec<(UserName, Timestamp)>,
     /// Its original id, if the cluster has another secret under that one now.
     pub instead_of: Option<KeyId>,
+}
+
+/// The commands about backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BackupAction {
+    /// The proposing node has a verified backup in its folder.
+    Verified(BackupPoint),
+    /// The caller is about to receive a backup.
+    Export,
+    /// The proposing node has tried to restore its newest backup.
+    Drilled(DrillOutcome),
+    /// Begin a new cluster on this state. It is applied to a restored copy, and is never proposed.
+    Restore(Box<RestoreCluster>),
+    /// As [`BackupAction::Restore`], for a cluster that replaces no other.
+    RestoreCopy(Box<RestoreCluster>),
+    /// Record what a node of a replaced cluster has decided.
+    Inherit(Box<JournalEntry>),
 }

@@ -4,10 +4,14 @@ use serde::{Deserialize, Serialize};
 
 use super::filing::SealingRequest;
 use crate::access::disclosure::RepeatLimit;
-use crate::compliance::Merged;
+use crate::cluster::ResealRecord;
+use crate::keys::KeyState;
+use crate::machines::reported::Merged;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{Fingerprint, KeyState, LogPosition, ResealRecord};
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use crate::values::refusal::Refusal;
+use crate::values::sealed::Fingerprint;
 
 /// The answer of apply to a command. It is the same on every replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -221,22 +225,4 @@ pub struct Revealed {
     pub at: Timestamp,
     /// The log entry that decided it. A replica opens the key only after it has applied this entry.
     pub position: LogPosition,
-}
-
-/// Why a command changed nothing. The text is the same on every replica: it is part of replies and audit
-/// records, so a release must not reword it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
-    /// The command contradicts what is stored.
-    #[error("{0}")]
-    Conflict(String),
-    /// The caller is not allowed to do this.
-    #[error("{0}")]
-    Denied(String),
-    /// A field is not well formed.
-    #[error(transparent)]
-    Invalid(#[from] Invalid),
-    /// Something that the command names does not exist.
-    #[error("{0}")]
-    NotFound(String),
 }

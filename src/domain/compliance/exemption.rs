@@ -4,7 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::disclosure::tallies::DenialTally;
+use crate::state::rows::row;
 use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::values::tally::Slots;
 
 /// The exemption of one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,3 +126,16 @@ impl Exemption {
         self
     }
 }
+
+/// Recent requests of one person for exemptions: see
+/// [`EXEMPTION_REQUESTS_PER_HOUR_MAX`](crate::apply::EXEMPTION_REQUESTS_PER_HOUR_MAX).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExemptionTally {
+    /// The person.
+    pub person: String,
+    /// How many there were, by time.
+    pub slots: Slots,
+}
+
+row!(Exemption, Exemption, |exemption| exemption.machine.row_key(), of machine);
+row!(ExemptionTally, ExemptionTally, |tally| DenialTally::row_key(&tally.person));

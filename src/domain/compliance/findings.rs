@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::verdict::{Evidence, is_longer_than};
 use crate::access::MachineAccess;
 use crate::keys::rotation::MachineKeyState;
+use crate::keys::{KeyRecord, KeyState};
 use crate::machines::reported::facts::DeviceError;
 use crate::machines::reported::words::FindingKind;
-use crate::state::records::{KeyRecord, KeyState};
 use crate::values::ids::{KeyId, Timestamp, VolumeId};
 
 /// A finding.

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::latest::MayChange;
 use super::policy::{CompliancePolicy, check_cipher, check_days, check_set};
-use crate::latest::MayChange;
 use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};

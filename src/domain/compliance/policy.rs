@@ -12,6 +12,7 @@ use crate::machines::reported::codes::Code;
 use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::state::StateError;
 use crate::state::growth::Document;
+use crate::state::rows::{ONLY_ROW, row};
 use crate::values::ids::{Identity, Invalid, Timestamp, is_plain};
 
 /// Longest policy as JSON, in bytes. The audit record of every change has a copy.
@@ -152,7 +153,7 @@ impl CompliancePolicy {
     /// # Errors
     /// [`StateError`] if it cannot be read: a newer release has set it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        Ok(crate::latest::CompliancePolicy::stored(text)?.released)
+        Ok(super::latest::CompliancePolicy::stored(text)?.released)
     }
 
     /// Writes JSON with every setting, except those of 0.2.0 that are not set.
@@ -218,3 +219,5 @@ pub(super) fn check_set<T: PartialEq>(name: &str, list: &[T]) -> Result<(), Inva
         Some(index) => Err(Invalid::new(format!("{FIELD}.{name}[{index}]"), "each once")),
     }
 }
+
+row!(CompliancePolicyRecord, CompliancePolicy, |_| ONLY_ROW.to_vec());

@@ -1,10 +1,10 @@
 //! What the cluster tells the agent of one machine: the settings of the compliance policy that apply to it.
 
 use super::policy::{CompliancePolicy, DriveSetting};
-use crate::latest;
+use super::{latest, lookup};
+use crate::cluster;
 use crate::machines::reported::words::{Cipher, Protector};
 use crate::policy::patterns::PatternTargets;
-use crate::reports::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
@@ -86,7 +86,7 @@ impl latest::Requirements {
             lookup::exemption(rows, machine)?.is_some_and(|known| known.in_force(at).is_some());
         if released.organisation.is_empty() {
             released.organisation =
-                lookup::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
+                cluster::lookup::cluster(rows)?.map(|cluster| cluster.name.to_string()).unwrap_or_default();
         }
         Ok((
             Self { released, may_change },

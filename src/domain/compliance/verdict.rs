@@ -18,13 +18,13 @@ use serde::{Deserialize, Serialize};
 
 use super::exemption::Exemption;
 use super::policy::CompliancePolicy;
+use crate::keys::{KeyRecord, KeyState};
 use crate::machines::reported::codes::Code;
 use crate::machines::reported::state::{MachineState, VolumeState};
 use crate::machines::reported::state_at::StateAt;
 use crate::machines::reported::words::{
     Cipher, Conversion, Enforcement, Protection, Protector, ReasonKind, Status, VolumeKind,
 };
-use crate::state::records::{KeyRecord, KeyState};
 use crate::values::ids::{KeyId, Timestamp, VolumeId};
 use crate::values::tally::DAY_MS;
 
@@ -37,7 +37,7 @@ pub struct Evidence<'a> {
     pub policy: &'a CompliancePolicy,
     /// The state of the machine at that time.
     pub state_at: &'a StateAt,
-    /// Whether the machine [runs our agent](crate::compliance::MachineReport::is_from_own_agent).
+    /// Whether the machine [runs our agent](crate::machines::reported::MachineReport::is_from_own_agent).
     pub has_own_agent: bool,
     /// When the cluster first learned of the machine.
     pub first_seen: Timestamp,

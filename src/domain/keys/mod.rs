@@ -1,4 +1,177 @@
 //! Escrowed keys, and what becomes of them.
 
+pub mod lookup;
+pub mod prefix;
 pub mod rotation;
 pub mod sources;
+
+use serde::{Deserialize, Serialize};
+
+use crate::state::LogPosition;
+use crate::state::rows::{joined, row, terminated};
+use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, VolumeId};
+use crate::values::named::named;
+use crate::values::sealed::{Fingerprint, Sealed};
+use crate::values::secrets::SecretKind;
+
+/// Most keys of one machine that an escrow looks at. Beyond it the oldest are set aside: they are stored and
+/// found as before, like keys that were replaced.
+pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
+
+/// The stage of a key's life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyState {
+    /// Protects its volume.
+    Active,
+    /// Was revealed to a person; its device must replace it.
+    Disclosed,
+    /// Escrowed before the device uses it. It may be in use already, since the device confirms it only
+    /// afterwards.
+    Pending,
+    /// Replaced by a newer key and kept for old disks and images. Or never confirmed, and displaced by later
+    /// ones.
+    Retired,
+    /// Contradicts another key of its id, or its source knows that it is wrong. It waits for an officer.
+    Disputed,
+    /// Taken out of use as wrong. Only the advanced help desk gets it.
+    Withdrawn,
+}
+
+named!(KeyState, "state":
+    Active = "active",
+    Disclosed = "disclosed",
+    Pending = "pending",
+    Retired = "retired",
+    Disputed = "disputed",
+    Withdrawn = "withdrawn",
+);
+
+impl KeyState {
+    /// Whether the key is kept aside: it counts for no volume, and no rotation concerns it.
+    pub fn is_aside(self) -> bool {
+        matches!(self, Self::Disputed | Self::Withdrawn)
+    }
+}
+
+/// An escrowed recovery key. Its secret never changes; its state does, its place, and the data key that seals it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRecord {
+    /// Its id.
+    pub id: KeyId,
+    /// The machine it belongs to.
+    pub machine: MachineId,
+    /// The volume it unlocks.
+    pub volume: VolumeId,
+    /// The kind of secret.
+    pub kind: SecretKind,
+    /// The secret.
+    pub sealed: Sealed,
+    /// A BitLocker key package, if one was given.
+    pub sealed_package: Option<Sealed>,
+    /// Keyed hash of the secret.
+    pub fingerprint: Fingerprint,
+    /// The stage of its life.
+    pub state: KeyState,
+    /// When it was escrowed.
+    pub escrowed_at: Timestamp,
+    /// The caller who escrowed it.
+    pub escrowed_by: Identity,
+    /// The log entry that holds it.
+    pub position: LogPosition,
+}
+
+impl KeyRecord {
+    /// Whether the secret and the package are both sealed under this data key.
+    pub fn is_sealed_under(&self, key_version: u32) -> bool {
+        let package = self.sealed_package.as_ref();
+        self.sealed.key_version == key_version
+            && package.is_none_or(|package| package.key_version == key_version)
+    }
+}
+
+/// What happened to a key since it was escrowed, apart from its state. Absent as long as nothing did.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyHistory {
+    /// The key.
+    pub key_id: KeyId,
+    /// When it was first revealed. Also `None` if that was before the cluster recorded it.
+    pub disclosed_at: Option<Timestamp>,
+    /// When it was retired.
+    pub retired_at: Option<Timestamp>,
+    /// The key that its device confirmed to use instead. A retired key without one was displaced before it
+    /// was confirmed, and its device may be using it.
+    pub replaced_by: Option<KeyId>,
+}
+
+impl KeyHistory {
+    /// The history of a key to which nothing has happened.
+    pub(crate) fn none(key_id: KeyId) -> Self {
+        Self { key_id, disclosed_at: None, retired_at: None, replaced_by: None }
+    }
+}
+
+/// What the source of an imported key says about it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyOrigin {
+    /// The key.
+    pub key_id: KeyId,
+    /// When it was made, or when the source stored it.
+    pub made_at: Timestamp,
+}
+
+/// Index row: a key of a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineKey {
+    /// The machine.
+    pub machine: MachineId,
+    /// Its key.
+    pub key_id: KeyId,
+    /// The key's fingerprint, so that an equal secret is found without reading every key.
+    pub fingerprint: Fingerprint,
+}
+
+row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
+
+impl MachineKey {
+    /// The row keys of all keys of `machine` begin with this.
+    pub fn prefix(machine: &MachineId) -> Vec<u8> {
+        terminated(machine.as_str())
+    }
+
+    /// The row key of one key of `machine`.
+    pub fn row_key(machine: &MachineId, key_id: KeyId) -> Vec<u8> {
+        joined(Self::prefix(machine), key_id.0.as_bytes())
+    }
+}
+
+/// Index row: a key of a machine that was set aside. Escrows do not read these rows, however many there are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OlderKey {
+    /// The machine.
+    pub machine: MachineId,
+    /// Counts the keys of this machine that were set aside, from 1.
+    pub number: u64,
+    /// The key.
+    pub key_id: KeyId,
+    /// When it was set aside.
+    pub at: Timestamp,
+}
+
+row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
+
+impl OlderKey {
+    /// The row keys of all such keys of `machine` begin with this. The last one comes first.
+    pub fn prefix(machine: &MachineId) -> Vec<u8> {
+        terminated(machine.as_str())
+    }
+
+    /// The row key of the key with this number.
+    pub fn row_key(machine: &MachineId, number: u64) -> Vec<u8> {
+        joined(Self::prefix(machine), &(u64::MAX - number).to_be_bytes())
+    }
+}
+
+row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
+row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
+row!(KeyRecord, Key, |key| key.id.row_key(), of machine);

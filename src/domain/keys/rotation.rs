@@ -15,9 +15,9 @@
 //! A report that lists the protectors of each volume counts as a confirmation if a rotation is owed. Keys
 //! that are no longer listed are retired, as far as there is a newer one.
 
-use crate::reports::lookup::{self, FIND_ROWS_MAX};
-use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineRecord};
-use crate::state::rows::{MachineKey, OlderKey};
+use super::lookup::{self, FIND_ROWS_MAX};
+use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineKey, OlderKey};
+use crate::machines::MachineRecord;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 

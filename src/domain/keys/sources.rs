@@ -3,9 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::state::records::Fingerprint;
+use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
+use crate::values::sealed::Fingerprint;
 
 /// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
 pub const COPIES_MAX: usize = 1_024;
@@ -156,3 +157,8 @@ impl KeySources {
         self.claims.push(claim);
     }
 }
+
+row!(ImportLog, Import, |import| import.id.row_key());
+row!(IndexProgress, IndexProgress, |_| ONLY_ROW.to_vec());
+row!(KeySources, KeySources, |sources| sources.key_id.row_key());
+row!(SecretRecord, Secret, |secret| secret.fingerprint.0.to_vec());

@@ -4,9 +4,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::reported::MachineReport;
 use super::reported::facts::{TEXT_MAX_BYTES, USERS_MAX, check_length, check_text};
 use super::reported::words::MachineType;
-use crate::compliance::MachineReport;
+use crate::state::rows::row;
 use crate::values::ids::{Invalid, MachineId, UserName};
 
 /// What a machine is, and its name. An empty text says nothing, nor does [`MachineType::Unknown`].
@@ -86,6 +87,8 @@ pub struct InventoryRecord {
     /// The newest value that an import gave for each field.
     pub description: Description,
 }
+
+row!(InventoryRecord, Inventory, |record| record.machine.row_key(), of machine);
 
 #[cfg(test)]
 mod tests {

@@ -1,4 +1,81 @@
 //! Machines, and what devices and imports say about them.
 
 pub mod inventory;
+pub mod lookup;
 pub mod reported;
+
+use serde::{Deserialize, Serialize};
+
+use crate::state::rows::{joined, row, terminated};
+use crate::values::ids::{MachineId, Timestamp, UserName};
+
+/// Most users stored for a machine. Beyond it, the one seen longest ago is forgotten.
+pub const USERS_PER_MACHINE_MAX: usize = 64;
+
+/// A device.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineRecord {
+    /// Its stable id.
+    pub id: MachineId,
+    /// Its users, each once, the one seen last at the end; at most [`USERS_PER_MACHINE_MAX`]. This is a list to show
+    /// and to search: the [access](crate::access) of the machine decides who gets a key.
+    pub users: Vec<UserName>,
+    /// When each of them was last seen, in the same order.
+    pub users_seen_at: Vec<Timestamp>,
+    /// When the machine was first heard of, or first imported. The last contact moves more often and has its
+    /// own row, [`LastContact`](crate::machines::reported::LastContact).
+    pub first_seen: Timestamp,
+    /// Since when the device owes a rotation: one of its keys was revealed, and it has not rotated since.
+    pub rotation_owed_since: Option<Timestamp>,
+}
+
+impl MachineRecord {
+    /// A machine that is heard of for the first time.
+    pub fn first_heard_of(id: MachineId, at: Timestamp) -> Self {
+        let (users, users_seen_at) = (Vec::new(), Vec::new());
+        Self { id, users, users_seen_at, first_seen: at, rotation_owed_since: None }
+    }
+
+    /// Notes that `user` was seen at `at`, and returns the user who is forgotten if there are too many. That
+    /// can be `user`, if all others were seen later: news may arrive in any order.
+    pub fn saw(&mut self, user: &UserName, at: Timestamp) -> Option<UserName> {
+        let mut at = at;
+        if let Some(place) = self.users.iter().position(|known| known == user) {
+            self.users.remove(place);
+            at = at.max(self.users_seen_at.remove(place));
+        }
+        let seen = self.users_seen_at.iter().zip(&self.users);
+        let place = seen.take_while(|(then, known)| (**then, known.folded()) < (at, user.folded())).count();
+        self.users.insert(place, user.clone());
+        self.users_seen_at.insert(place, at);
+        (self.users.len() > USERS_PER_MACHINE_MAX).then(|| {
+            self.users_seen_at.remove(0);
+            self.users.remove(0)
+        })
+    }
+}
+
+/// Index row: a machine of a user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserMachine {
+    /// The user.
+    pub user: UserName,
+    /// A machine on which the user was seen.
+    pub machine: MachineId,
+}
+
+row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);
+
+impl UserMachine {
+    /// The row keys of all machines of `user` begin with this.
+    pub fn prefix(user: &UserName) -> Vec<u8> {
+        terminated(&user.folded())
+    }
+
+    /// The row key for `user` and `machine`.
+    pub fn row_key(user: &UserName, machine: &MachineId) -> Vec<u8> {
+        joined(Self::prefix(user), machine.as_str().as_bytes())
+    }
+}
+
+row!(MachineRecord, Machine, |machine| machine.id.row_key(), of id);

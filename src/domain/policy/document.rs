@@ -12,13 +12,12 @@ use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
 use super::{Domains, patterns, ticket};
-use crate::command::Refusal;
 use crate::legacy;
 use crate::state::StateError;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Document;
-use crate::state::records::Approval;
 use crate::values::ids::{Identity, Invalid, MachineId, Role};
+use crate::values::refusal::Refusal;
 use crate::values::secrets::SecretKind;
 
 /// Longest policy as JSON, in bytes: each change stores it in an audit record.
@@ -232,7 +231,7 @@ impl Policy {
     /// # Errors
     /// [`StateError`] if it does not decode: this release is older than the one that accepted it.
     pub fn stored(text: &str) -> Result<Self, StateError> {
-        Ok(crate::latest::Policy::stored(text)?.released)
+        Ok(super::latest::Policy::stored(text)?.released)
     }
 
     /// As JSON, with every setting written out.
@@ -303,20 +302,13 @@ impl Policy {
         let role = by.role;
         let why = if by.person() == person {
             "nobody approves what they asked for themselves".to_owned()
-        } else if !crate::policy::allows(role, crate::policy::Operation::Approve)
-            || !self.approval.approvers.contains(&role)
+        } else if !super::allows(role, super::Operation::Approve) || !self.approval.approvers.contains(&role)
         {
             format!("role {role} does not approve reveals by the policy")
         } else {
             return Ok(());
         };
         Err(Refusal::Denied(why))
-    }
-
-    /// Whether `approval` was granted by somebody who may grant it. A policy that was set since then counts.
-    pub fn grants(&self, approval: &Approval) -> bool {
-        let person = approval.asked_by.person();
-        approval.granted_by.as_ref().is_some_and(|by| self.may_approve(by, &person).is_ok())
     }
 }
 
@@ -407,7 +399,7 @@ impl ApprovalRule {
             let expected = "the name of a group in policy.groups";
             return Err(Invalid::new(format!("policy.approval.groups[{index}]"), expected));
         }
-        let can = |role: &Role| crate::policy::allows(*role, crate::policy::Operation::Approve);
+        let can = |role: &Role| super::allows(*role, super::Operation::Approve);
         if self.approvers.is_empty() || !self.approvers.iter().all(can) {
             let can: Vec<&str> =
                 Role::ALL.iter().filter(|role| can(role)).map(|role| role.as_str()).collect();

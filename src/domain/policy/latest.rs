@@ -1,15 +1,10 @@
-//! The two policies, with the settings of releases after 0.2.0.
+//! The policy of reveals, with the settings of releases after 0.2.0.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::document;
-use super::patterns::PatternTargets;
-use crate::compliance;
-use crate::compliance::groups::GroupSettings;
-use crate::latest::MayChange;
-use crate::reports::lookup;
+use super::{document, lookup};
 use crate::state::features::FeatureLevel;
 use crate::state::growth::{AddedSettings, Document, WithSettings};
 use crate::state::{Rows, StateError};
@@ -17,8 +12,6 @@ use crate::values::ids::Invalid;
 
 /// The policy of reveals.
 pub type Policy = WithSettings<document::Policy, RevealSettings>;
-/// The compliance policy.
-pub type CompliancePolicy = WithSettings<compliance::CompliancePolicy, ComplianceSettings>;
 
 /// Added to the policy of reveals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,103 +64,8 @@ impl Policy {
     }
 }
 
-/// Added to the compliance policy.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ComplianceSettings {
-    /// What agents may change, unless the group of their machine has its own value.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub may_change: Option<MayChange>,
-    #[cfg(test)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub example_days: Option<u32>,
-}
-
-impl AddedSettings for ComplianceSettings {
-    const SETTINGS: &[(&str, FeatureLevel)] = &[
-        ("may_change", FeatureLevel::VERSION_0_3),
-        #[cfg(test)]
-        ("example_days", FeatureLevel::VERSION_0_3),
-    ];
-}
-
-impl CompliancePolicy {
-    /// The policy in force, with the members of its groups.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn in_force<R: Rows>(rows: &R) -> Result<Self, StateError> {
-        let Some(record) = lookup::compliance_policy_record(rows)? else { return Ok(Self::default()) };
-        let stored = Self::stored(&record.policy)?;
-        Ok(if stored.groups.is_empty() { stored } else { stored.with_members(&lookup::policy(rows)?) })
-    }
-
-    /// As [`compliance::CompliancePolicy::with_members`].
-    #[must_use]
-    pub fn with_members(self, reveals: &document::Policy) -> Self {
-        Self { released: self.released.with_members(reveals), ..self }
-    }
-
-    /// What the agent of a machine may change.
-    pub fn may_change(&self, targets: &PatternTargets) -> Option<MayChange> {
-        self.may_change_by_group(targets).or(self.added.may_change)
-    }
-
-    /// Whether the agent of a machine makes it comply. That is all that an agent of 0.2.0 understands.
-    pub fn enforces(&self, targets: &PatternTargets) -> bool {
-        match self.may_change(targets) {
-            Some(may_change) => may_change == MayChange::Everything,
-            None => self.for_machine(|| targets.clone()).enforce,
-        }
-    }
-
-    /// Checks that the policy `text` does not end `may_change` only by leaving it out, as an older file or program would.
-    /// That would release agents which an officer has stopped.
-    ///
-    /// # Errors
-    /// [`Invalid`] for `policy.may_change` or `policy.groups`, or as [`WithSettings::from_json`].
-    pub fn check_successor(&self, text: &str) -> Result<(), Invalid> {
-        let next = Self::from_json(text)?;
-        let names_all = Self::names(text, "may_change");
-        let ends_all = names_all && next.added.may_change.is_none();
-        let is_released = |own: &&GroupSettings| {
-            let named =
-                next.groups.iter().any(|other| other.group == own.group && other.may_change().is_some());
-            let limit = own.may_change().filter(|limit| *limit < MayChange::Everything);
-            !named && limit.is_some_and(|limit| next.added.may_change.is_none_or(|all| all > limit))
-        };
-        if let Some(GroupSettings { group, .. }) = self.groups.iter().find(is_released).filter(|_| !ends_all)
-        {
-            let expected = format!(
-                "a value of may_change for the group {group}, whose agents the policy in force limits; give that \
-                 group a value, or write \"may_change\": null for all machines"
-            );
-            return Err(Invalid::new("policy.groups", expected));
-        }
-        let ends_in_groups = self.level_of_parts().is_some() && next.level_of_parts().is_none();
-        if names_all || !(self.added.may_change.is_some() || ends_in_groups) {
-            return Ok(());
-        }
-        let expected = "a value, because the policy in force has this setting; to remove it, write \"may_change\": null, \
-                        with a program of 0.3.0 or later";
-        Err(Invalid::new("policy.may_change", expected))
-    }
-}
-
 impl Document for document::Policy {
     const MAX_BYTES: usize = document::POLICY_MAX_BYTES;
-
-    fn check(&self) -> Result<(), Invalid> {
-        self.check()
-    }
-}
-
-impl Document for compliance::CompliancePolicy {
-    const MAX_BYTES: usize = compliance::policy::POLICY_MAX_BYTES;
-
-    fn level_of_parts(&self) -> Option<FeatureLevel> {
-        self.groups.iter().any(|group| group.may_change().is_some()).then_some(FeatureLevel::VERSION_0_3)
-    }
 
     fn check(&self) -> Result<(), Invalid> {
         self.check()

@@ -5,14 +5,18 @@ pub mod document;
 mod domains;
 #[doc(hidden)]
 pub mod latest;
+pub mod lookup;
 pub mod patterns;
 pub mod retention;
 mod stricter;
 pub mod ticket;
 
+use serde::{Deserialize, Serialize};
+
 pub use self::domains::Domains;
 
-use crate::values::ids::Role;
+use crate::state::rows::{ONLY_ROW, row};
+use crate::values::ids::{Identity, Role, Timestamp};
 use crate::values::named::named;
 
 /// An operation of a node.
@@ -235,6 +239,21 @@ pub fn allows(role: Role, operation: Operation) -> bool {
 pub fn must_name_user(role: Role) -> bool {
     role == Role::Helpdesk
 }
+
+/// The policy of reveals: one row, absent until an officer sets one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyRecord {
+    /// Counts every change, from 1.
+    pub version: u64,
+    /// The whole policy, as JSON.
+    pub policy: String,
+    /// When it was set.
+    pub set_at: Timestamp,
+    /// The officer who set it.
+    pub set_by: Identity,
+}
+
+row!(PolicyRecord, Policy, |_| ONLY_ROW.to_vec());
 
 #[cfg(test)]
 mod tests {

@@ -7,97 +7,25 @@ use std::sync::Arc;
 use wildmatch::WildMatchPattern;
 
 use super::document::{PATTERN_MAX_BYTES, Policy};
-use crate::access::MachineAccess;
-use crate::access::labels::UNIT_MAX_BYTES;
-use crate::access::names::real_domain;
-use crate::access::people::UserNames;
-use crate::machines::inventory::InventoryRecord;
-use crate::reports::lookup;
-use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, MachineId, Timestamp, USER_PART_MAX_BYTES, UserName, is_plain};
+use crate::values::ids::{Invalid, MachineId, USER_PART_MAX_BYTES, is_plain};
 use crate::values::typed::{composed, lower};
 
 /// Longest pattern for people, in bytes.
 const PERSON_PATTERN_MAX_BYTES: usize = 2 * USER_PART_MAX_BYTES + 1;
 
+/// Longest path of an organisational unit, in bytes.
+pub const UNIT_MAX_BYTES: usize = 256;
+
 /// Everything that patterns are compared with, for one machine.
 #[derive(Debug, Clone, Default)]
 pub struct PatternTargets {
-    machine_names: Vec<String>,
-    user_names: Vec<String>,
+    pub(crate) machine_names: Vec<String>,
+    pub(crate) user_names: Vec<String>,
     /// Its organisational unit, and those above it.
-    units: Vec<String>,
+    pub(crate) units: Vec<String>,
 }
 
 impl PatternTargets {
-    /// Every name that the machine has or had, and every name of those who have had it since the time `since`. Users are
-    /// read only if `policy` names people.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn read<R: Rows>(
-        rows: &R,
-        policy: &Policy,
-        access: &MachineAccess,
-        since: Timestamp,
-    ) -> Result<Self, StateError> {
-        Self::read_with(
-            rows,
-            policy,
-            access,
-            policy.patterns().any(|pattern| is_of_people(pattern)).then_some(since),
-        )
-    }
-
-    fn read_with<R: Rows>(
-        rows: &R,
-        policy: &Policy,
-        access: &MachineAccess,
-        users_since: Option<Timestamp>,
-    ) -> Result<Self, StateError> {
-        let mut user_names = Vec::new();
-        if let Some(since) = users_since {
-            for assignment in
-                access.assignments.iter().filter(|own| own.end.is_none_or(|(at, _)| at >= since))
-            {
-                user_names.extend(
-                    UserNames::of(rows, &policy.domains, &assignment.user)?.iter().map(UserName::folded),
-                );
-            }
-        }
-        let names = [access.all_names(rows)?, access.claimed_names.clone()].concat();
-        let machine_names = names.iter().flat_map(|name| forms(name)).collect();
-        let units = access.former_units.iter().chain([&access.unit]).flat_map(|unit| units(unit)).collect();
-        Ok(Self { machine_names, user_names, units })
-    }
-
-    /// What no report of a device changes: the id, the domain and the name in the inventory, and the unit.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn read_without_reports<R: Rows>(rows: &R, machine: &MachineId) -> Result<Self, StateError> {
-        let (imported, access) = (lookup::inventory(rows, machine)?, lookup::access(rows, machine)?);
-        Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))
-    }
-
-    /// As [`PatternTargets::read_without_reports`], from rows that were read.
-    pub(crate) fn without_reports(
-        machine: &MachineId,
-        imported: Option<&InventoryRecord>,
-        access: Option<&MachineAccess>,
-    ) -> Self {
-        let (host, own_domain) = machine.parts();
-        let mut machine_names = vec![folded(machine.as_str()), folded(host)];
-        if let Some(InventoryRecord { description, .. }) = imported {
-            if own_domain.is_empty() && !real_domain(&description.domain).is_empty() {
-                machine_names.push(folded(&format!("{host}.{}", description.domain)));
-            }
-            machine_names.extend(forms(&description.name).filter(|name| !name.is_empty()));
-        }
-        machine_names.dedup();
-        Self { machine_names, user_names: Vec::new(), units: units(access.map_or("", |access| &access.unit)) }
-    }
-
     /// Whether `pattern` matches the machine or one of its people. For several patterns, a [`PatternSet`] is faster.
     pub fn matches(&self, pattern: &str) -> bool {
         PatternSet::new([pattern]).matches(self)
@@ -141,19 +69,8 @@ impl PatternSet {
         self.names.is_empty() && self.units.is_empty() && self.people.is_empty()
     }
 
-    /// Whether one of them matches what [`PatternTargets::read`] reads of a machine.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn lists<R: Rows>(
-        &self,
-        rows: &R,
-        policy: &Policy,
-        access: &MachineAccess,
-        since: Timestamp,
-    ) -> Result<bool, StateError> {
-        let users_since = (!self.people.is_empty()).then_some(since);
-        Ok(self.matches(&PatternTargets::read_with(rows, policy, access, users_since)?))
+    pub(crate) fn names_people(&self) -> bool {
+        !self.people.is_empty()
     }
 
     /// Whether one of them matches the machine or one of its people.
@@ -299,7 +216,7 @@ pub fn is_of_units(pattern: &str) -> bool {
 }
 
 /// A unit and those above it, up to the domain.
-fn units(unit: &str) -> Vec<String> {
+pub(crate) fn units(unit: &str) -> Vec<String> {
     let unit = if unit.is_empty() { String::new() } else { folded_unit(unit) };
     unit.match_indices('/').map(|(place, _)| unit[..=place].to_owned()).collect()
 }
@@ -310,13 +227,13 @@ fn folded_unit(unit: &str) -> String {
 }
 
 /// A name as it is, and without its domain.
-fn forms(name: &str) -> impl Iterator<Item = String> {
+pub(crate) fn forms(name: &str) -> impl Iterator<Item = String> {
     let host = MachineId::called(name).ok().map(|id| folded(id.parts().0));
     host.into_iter().chain([folded(name)])
 }
 
 /// No machine escapes a rule by how its name is written.
-fn folded(name: &str) -> String {
+pub(crate) fn folded(name: &str) -> String {
     folded_user(name).split_whitespace().collect::<Vec<_>>().join("-").replace('\u{2019}', "'")
 }
 

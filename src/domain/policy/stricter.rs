@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy};
+use super::latest;
 use super::patterns::{covers, under_names};
-use crate::latest;
 
 /// The pattern for every machine.
 const ALL: &str = "*";

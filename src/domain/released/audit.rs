@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::credential::Source;
 use crate::audit::context::{PolicyVersion, approver_of};
 use crate::audit::evidence::PeriodRecords;
 use crate::audit::query::{Filter, Window};
@@ -10,8 +11,8 @@ use crate::audit::{AuditEvent, BrokenChain, ChainHead, expiry, line};
 use crate::latest;
 use crate::reports::AuditedRequest;
 use crate::reports::lookup::AUDIT_PAGE_MAX;
-use crate::state::records::{LogPosition, Source};
-use crate::state::{Rows, StateError};
+use crate::state::rows::{number_key, row};
+use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::{Identity, Invalid, Timestamp};
 
 /// One link of the audit chain.
@@ -187,3 +188,5 @@ impl Reader {
         record.to_latest().is_readable_by(self)
     }
 }
+
+row!(AuditRecord, Audit, |record| number_key(record.sequence));

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::credential::Source;
 use crate::apply::unapplied::Unapplied;
 use crate::command::{Action, Reply};
 use crate::latest;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{LogPosition, Source};
-use crate::state::{State, StateError};
+use crate::state::{LogPosition, State, StateError};
 use crate::values::ids::{Identity, RequestId, Timestamp};
 
 /// One replicated command. Everything that varies (time, ids, nonces) is drawn before it is proposed.

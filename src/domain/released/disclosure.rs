@@ -1,5 +1,7 @@
 //! Decisions about reveals whose denials are only text.
 
+use crate::access::approval::DecideApproval;
+use crate::access::credential::Source;
 use crate::access::disclosure::{
     DenialCause, Disclosure, RevealGrounds, RevealRequest, judge, limit_denials,
 };
@@ -8,11 +10,10 @@ use crate::audit::journal::JournalEvent;
 use crate::audit::journal::degraded::{
     DegradedOutcome, PendingEntries, Situation, judge_approval, judge_reveal,
 };
-use crate::command::{DecideApproval, Refusal};
 use crate::latest;
-use crate::state::records::{LogPosition, Source};
-use crate::state::{Rows, StateError};
+use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::{Identity, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::tally::Slots;
 
 impl DenialCause {

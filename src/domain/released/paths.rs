@@ -6,15 +6,79 @@
 pub use crate::access::{credential, disclosure, enrolment, invitations, names, people, revocation, scope};
 pub use crate::apply::unapplied;
 pub use crate::audit::{journal, key_requests, notify};
-pub use crate::cluster::{backup, lineage, recipients};
+pub use crate::cluster::{lineage, recipients};
 pub use crate::command::{deposit, filing};
 pub use crate::keys::{rotation, sources};
 pub use crate::machines::inventory;
-pub use crate::reports::{lookup, search};
-pub use crate::state::{features, memory, records, rows};
+pub use crate::reports::search;
+pub use crate::state::{features, memory};
 pub use crate::values::{ids, json, secret, secrets, tally, text, times, typed};
 
+pub(crate) mod access {
+    pub(crate) mod of_labels {
+        pub use crate::policy::patterns::UNIT_MAX_BYTES;
+    }
+}
+
+pub(crate) mod apply {
+    pub use crate::access::approval::{APPROVALS_MAX, gone};
+    pub use crate::cluster::NODES_MAX;
+    pub use crate::values::sealed::{package_bytes, sealed_bytes};
+}
+
+pub mod backup {
+    pub use crate::cluster::backup::*;
+    pub use crate::command::BackupAction;
+}
+
+pub(crate) mod command {
+    pub use crate::access::approval::DecideApproval;
+    pub use crate::access::credential::SignInWay;
+    pub use crate::values::refusal::Refusal;
+}
+
 pub(crate) mod compliance {
-    pub use crate::machines::reported::{codes, contact, facts, history, record, state, state_at, words};
+    pub use crate::machines::reported::{
+        Code, ComplianceChange, ComplianceDocument, ComplianceHistory, ComplianceRecord, DeviceError,
+        DevicePolicy, HistoryIndex, LastContact, LastReport, MachineReport, MachineState, Merged, Moment,
+        ReportMerger, ReportTime, StateAt, VolumeReport, VolumeState, codes, contact, facts, history, record,
+        state, state_at, words,
+    };
     pub use crate::reports::waiting;
+}
+
+pub mod lookup {
+    pub use crate::keys::lookup::FIND_ROWS_MAX;
+    pub use crate::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+    pub use crate::reports::lookup::*;
+
+    pub mod find {
+        pub use crate::keys::lookup::FIND_ROWS_MAX;
+        pub use crate::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+        pub use crate::reports::lookup::find::*;
+    }
+}
+
+pub mod records {
+    pub use crate::access::approval::{Approval, UsedApproval};
+    pub use crate::access::credential::{SessionGeneration, Source};
+    pub use crate::access::disclosure::tallies::{DenialTally, RevealTally};
+    pub use crate::audit::journal::ReconciledEntry;
+    pub use crate::audit::{AuditEvent, AuditRecord};
+    pub use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+    pub use crate::compliance::exemption::ExemptionTally;
+    pub use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState};
+    pub use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
+    pub use crate::policy::PolicyRecord;
+    pub use crate::state::LogPosition;
+    pub use crate::state::features::{FeatureLevelRecord, ReviewRecord};
+    pub use crate::values::sealed::{Fingerprint, Sealed};
+}
+
+pub mod rows {
+    pub use crate::audit::Heads;
+    pub use crate::command::requests::{REQUESTS_MAX, RequestRow, RequestSlot};
+    pub use crate::keys::{MachineKey, OlderKey};
+    pub use crate::machines::UserMachine;
+    pub use crate::state::rows::*;
 }

@@ -3,12 +3,11 @@
 //! Audit records and journal entries name an account in this form at every level, because released programs hash it.
 //! No right follows from those.
 
-use crate::access::credential::Subject;
+use crate::access::credential::{Source, Subject};
 use crate::access::scope::{Members, Scope};
 use crate::latest::{self, Credential};
 use crate::legacy;
 use crate::state::features::FeatureLevel;
-use crate::state::records::Source;
 use crate::state::{Rows, StateError};
 use crate::values::ids::DeviceId;
 

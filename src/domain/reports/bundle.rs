@@ -3,13 +3,17 @@
 
 use super::lookup;
 use crate::access::MachineAccess;
-use crate::compliance::{ComplianceChange, ComplianceRecord, Exemption, LastContact};
+use crate::access::scope::Members;
+use crate::compliance::Exemption;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
+use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::history::CHANGES_MAX;
+use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
-use crate::state::records::{Fingerprint, KeyRecord, MachineRecord, Sealed};
 use crate::state::{Rows, StateError};
+use crate::values::sealed::{Fingerprint, Sealed};
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,4 +78,11 @@ impl Bundle {
 pub fn without_secrets(key: KeyRecord) -> KeyRecord {
     let empty = Sealed { key_version: 0, nonce: [0; 12], ciphertext: Vec::new() };
     KeyRecord { sealed: empty, sealed_package: None, fingerprint: Fingerprint([0; 32]), ..key }
+}
+
+impl Members {
+    /// As [`Members::has`], for a machine whose rows were read.
+    pub fn has_bundle(&self, bundle: &Bundle) -> bool {
+        !self.is_limited() || self.matches(&bundle.targets())
+    }
 }

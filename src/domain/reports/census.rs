@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::judged::JudgedMachine;
 use super::kept::mark::Mark;
-use super::{Bundle, MachineFilter, MachineQuery, ReportKind};
-use crate::compliance::{CompliancePolicy, Finding, FindingKind, MachineState, ReasonKind, Status, Verdict};
-use crate::latest;
+use super::{Bundle, MachineFilter, MachineQuery, ReportKind, latest};
+use crate::compliance::{CompliancePolicy, Finding, FindingKind, ReasonKind, Status, Verdict};
+use crate::keys::{KeyRecord, KeyState};
 use crate::machines::inventory::Description;
-use crate::state::records::{KeyRecord, KeyState};
+use crate::machines::reported::MachineState;
 use crate::values::ids::{MachineId, Timestamp, UserName};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
@@ -36,7 +36,7 @@ pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
 pub const UNPROTECTED: [ReasonKind; 2] = [ReasonKind::NotEncrypted, ReasonKind::ProtectionOff];
 
 /// Counts machines at one time, and at the end of the same day of each week before. A node does not count like this: it
-/// [keeps](crate::reports::kept) the same figures.
+/// [keeps](super::kept) the same figures.
 #[derive(Clone)]
 pub struct Census {
     /// The policy that judges them.

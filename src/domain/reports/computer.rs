@@ -3,9 +3,10 @@
 
 use super::judged::{JudgedMachine, short_reason};
 use super::row::{Cell, Column, columns};
-use crate::compliance::{Reason, VolumeState};
+use crate::compliance::Reason;
+use crate::keys::KeyState;
+use crate::machines::reported::VolumeState;
 use crate::machines::reported::words::VolumeKind;
-use crate::state::records::KeyState;
 use crate::values::ids::VolumeId;
 
 columns! {

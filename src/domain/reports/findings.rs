@@ -1,8 +1,8 @@
 //! Two reports of machines that need attention: findings, a row each, and silent machines.
 
 use super::judged::JudgedMachine;
+use super::latest::{Finding, FindingKind};
 use super::row::{Cell, columns};
-use crate::latest::{Finding, FindingKind};
 use crate::values::tally::DAY_MS;
 
 columns! {

@@ -1,17 +1,18 @@
 //! One machine at the time that a report asks about, and the cells that several reports share.
 
+use super::latest::{Bundle, Finding, FindingKind};
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
+use crate::compliance::latest::AgentRecord;
 use crate::compliance::{
-    CompliancePolicy, ComplianceRecord, DevicePolicy, Evidence, Exemption, ExemptionGrant, KeyFacts,
-    MachineState, Reason, StateAt, Verdict, VolumeReport, verdict,
+    CompliancePolicy, Evidence, Exemption, ExemptionGrant, KeyFacts, Reason, Verdict, verdict,
 };
+use crate::keys::KeyState;
 use crate::keys::rotation::MachineKeyState;
-use crate::latest::{AgentRecord, Bundle, Finding, FindingKind};
 use crate::machines::inventory::Description;
 use crate::machines::reported::words::{ReasonKind, VolumeKind};
-use crate::state::records::KeyState;
+use crate::machines::reported::{ComplianceRecord, DevicePolicy, MachineState, StateAt, VolumeReport};
 use crate::values::ids::{Timestamp, UserName, VolumeId};
 
 /// A machine with its verdict.
@@ -34,7 +35,7 @@ impl<'a> JudgedMachine<'a> {
     /// Judges a machine. `None` if the machine was not known at that time.
     pub fn new(bundle: &'a Bundle, query: &'a MachineQuery, policy: &CompliancePolicy) -> Option<Self> {
         let MachineQuery { at, as_of, .. } = *query;
-        let crate::reports::Bundle { machine, contact, compliance, exemption, .. } = &bundle.released;
+        let super::Bundle { machine, contact, compliance, exemption, .. } = &bundle.released;
         let state_at = match as_of {
             true => StateAt::then(&bundle.changes, contact.as_ref(), at),
             false => StateAt::now(compliance.as_ref(), contact.as_ref()),

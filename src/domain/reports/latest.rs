@@ -8,12 +8,14 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::census;
-use crate::compliance::{self, MachineState, ReasonKind, Status};
-use crate::latest::AgentRecord;
+use crate::compliance::latest::AgentRecord;
+use crate::compliance::{self, ReasonKind, Status};
+use crate::keys::{KeyRecord, KeyState};
+use crate::machines::MachineRecord;
 use crate::machines::inventory::Description;
+use crate::machines::reported::MachineState;
 use crate::reports;
 use crate::state::growth::AddedRow as _;
-use crate::state::records::{KeyRecord, KeyState, MachineRecord};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, KeyId, Timestamp, VolumeId};
 use crate::values::typed::letters;

@@ -3,7 +3,7 @@
 use super::judged::JudgedMachine;
 use super::row::{Cell, columns};
 use crate::compliance::FindingKind;
-use crate::state::records::{KeyRecord, KeyState};
+use crate::keys::{KeyRecord, KeyState};
 use crate::values::ids::Role;
 
 columns! {

@@ -3,10 +3,11 @@
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
+use crate::access::credential::Source;
+use crate::audit::AuditEvent;
 use crate::audit::facts::{AnsweredBy, Facts};
+use crate::audit::latest::AuditRecord;
 use crate::audit::query::is_named;
-use crate::latest::AuditRecord;
-use crate::state::records::{AuditEvent, Source};
 use crate::values::ids::{Identity, KeyId, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
 use crate::values::secrets::SecretKind;
 

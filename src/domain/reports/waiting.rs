@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use super::lookup;
 use crate::audit::AuditEvent;
+use crate::audit::latest::Event;
 use crate::audit::query::{Filter, Window};
 use crate::compliance::Exemption;
-use crate::latest::Event;
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
@@ -101,12 +101,11 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::audit::{AuditRecord, ChainHead};
+    use crate::access::credential::Source;
+    use crate::audit::{AuditRecord, ChainHead, Heads};
     use crate::compliance::ExemptionRequest;
-    use crate::state::State as _;
     use crate::state::memory::Memory;
-    use crate::state::records::{LogPosition, Source};
-    use crate::state::rows::Heads;
+    use crate::state::{LogPosition, State as _};
     use crate::testing::identity;
     use crate::values::ids::{RequestId, Role, Timestamp};
 

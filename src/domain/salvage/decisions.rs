@@ -4,9 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::LostChange;
 use crate::access::invitations::Invitee;
-use crate::latest::Event;
+use crate::audit::AuditEvent;
+use crate::audit::latest::Event;
+use crate::cluster::ClusterRecord;
+use crate::keys::KeyState;
 use crate::state::growth::AddedRow;
-use crate::state::records::{AuditEvent, ClusterRecord, KeyState};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::digest::Canonical;
@@ -194,5 +196,5 @@ pub fn is_ending(event: &Event) -> bool {
                 | RevocationListStored { .. }
                 | UserRemoved { .. }
         )
-    ) || matches!(event, Event::Added(crate::latest::AddedEvent::ChangeSalvaged { .. }))
+    ) || matches!(event, Event::Added(crate::audit::latest::AddedEvent::ChangeSalvaged { .. }))
 }

@@ -34,11 +34,11 @@ use crate::access::life::{Loss, RetiredBy};
 use crate::access::revocation::ListHeading;
 use crate::audit::ChainHead;
 use crate::audit::journal::JournalEntry;
-use crate::state::records::Fingerprint;
 use crate::values::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp,
     UserName,
 };
+use crate::values::sealed::Fingerprint;
 
 /// Most changes in one command or message.
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;

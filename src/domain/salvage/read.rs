@@ -7,24 +7,25 @@
 use uuid::Uuid;
 
 use super::{Change, LostChange, RETURNED_PART_BYTES};
-use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
+use crate::access::credential::SessionGeneration;
 use crate::access::devices::Standing;
 use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
 use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::revocation::{DELTA_MARK, ListRecord};
-use crate::audit::ChainHead;
+use crate::access::{self, MachineAccess};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
+use crate::audit::latest::AuditRecord;
+use crate::audit::{AuditEvent, ChainHead, lookup};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::command::Refusal;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::latest::AuditRecord;
-use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyState, SessionGeneration};
+use crate::keys::{self, KeyState};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
+use crate::{cluster, policy};
 
 /// Rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -128,7 +129,9 @@ pub fn of_unapplied<R: Rows>(
 }
 
 fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {
-    let Some(cluster) = lookup::cluster(rows)?.map(|cluster| cluster.id) else { return Ok(Vec::new()) };
+    let Some(cluster) = cluster::lookup::cluster(rows)?.map(|cluster| cluster.id) else {
+        return Ok(Vec::new());
+    };
     let at = lookup::heads(rows)?.last_stamp;
     let changes = page.into_iter().map(|row| Change::SignedOut {
         cluster,
@@ -210,7 +213,7 @@ fn of_event<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<Change>, StateError> {
     use AuditEvent::*;
-    let access = |machine: &MachineId| lookup::access(rows, &resolve(rows, machine, "")?.id());
+    let access = |machine: &MachineId| access::lookup::access(rows, &resolve(rows, machine, "")?.id());
     Ok(match event.clone() {
         ApprovalUsed { approval, .. } => Some(Change::ApprovalUsed { approval }),
         RotationRequested { machine, to_rotate } | UserRemoved { machine, to_rotate, .. } => {
@@ -259,23 +262,20 @@ fn of_event<R: Rows>(
         MachinePurged { machine, .. } => Some(Change::MachinePurged { machine }),
         KeyStateChanged { key_id, state: KeyState::Withdrawn, reason, .. } => {
             match KeySources::read(rows, key_id)?.withdrawal {
-                Some(Withdrawal::ByOfficer) => lookup::key(rows, key_id)?.map(|key| Change::KeyWithdrawn {
-                    key_id,
-                    fingerprint: key.fingerprint,
-                    reason,
-                }),
+                Some(Withdrawal::ByOfficer) => keys::lookup::key(rows, key_id)?
+                    .map(|key| Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason }),
                 Some(Withdrawal::Undone(import)) => Some(Change::KeyUnimported { key_id, import }),
                 _ => None,
             }
         }
         KeyMoved { key_id, from_key_id, from_machine: from, .. } if key_id == from_key_id => {
             let from_now = resolve(rows, &from, "")?.id();
-            let key = lookup::key(rows, key_id)?.filter(|key| key.machine != from_now);
+            let key = keys::lookup::key(rows, key_id)?.filter(|key| key.machine != from_now);
             key.map(|key| Change::KeyMoved { key_id, from, to: key.machine })
         }
         ImportUndone { import } => Some(Change::ImportUndone { import }),
         PolicySet { version, policy } => {
-            (lookup::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
+            (policy::lookup::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
         }
         _ => None,
     })

@@ -9,18 +9,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::growth::Grown;
-use crate::access::enrolment::EnrolmentAction;
-use crate::cluster::backup::BackupAction;
-use crate::command::Action;
-use crate::compliance::CompliancePolicy;
-use crate::latest::{self, Command, Credential};
-use crate::policy::document::Policy;
-use crate::values::ids::Role;
-
-/// This text is in every policy with [domains](crate::policy::Domains), which older releases cannot read, and
-/// in no other: quotation marks within texts are escaped, and a group named `domains` is a list.
-const DOMAINS: &str = "\"domains\":{";
+use super::growth::AddedRow;
+use super::rows::{ONLY_ROW, row};
+use super::{Rows, StateError, Table};
+use crate::values::ids::Timestamp;
 
 /// A feature level. Counts the releases that brought new commands, from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -67,81 +59,6 @@ impl FeatureLevel {
     pub const VERSION_0_3: Self = Self(13);
     /// The highest level whose commands this release can apply.
     pub const SUPPORTED: Self = Self::VERSION_0_3;
-
-    /// The lowest level that allows `command`, whose `action` is one of 0.2.0.
-    fn allowing(command: &Command, action: &Action) -> Self {
-        let has_scope =
-            matches!(&command.source.credential, Credential::Account { scope, .. } if scope.is_limited());
-        match action {
-            _ if !command.by.is_plain() || has_scope => Self::VERSION_0_2,
-            Action::Access(_) | Action::ChangeRecipients(..) | Action::Filing(..) | Action::ExpireAudit => Self::VERSION_0_2,
-            Action::SetPolicy(set) if Policy::from_json(&set.policy).is_ok_and(|policy| !policy.is_released()) => {
-                Self::VERSION_0_2
-            }
-            Action::SetCompliancePolicy(set)
-                if CompliancePolicy::from_json(&set.policy).is_ok_and(|policy| !policy.is_released()) =>
-            {
-                Self::VERSION_0_2
-            }
-            Action::Invitation(_) => Self::VERSION_0_2,
-            Action::SignOut(_) => Self::SESSIONS,
-            Action::NoteSignIn(_) | Action::Notify(_) => Self::VERSION_0_2,
-            Action::Enrolment(EnrolmentAction::EnrolComputer { .. }) | Action::StoreList(..) => Self::VERSION_0_2,
-            Action::Enrolment(_) => Self::ENROLMENT,
-            Action::Backup(BackupAction::Inherit(_)) => Self::VERSION_0_2,
-            Action::Backup(_) => Self::BACKUPS,
-            // Releases without end users cannot even decode a command from one.
-            _ if command.by.role == Role::SelfService => Self::DESK,
-            Action::SetPolicy(set) if set.policy.contains(DOMAINS) => Self::NAMES,
-            Action::Initialize(_)
-            | Action::Escrow(_)
-            | Action::Reveal(_)
-            | Action::AdmitNode(_)
-            // The command that raises the level must work at every level.
-            | Action::RaiseFeatureLevel(_) => Self::FIRST,
-            Action::RecoverCluster(_) | Action::RemoveNode(_) => Self::DEPARTURES,
-            Action::SetPolicy(_)
-            | Action::DecideApproval(_)
-            | Action::Reconcile(_)
-            | Action::EscrowPending(_)
-            | Action::ConfirmKey(_) => Self::DESK,
-            Action::RotateKeyring(_) | Action::Reseal(_) | Action::DropDataKeys(_) => Self::RESEALING,
-            Action::ReportCompliance(_)
-            | Action::NoteContact(_)
-            | Action::RequestExemption(_)
-            | Action::DecideExemption(_)
-            | Action::SetCompliancePolicy(_) => Self::COMPLIANCE,
-            Action::EscrowMany(_) | Action::ImportMachines(_) => Self::BULK,
-            Action::Salvage(keys) if keys.iter().any(|found| found.key.state.is_aside()) => Self::VERSION_0_2,
-            Action::Salvage(_) => Self::SALVAGE,
-            Action::ImportKeys(_) | Action::Review(_) => Self::MACHINES,
-        }
-    }
-}
-
-impl Command {
-    /// The lowest level that allows this command.
-    pub fn required_level(&self) -> FeatureLevel {
-        let action = match &self.action {
-            Grown::Released(action) => action,
-            Grown::Added(added) => match *added {
-                latest::AddedAction::MoveNode(_) | latest::AddedAction::ReportAgent { .. } => {
-                    return FeatureLevel::VERSION_0_3;
-                }
-                latest::AddedAction::HandedOverKeys(_) | latest::AddedAction::SalvageChanges { .. } => {
-                    return FeatureLevel::VERSION_0_3;
-                }
-                #[cfg(test)]
-                latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,
-            },
-        };
-        let of_settings = match action {
-            Action::SetPolicy(set) => latest::Policy::required_level(&set.policy),
-            Action::SetCompliancePolicy(set) => latest::CompliancePolicy::required_level(&set.policy),
-            _ => None,
-        };
-        of_settings.unwrap_or_else(|| FeatureLevel::allowing(self, action))
-    }
 }
 
 impl fmt::Display for FeatureLevel {
@@ -149,3 +66,41 @@ impl fmt::Display for FeatureLevel {
         self.0.fmt(f)
     }
 }
+
+/// The feature level up to which commands are allowed: one row, absent at level 1.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeatureLevelRecord {
+    /// The level.
+    pub level: FeatureLevel,
+    /// When it was raised to that level.
+    pub raised_at: Timestamp,
+}
+
+/// Says that all machines stored by releases below [`FeatureLevel::MACHINES`] were migrated: one row, absent
+/// until then.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReviewRecord {
+    /// When the migration ended.
+    pub done_at: Timestamp,
+}
+
+/// Added to the [`FeatureLevelRecord`](super::features::FeatureLevelRecord).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LevelFields {
+    /// Since when the cluster records which device has sent a key. Without this row, that began at the last raise.
+    pub proofs_since: Timestamp,
+}
+
+impl AddedRow for LevelFields {
+    const TABLE: u8 = Table::FeatureLevel as u8;
+}
+
+/// The feature level up to which commands are allowed.
+pub fn feature_level<S: Rows>(rows: &S) -> Result<FeatureLevel, StateError> {
+    let record: Option<FeatureLevelRecord> = rows.row(ONLY_ROW)?;
+    Ok(record.map_or(FeatureLevel::FIRST, |record| record.level))
+}
+
+row!(FeatureLevelRecord, FeatureLevel, |_| ONLY_ROW.to_vec());
+row!(ReviewRecord, Review, |_| ONLY_ROW.to_vec());

@@ -151,7 +151,7 @@ fn readable(value: Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::rows::UserMachine;
+    use crate::machines::UserMachine;
 
     fn row(user: &str, machine: &str) -> UserMachine {
         UserMachine { user: user.parse().unwrap(), machine: machine.parse().unwrap() }

@@ -6,11 +6,10 @@ pub mod features;
 #[doc(hidden)]
 pub mod growth;
 pub mod memory;
-pub mod records;
 pub mod rows;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::values::ids::MachineId;
 
@@ -200,4 +199,13 @@ pub trait State: Rows {
     }
     /// Removes the row under `key`, if there is one.
     fn delete<R: Row>(&mut self, key: &[u8]);
+}
+
+/// The place of an entry in the Raft log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// The term of the leader that proposed it.
+    pub term: u64,
+    /// Its index.
+    pub index: u64,
 }

@@ -7,14 +7,16 @@ use crate::access::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
     ProfileRecord, Seat,
 };
-use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::audit::{AuditEvent, AuditRecord};
+use crate::cluster::KeyringRecord;
+use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::filing::{Correction, Filing};
-use crate::command::{Action, AdmitNode, Command, Refusal, RemoveNode, Reply};
+use crate::command::{Action, AdmitNode, BackupAction, Command, RemoveNode, Reply};
 use crate::state::Rows as _;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{AuditEvent, AuditRecord, KeyringRecord};
 use crate::testing::{TestReplica, command, day, escrow, identity, keyring, node, reveal};
 use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Role, Timestamp};
+use crate::values::refusal::Refusal;
 
 fn id(number: u128) -> RequestId {
     RequestId(Uuid::from_u128(number))

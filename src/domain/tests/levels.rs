@@ -9,18 +9,21 @@ use uuid::Uuid;
 
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::names::{duplicate_of, sealed_for};
+use crate::cluster::KeyringRecord;
 use crate::command::{
     Action, BatchedEscrow, Command, ConfirmKey, Escrow, ImportedKey, Reveal, ReviewedMachine, SalvagedKey,
     SetPolicy,
 };
-use crate::compliance::MachineReport;
+use crate::keys::KeyState;
+use crate::machines::reported::MachineReport;
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::state::records::{Fingerprint, KeyState, KeyringRecord, LogPosition, Sealed};
 use crate::testing::{self, TestReplica, identity};
 use crate::values::digest::Canonical;
 use crate::values::ids::{EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp};
+use crate::values::sealed::{Fingerprint, Sealed};
 
 /// The digest of each level from 1 on.
 const DIGESTS: [&str; 11] = [

@@ -2,12 +2,12 @@
 
 use uuid::Uuid;
 
-use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::KeyringRecord;
+use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::cluster::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
-use crate::command::{Action, AdmitNode, RecoverCluster, RemoveNode, Reply};
+use crate::command::{Action, AdmitNode, BackupAction, RecoverCluster, RemoveNode, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::records::KeyringRecord;
 use crate::testing::{TestReplica, keyring, node};
 use crate::values::ids::{ClusterId, NodeId, Role, Timestamp};
 

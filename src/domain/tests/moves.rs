@@ -1,13 +1,15 @@
 //! A member announces new addresses.
 
-use crate::command::{Action, AdmitNode, Refusal, RemoveNode, Reply};
+use crate::cluster::{KeyringRecord, NodeRecord};
+use crate::command::{Action, AdmitNode, RemoveNode, Reply};
 use crate::latest::{self, AddedAction, AuditRecord, NodePlace};
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::growth::Grown;
-use crate::state::records::{KeyringRecord, LogPosition, NodeRecord};
 use crate::testing::{TestReplica, command, keyring, node, reveal};
 use crate::values::ids::{NodeId, Role};
+use crate::values::refusal::Refusal;
 
 impl TestReplica {
     fn move_node(&mut self, request: u128, role: Role, node: NodeId, peer_address: &str) -> Reply {

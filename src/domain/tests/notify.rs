@@ -1,13 +1,15 @@
 //! The positions of receivers, and the records of sign-ins.
 
+use crate::access::credential::SignInWay;
 use crate::apply::SIGN_INS_PER_HOUR_MAX;
+use crate::audit::AuditEvent;
 use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};
-use crate::command::{Action, NoteSignIn, Refusal, Reply, SignInWay};
+use crate::command::{Action, NoteSignIn, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::records::AuditEvent;
 use crate::testing::{TestReplica, command, day};
 use crate::values::ids::{Role, Timestamp};
+use crate::values::refusal::Refusal;
 
 fn register(name: &str) -> Action {
     Action::Notify(NotifyAction::Register(name.to_owned()))

@@ -2,14 +2,15 @@
 
 use uuid::Uuid;
 
-use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
+use crate::cluster::KeyringRecord;
+use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::cluster::recipients::{OFFLINE_RECIPIENTS_MAX, OfflineRecipients, RecipientChange};
-use crate::command::{Action, Command, Refusal, Reply};
+use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::records::KeyringRecord;
 use crate::testing::{TestReplica, command, identity, keyring, node};
 use crate::values::ids::{ClusterId, Role, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
 
 fn add(recipient: &str, keyring: Option<KeyringRecord>) -> Action {

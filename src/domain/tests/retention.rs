@@ -4,15 +4,16 @@ use crate::audit::check::{Checker, Expectation, Fault, Tampering};
 use crate::audit::expiry::{AuditExpiry, DELETED_PER_ENTRY_MAX, GRACE_DAYS};
 use crate::audit::query::{Filter, Window};
 use crate::audit::{AuditEvent, AuditRecord, BrokenChain, ChainHead, follow_stored, line};
-use crate::cluster::backup::{BackupAction, BackupPoint, RestoreCluster};
-use crate::command::{Action, Command, Refusal, Reply};
+use crate::cluster::KeyringRecord;
+use crate::cluster::backup::{BackupPoint, RestoreCluster};
+use crate::command::{Action, BackupAction, Command, Reply};
 use crate::reports::lookup;
 use crate::state::State as _;
 use crate::state::features::FeatureLevel;
-use crate::state::records::KeyringRecord;
 use crate::state::rows::number_key;
 use crate::testing::{TestReplica, command, day, keyring, node, reveal};
 use crate::values::ids::{ClusterId, Role, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
 
 impl TestReplica {

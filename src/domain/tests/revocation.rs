@@ -1,9 +1,9 @@
 //! Revocation lists in the state.
 
 use crate::access::revocation::*;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Reply};
 use crate::state::features::FeatureLevel;
-use crate::state::records::{AuditEvent, AuditRecord};
 use crate::testing::TestReplica;
 use crate::values::ids::{Role, Timestamp};
 

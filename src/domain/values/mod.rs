@@ -4,6 +4,8 @@ pub(crate) mod digest;
 pub mod ids;
 pub mod json;
 pub(crate) mod named;
+pub mod refusal;
+pub mod sealed;
 pub mod secret;
 pub mod secrets;
 pub mod tally;

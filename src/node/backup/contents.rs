@@ -2,10 +2,11 @@
 
 use strongroom_domain::audit::{self, ChainHead};
 use strongroom_domain::cluster::recipients::OfflineRecipients;
+use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{ClusterRecord, KeyRecord, KeyringRecord};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_store::snapshot::SnapshotRows;

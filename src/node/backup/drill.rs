@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use strongroom_domain::audit::ChainHead;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::KeyRecord;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows as _, Table};
 use strongroom_domain::values::ids::KeyId;

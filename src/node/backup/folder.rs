@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use strongroom_config::BackupSettings;
-use strongroom_domain::state::records::ClusterRecord;
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_store::StoreError;
 use strongroom_store::directory::Space;

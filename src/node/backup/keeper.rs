@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use strongroom_config::{BackupSettings, Config};
-use strongroom_domain::cluster::backup::{BackupAction, DrillOutcome};
-use strongroom_domain::command::{self, Action, Reply};
+use strongroom_domain::cluster::backup::DrillOutcome;
+use strongroom_domain::command::{self, Action, BackupAction, Reply};
 use strongroom_domain::latest::Command;
 use strongroom_protocol::signed::Manifest;
 use strongroom_protocol::tls::Tls;

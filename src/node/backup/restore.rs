@@ -1,9 +1,10 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
-use strongroom_domain::cluster::backup::{BackupAction, RestoreCluster};
-use strongroom_domain::command::{Action, Command};
+use strongroom_domain::access::credential::Source;
+use strongroom_domain::cluster::NodeRecord;
+use strongroom_domain::cluster::backup::RestoreCluster;
+use strongroom_domain::command::{Action, BackupAction, Command};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{NodeRecord, Source};
 use strongroom_domain::values::ids::{ClusterId, Identity, NodeId, RequestId, Role};
 use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};

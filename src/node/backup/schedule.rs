@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::Period;
-use strongroom_domain::cluster::backup::{BackupAction, BackupRecord};
-use strongroom_domain::command::Action;
+use strongroom_domain::cluster::backup::BackupRecord;
+use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::salvage::LastEnding;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;

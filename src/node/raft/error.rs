@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use strongroom_domain::command::Refusal;
 use strongroom_domain::reports::lookup::LookupError;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
 use strongroom_store::journal::JournalError;

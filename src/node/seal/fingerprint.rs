@@ -15,8 +15,8 @@
 //! ```
 
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
-use strongroom_domain::state::records::Fingerprint;
 use strongroom_domain::values::ids::{ClusterId, KeyId, NodeId, RequestId};
+use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_domain::values::secret::Secret;
 use zeroize::Zeroizing;
 

@@ -1,8 +1,9 @@
 //! Escrowed keys: checking that one opens, and sealing it under the current data key.
 
 use strongroom_domain::command::filing::KeyPlace;
-use strongroom_domain::state::records::{KeyRecord, Sealed};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::values::ids::{KeyId, MachineId};
+use strongroom_domain::values::sealed::Sealed;
 use strongroom_domain::values::secret::Secret;
 
 use super::error::SealError;

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use strongroom_config::{Config, IdentityFile};
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::KeyringRecord;
 use strongroom_store::remains::Remains;
 use strongroom_util::private_file;
 

@@ -25,10 +25,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_config::{Config, NodeLimits, TrustedProxies};
+use strongroom_domain::access::credential::Source;
+use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
 use strongroom_domain::mutation;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{KeyringRecord, NodeRecord, Source};
 use strongroom_domain::values::ids::{ClusterId, Identity, RequestId, Role};
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
 use strongroom_store::StoreError;

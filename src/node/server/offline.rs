@@ -9,11 +9,13 @@ mod backups;
 use std::path::Path;
 
 use strongroom_domain::access::names::find_by_name;
+use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
 pub use strongroom_domain::command::deposit::{LostKey, OpenedKey};
+use strongroom_domain::keys::{KeyHistory, KeyRecord};
 use strongroom_domain::reports::lookup::{self, FIND_LIMIT_DEFAULT, FoundKey, FoundKeys, LookupError, Query};
 use strongroom_domain::salvage::LostChange;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{ClusterRecord, KeyHistory, KeyRecord, KeyringRecord, LogPosition};
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
 

@@ -10,7 +10,7 @@ use strongroom_domain::access::enrolment::DeviceRecord;
 use strongroom_domain::access::invitations::{
     InvitationAction, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord,
 };
-use strongroom_domain::apply::NODES_MAX;
+use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;

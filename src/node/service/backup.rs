@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, stream};
-use strongroom_domain::cluster::backup::{BackupAction, BackupRecord, DrillOutcome, backup_records};
-use strongroom_domain::command::Action;
+use strongroom_domain::cluster::backup::{BackupRecord, DrillOutcome, backup_records};
+use strongroom_domain::command::{Action, BackupAction};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::proto::{

@@ -11,10 +11,11 @@ use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::credential::Subject;
 use strongroom_domain::access::people::{Person, taken};
 use strongroom_domain::access::scope::Scope;
-use strongroom_domain::command::{Action, Refusal, Reply};
+use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Credential;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Role, UserName};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_util::mutex::lock;
 
 use super::authz::Caller;

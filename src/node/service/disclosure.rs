@@ -2,12 +2,14 @@
 //! receipt.
 
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::command::Reveal;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows as _;
-use strongroom_domain::state::records::{KeyRecord, LogPosition, MachineRecord, RevealTally};
+use strongroom_domain::state::{LogPosition, Rows as _};
 use strongroom_domain::values::ids::{Identity, Role, Timestamp, UserName};
 use strongroom_protocol::proto::{Freshness, RecoverResponse};
 use strongroom_protocol::signed::receipt::disclosure::{

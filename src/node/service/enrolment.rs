@@ -5,12 +5,13 @@ use std::time::Duration;
 use strongroom_domain::access::enrolment::{
     ComputerCertificate, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
-use strongroom_domain::command::{Action, Refusal};
+use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{
     Consistency, CreateEnrolmentKeyRequest, CreateEnrolmentKeyResponse, DeviceCertificate, EnrolRequest,

@@ -6,8 +6,7 @@ use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
 use strongroom_domain::command::{Reply, ResealedKey};
 use strongroom_domain::latest::Command;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::StateError;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::{LogPosition, StateError};
 use strongroom_store::view::Transaction;
 use tokio::time::Instant;
 

@@ -5,8 +5,8 @@ use strongroom_domain::access::invitations::{
     ProfileRecord, Seat,
 };
 use strongroom_domain::access::scope::Scope;
-use strongroom_domain::apply::NODES_MAX;
-use strongroom_domain::command::{Action, Refusal};
+use strongroom_domain::cluster::NODES_MAX;
+use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -14,6 +14,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::rows::number_key;
 use strongroom_domain::state::{Rows as _, StateError};
 use strongroom_domain::values::ids::{DeviceId, Identity, Invalid, RequestId, Role};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::membership_change::Change;
 use strongroom_protocol::proto::replace_member::Replacement;
 use strongroom_protocol::proto::{

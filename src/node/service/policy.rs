@@ -1,13 +1,13 @@
 //! The reveal policy, and approvals by a second person.
 
+use strongroom_domain::access::approval::{Approval, DecideApproval};
 use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
-use strongroom_domain::command::{Action, DecideApproval, Reply, SetPolicy};
+use strongroom_domain::command::{Action, Reply, SetPolicy};
 use strongroom_domain::latest::{self, Command};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::Approval;
 use strongroom_domain::values::ids::{Invalid, RequestId};
 use strongroom_protocol::proto::{
     self, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest, ListApprovalsResponse,

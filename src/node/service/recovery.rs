@@ -7,14 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
-use strongroom_domain::command::{Action, Refusal, Reply, Reveal};
+use strongroom_domain::command::{Action, Reply, Reveal};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::latest::{Command, Denial};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
-use strongroom_domain::state::records::KeyRecord;
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::access::credential::Source;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
+use strongroom_domain::cluster::KeyringRecord;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::state::records::{KeyRecord, KeyringRecord, Source};
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, NodeId, UserName};
 use strongroom_domain::values::typed::lower;

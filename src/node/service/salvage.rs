@@ -10,13 +10,16 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use strongroom_domain::access::names::sealed_for;
 use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, missing};
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::command::{Action, Escrow, Refusal, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::command::{Action, Escrow, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::keys::{KeyHistory, KeyRecord, KeyState};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{Fingerprint, KeyHistory, KeyRecord, KeyState, LogPosition};
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, Role, Timestamp, UserName};
+use strongroom_domain::values::refusal::Refusal;
+use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_protocol::proto::latest::{
     ChangeAnswer, ChangeOutcome, SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest,
     SalvageKeyringResponse,

@@ -91,7 +91,7 @@ impl Service {
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
 
-    /// The [generation](strongroom_domain::state::records::SessionGeneration) of a session that `identity` begins now.
+    /// The [generation](strongroom_domain::access::credential::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
     /// # Errors

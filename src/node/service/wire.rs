@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use strongroom_domain::apply::{NODE_ADDRESS_MAX_BYTES, check_reason};
+use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup::{self, FoundKey, Query};
-use strongroom_domain::state::records::{KeyringRecord, ResealRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, MachineId, RequestId, Timestamp, UserName};
 use strongroom_domain::values::secret::Secret;

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::invitations::ProfileRecord;
-use strongroom_domain::command::Refusal;
 use strongroom_domain::latest::Credential;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::typed::lower;
 use strongroom_protocol::tls::PeerCertificate;
 

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::{ChainHead, check};
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{ClusterId, ClusterName, Identity, Invalid, Timestamp};
 
 use super::json::{hash, text};

@@ -6,10 +6,11 @@ mod wire;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::command::Escrowed;
-use strongroom_domain::state::records::{Fingerprint, LogPosition};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{
     ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, VolumeId,
 };
+use strongroom_domain::values::sealed::Fingerprint;
 
 use self::flat::flat_receipt;
 use super::json::{fingerprint, text};

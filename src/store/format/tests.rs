@@ -19,31 +19,37 @@ mod revocation;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use strongroom_domain::access::approval::{Approval, DecideApproval, UsedApproval};
+use strongroom_domain::access::credential::{SessionGeneration, Source};
+use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom_domain::access::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
 };
 use strongroom_domain::access::names::MachineName;
-use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
+    ReconciledEntry,
 };
-use strongroom_domain::cluster::backup::{
-    BackupAction, BackupPoint, BackupRecord, DrillOutcome, RestoreCluster,
-};
+use strongroom_domain::audit::{AuditEvent, AuditRecord, ChainHead, Heads};
+use strongroom_domain::cluster::backup::{BackupPoint, BackupRecord, DrillOutcome, RestoreCluster};
+use strongroom_domain::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use strongroom_domain::command::requests::{RequestRow, RequestSlot};
 use strongroom_domain::command::{
-    Action, AdmitNode, ApprovalAsked, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow,
-    EscrowAnswer, Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, Refusal, RemoveNode,
-    Reply, Reseal, ResealedKey, Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy,
-    UploadOutcome,
+    Action, AdmitNode, ApprovalAsked, BackupAction, BatchedEscrow, Command, ConfirmKey, Escrow, EscrowAnswer,
+    Escrowed, ImportedKey, Initialize, KeyConfirmed, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey,
+    Reveal, Revealed, ReviewedMachine, SalvageOutcome, SalvagedKey, SetPolicy, UploadOutcome,
 };
-use strongroom_domain::compliance::Merged;
-use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::*;
-use strongroom_domain::state::rows::{Heads, MachineKey, OlderKey, RequestRow, RequestSlot, UserMachine};
-use strongroom_domain::state::{Row, Table};
+use strongroom_domain::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
+use strongroom_domain::machines::reported::Merged;
+use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::policy::PolicyRecord;
+use strongroom_domain::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
+use strongroom_domain::state::{LogPosition, Row, Table};
 use strongroom_domain::values::ids::{
     ClusterId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, RequestId, Timestamp,
 };
+use strongroom_domain::values::refusal::Refusal;
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::Slots;
 use uuid::Uuid;

@@ -1,10 +1,11 @@
 use std::fs;
 
 use proptest::prelude::*;
+use strongroom_domain::access::credential::Source;
 use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
-use strongroom_domain::command::Refusal;
-use strongroom_domain::state::records::{LogPosition, Source};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{KeyId, RequestId};
+use strongroom_domain::values::refusal::Refusal;
 use tempfile::TempDir;
 
 use super::*;

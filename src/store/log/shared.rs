@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use raft_log::RaftLog;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_util::task::spawn_blocking;
 
 use super::wal::{EntryBytes, FirstError, LogId, OnFlush, Wal};

@@ -8,10 +8,12 @@ use std::io;
 use std::path::Path;
 
 use bytes::Buf as _;
+use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
-use strongroom_domain::state::records::{ClusterRecord, Fingerprint, KeyRecord, KeyringRecord};
 use strongroom_domain::state::{Row, Table};
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::sealed::Fingerprint;
 
 use super::sectors::search;
 use crate::block::Block;

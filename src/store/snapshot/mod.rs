@@ -27,7 +27,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_util::mutex::lock;
 use tokio::sync::watch;
 

@@ -10,15 +10,16 @@ use std::iter::Peekable;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use strongroom_domain::compliance::{ComplianceChange, CompliancePolicyRecord};
+use strongroom_domain::compliance::CompliancePolicyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::keys::{KeyHistory, KeyRecord, MachineKey};
 use strongroom_domain::latest::{self, AgentRecord};
+use strongroom_domain::machines::reported::ComplianceChange;
 use strongroom_domain::machines::reported::history::AROUND_MAX;
+use strongroom_domain::policy::PolicyRecord;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::{Bundle, without_secrets};
 use strongroom_domain::state::growth::{AddedRow as _, Hosted};
-use strongroom_domain::state::records::{KeyHistory, KeyRecord, PolicyRecord};
-use strongroom_domain::state::rows::MachineKey;
 use strongroom_domain::state::{StateError, Table};
 use strongroom_domain::values::ids::Timestamp;
 

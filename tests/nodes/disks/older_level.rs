@@ -5,10 +5,10 @@ use std::path::Path;
 
 use serde_json::Value;
 use strongroom::client::{ClientError, Deposit};
+use strongroom::domain::access::credential::Source;
 use strongroom::domain::apply::unapplied::Unapplied;
 use strongroom::domain::command::{Action, Command, SalvagedKey};
 use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::state::records::Source;
 use strongroom::domain::values::ids::RequestId;
 use strongroom::local_cluster::ClusterPlan;
 use strongroom::proto::StatusResponse;

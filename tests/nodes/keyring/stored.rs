@@ -3,9 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 
+use strongroom::domain::cluster::KeyringRecord;
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::state::Row;
-use strongroom::domain::state::records::{KeyRecord, KeyringRecord, Sealed};
 use strongroom::domain::values::ids::{KeyId, NodeId};
+use strongroom::domain::values::sealed::Sealed;
 use strongroom::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom::secret::Secret;
 use strongroom::store::format;

@@ -1,8 +1,9 @@
 //! A removed node can still decrypt the keys from before its removal, but none that were escrowed later.
 
 use strongroom::config::Config;
+use strongroom::domain::cluster::KeyringRecord;
+use strongroom::domain::keys::KeyRecord;
 use strongroom::domain::reports::lookup;
-use strongroom::domain::state::records::{KeyRecord, KeyringRecord};
 use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::seal::{Keyring, NodeKey, Part, SealContext, SealError};

@@ -12,8 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use strongroom::client::{BulkAnswer, ClientError, Deposit};
-use strongroom::domain::audit::ChainHead;
-use strongroom::domain::state::records::AuditRecord;
+use strongroom::domain::audit::{AuditRecord, ChainHead};
 use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::LocalClusterError;
 use strongroom::proto::{Consistency, FindRequest};

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom::domain::audit::{self, ChainHead};
-use strongroom::domain::state::records::{AuditEvent, AuditRecord};
+use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
 use strongroom::domain::values::ids::{Identity, KeyId, NodeId};
 use strongroom::proto::FindRequest;
 

@@ -19,8 +19,9 @@ use strongroom_agent::bitlocker::{Desk, DirectoryBackup, Mode, Order, Setup, rou
 use strongroom_agent::{Agent, AgentError, AgentState};
 use strongroom_config::AgentSettings;
 use strongroom_dialog::{Answer, Outcome, Questions as _, Topic, Typed};
-use strongroom_domain::compliance::{MachineReport, Requirements};
+use strongroom_domain::compliance::Requirements;
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::MachineReport;
 use strongroom_domain::machines::reported::words::Protector as Word;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};

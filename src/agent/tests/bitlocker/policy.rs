@@ -1,6 +1,6 @@
 //! Encryption by the policies of the cluster, of MBAM and of Windows.
 
-use strongroom_domain::compliance::Code;
+use strongroom_domain::machines::reported::Code;
 use strongroom_domain::machines::reported::words::{Cipher, Enforcement, TpmState};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! What the user is asked, and what comes of the answers.
 
-use strongroom_domain::compliance::Code;
+use strongroom_domain::machines::reported::Code;
 
 use super::policy::ENCRYPTION;
 use super::*;

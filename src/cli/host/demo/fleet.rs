@@ -7,8 +7,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use futures_util::stream;
 use serde_json::json;
 use strongroom_client::{BulkAnswer, Client, Deposit, ImportedDeposit, Label, MachineNoted};
-use strongroom_domain::compliance::DeviceError;
 use strongroom_domain::machines::inventory::{Description, ImportedMachine};
+use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::machines::reported::words::MachineType::{self, Desktop, Portable};
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::values::secrets::SecretKind::{

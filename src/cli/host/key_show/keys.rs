@@ -6,8 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use strongroom_domain::cluster::ClusterRecord;
+use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::reports::lookup::{self, FoundKey, FoundKeys, Query};
-use strongroom_domain::state::records::{ClusterRecord, KeyRecord, KeyState, LogPosition};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_node::backup::{Backup, BackupContents};
 use strongroom_node::raft::NodeError;

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use strongroom_domain::reports::lookup::{FoundKeys, KeyIdPrefix, Query};
+use strongroom_domain::keys::prefix::KeyIdPrefix;
+use strongroom_domain::reports::lookup::{FoundKeys, Query};
 use strongroom_domain::values::ids::MachineId;
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_node::backup::Backup;

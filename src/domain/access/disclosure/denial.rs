@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::DENIALS_PER_HOUR_MAX;
-use crate::command::Refusal;
 use crate::values::ids::{Role, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::secrets::SecretKind;
 
 /// The rule that denies a request, in most cases for a key. It is stored by name.

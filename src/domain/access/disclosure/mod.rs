@@ -6,6 +6,8 @@
 //! key or its machine than the caller may know.
 
 pub(crate) mod denial;
+mod earlier;
+pub mod tallies;
 
 use std::collections::BTreeSet;
 
@@ -13,23 +15,25 @@ use serde::{Deserialize, Serialize};
 
 pub use self::denial::DenialCause;
 use self::denial::{Denial, Limit};
-use super::MachineAccess;
+use self::tallies::RevealTally;
+use super::approval::Approval;
 use super::people::UserNames;
 use super::scope::Members;
-use crate::command::Refusal;
+use super::{MachineAccess, lookup};
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::{KeySources, SecretRecord};
+use crate::keys::{self, KeyRecord};
 use crate::legacy;
+use crate::machines::{self, MachineRecord};
 use crate::mutation::Mutation;
 use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::patterns::PatternSet;
-use crate::policy::{Operation, allows, must_name_user};
+use crate::policy::{self, Operation, allows, must_name_user};
 pub use crate::released::disclosure::{check_denials, decide};
-use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
-use crate::state::records::{Approval, KeyRecord, MachineRecord, RevealTally};
+use crate::state::features::{self, FeatureLevel};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
 /// Most denials of one person within an hour, each with its reason and on record. Further requests are not
@@ -136,19 +140,19 @@ impl RepeatLimit {
         asked: &RevealRequest<'_>,
         index: u64,
     ) -> Result<bool, StateError> {
-        if !self.covers(asked.at, lookup::policy_version(rows)?)
+        if !self.covers(asked.at, policy::lookup::policy_version(rows)?)
             || KeySources::read(rows, asked.key_id)?.refiled_at > index
         {
             return Ok(false);
         }
         // A replica that lacks the key shows nothing.
-        let Some(key) = lookup::key(rows, asked.key_id)? else { return Ok(true) };
+        let Some(key) = keys::lookup::key(rows, asked.key_id)? else { return Ok(true) };
         // The key of a lost machine is shown only with an approval.
         if is_lost(rows, &key)? && (self.approved_until.is_none() || asked.by.role == Role::SelfService) {
             return Ok(false);
         }
         let Some(user) = asked.beneficiary() else { return Ok(true) };
-        let since = assigned_since(rows, &lookup::policy(rows)?, &key, &user, asked.at)?;
+        let since = assigned_since(rows, &policy::lookup::policy(rows)?, &key, &user, asked.at)?;
         Ok(since.is_some_and(|since| since <= self.shown_at))
     }
 }
@@ -252,9 +256,11 @@ fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, S
     let mut ids = BTreeSet::from([key.machine.clone()]);
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
     for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
-        ids.extend(lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine));
+        ids.extend(
+            keys::lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine),
+        );
     }
-    ids.iter().filter_map(|id| lookup::machine(rows, id).transpose()).collect()
+    ids.iter().filter_map(|id| machines::lookup::machine(rows, id).transpose()).collect()
 }
 
 /// The denial for a key that opens a machine outside `members`.
@@ -282,7 +288,7 @@ impl Members {
         if !self.is_limited() {
             return Ok(true);
         }
-        lookup::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
+        keys::lookup::key(rows, key)?.map_or(Ok(false), |key| Ok(check_scope(rows, self, &key)?.is_none()))
     }
 }
 
@@ -297,7 +303,7 @@ fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
 
 /// Whether a reveal of `key` needs a second person.
 pub(crate) fn is_guarded<R: Rows>(rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
-    is_guarded_under(rows, (&lookup::policy(rows)?, lookup::feature_level(rows)?), key, at)
+    is_guarded_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
 }
 
 /// The policy may list a machine under any of its names.
@@ -311,7 +317,7 @@ fn is_guarded_under<R: Rows>(
     let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
     for machine in machines {
         let is_listed = if legacy::APPROVAL_BY_ID.holds_at(level) {
-            legacy::needs_approval(rows, (policy, level), &machine.id)?
+            super::disclosure::earlier::needs_approval(rows, (policy, level), &machine.id)?
         } else {
             patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)?
         };

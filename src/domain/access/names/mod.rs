@@ -25,12 +25,13 @@
 use data_encoding::{HEXLOWER, HEXUPPER};
 use serde::{Deserialize, Serialize};
 
+use super::lookup;
 use crate::legacy;
+use crate::machines::{self, MachineRecord};
 use crate::mutation::Mutation;
-use crate::policy::{Domains, Operation, allows};
-use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
-use crate::state::records::MachineRecord;
+use crate::policy::{self, Domains, Operation, allows};
+use crate::state::features::{self, FeatureLevel};
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{Identity, MachineId, Role};
@@ -168,7 +169,7 @@ pub fn domain_by<'a>(by: &'a Identity, stated: &'a str) -> &'a str {
 pub fn resolve<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<NamedMachine, StateError> {
     let (host, own_domain) = name.parts();
     let domain = if own_domain.is_empty() { real_domain(domain) } else { own_domain };
-    if (domain.is_empty() || !own_domain.is_empty()) && lookup::machine(rows, name)?.is_some() {
+    if (domain.is_empty() || !own_domain.is_empty()) && machines::lookup::machine(rows, name)?.is_some() {
         return Ok(NamedMachine::Known(name.clone()));
     }
     choose(rows, name, domain, &machines_of_host(rows, host)?)
@@ -224,7 +225,7 @@ fn choose<S: Rows>(
     let same = match by_domain(&|own| lower(own) == lower(domain)) {
         Some(place) => Some(place),
         None => {
-            let stated = lookup::policy(rows)?.domains;
+            let stated = policy::lookup::policy(rows)?.domains;
             by_domain(&|own| is_same_domain(&stated, own, domain))
         }
     };
@@ -241,7 +242,11 @@ fn choose<S: Rows>(
         _ => {}
     }
     let id = if name.parts().1.is_empty() { name.in_domain(domain) } else { name.clone() };
-    Ok(if lookup::machine(rows, &id)?.is_some() { NamedMachine::Known(id) } else { NamedMachine::New(id) })
+    Ok(if machines::lookup::machine(rows, &id)?.is_some() {
+        NamedMachine::Known(id)
+    } else {
+        NamedMachine::New(id)
+    })
 }
 
 /// The machines of one host name, the oldest first, and whether one is known to be older than all others.
@@ -309,8 +314,8 @@ pub fn speaks_for<S: Rows>(
             let ((own_host, own_domain), (host, domain)) = (own.parts(), machine.parts());
             let is_alike = own_domain.is_empty()
                 || domain.is_empty()
-                || is_same_domain(&lookup::policy(rows)?.domains, own_domain, domain);
-            lower(own_host) == lower(host) && is_alike && lookup::machine(rows, machine)?.is_none()
+                || is_same_domain(&policy::lookup::policy(rows)?.domains, own_domain, domain);
+            lower(own_host) == lower(host) && is_alike && machines::lookup::machine(rows, machine)?.is_none()
         }
     })
 }
@@ -320,7 +325,7 @@ pub(crate) fn machines_of_host<S: Rows>(rows: &S, host: &str) -> Result<Vec<Mach
     let named: Vec<MachineName> = rows.rows(&MachineName::prefix(host, false), None, CALLED_MAX)?;
     let mut known: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
     if let Some(id) = usual_id(&host.to_ascii_uppercase())
-        && lookup::machine(rows, &id)?.is_some()
+        && machines::lookup::machine(rows, &id)?.is_some()
     {
         known.insert(0, id);
     }
@@ -339,11 +344,11 @@ pub fn domain_of<S: Rows>(rows: &S, id: &MachineId) -> Result<String, StateError
     if !own.is_empty() {
         return Ok(own.to_owned());
     }
-    let imported = lookup::inventory(rows, id)?.map(|known| known.description.domain);
+    let imported = machines::lookup::inventory(rows, id)?.map(|known| known.description.domain);
     if let Some(imported) = imported.filter(|domain| !real_domain(domain).is_empty()) {
         return Ok(imported);
     }
-    let reported = lookup::compliance(rows, id)?.map(|known| known.report.domain);
+    let reported = machines::lookup::compliance(rows, id)?.map(|known| known.report.domain);
     Ok(reported.filter(|domain| !real_domain(domain).is_empty()).unwrap_or_default())
 }
 
@@ -363,9 +368,9 @@ pub fn with_domain<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId
 
 /// The rows by which a machine is found under the names that its device and an import use.
 pub fn reported_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
-    let level = lookup::feature_level(rows)?;
-    let reported = lookup::compliance(rows, id)?.map(|known| known.report.name);
-    let imported = lookup::inventory(rows, id)?.map(|known| known.description.name);
+    let level = features::feature_level(rows)?;
+    let reported = machines::lookup::compliance(rows, id)?.map(|known| known.report.name);
+    let imported = machines::lookup::inventory(rows, id)?.map(|known| known.description.name);
     Ok(reported.into_iter().chain(imported).filter_map(|name| id.reported_name(&name, level)).collect())
 }
 
@@ -387,6 +392,12 @@ fn short_domain(domain: &str) -> String {
     let first = domain.chars().take_while(|letter| *letter != '.');
     first.map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect()
 }
+
+row!(MachineName, MachineName, |row| {
+    let mut key = Self::prefix(&row.host, row.is_told);
+    key.extend_from_slice(row.machine.as_str().as_bytes());
+    key
+}, of machine);
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,9 @@
 use super::*;
 use crate::machines::inventory::{Description, InventoryRecord};
+use crate::policy::PolicyRecord;
 use crate::state::State as _;
+use crate::state::features::FeatureLevelRecord;
 use crate::state::memory::Memory;
-use crate::state::records::{FeatureLevelRecord, PolicyRecord};
 use crate::testing::identity;
 use crate::values::ids::Timestamp;
 

@@ -1,18 +1,18 @@
 //! Reveals that a second person must approve: asked for, decided, used once or expired.
 
 use super::denials;
+use crate::access::approval::{APPROVALS_MAX, Approval, DecideApproval, UsedApproval, gone};
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::audit::journal::DegradedReveal;
-use crate::command::{ApprovalAsked, DecideApproval, Refusal, Reply, Reveal};
+use crate::command::{ApprovalAsked, Reply, Reveal};
+use crate::keys::KeyRecord;
 use crate::policy::Operation;
 use crate::policy::document::Policy;
 use crate::reports::lookup;
-use crate::state::records::{Approval, AuditEvent, KeyRecord, UsedApproval};
 use crate::state::{State, StateError};
-use crate::values::ids::{RequestId, Timestamp};
-
-/// Most reveals that can wait for a second person at a time.
-pub const APPROVALS_MAX: usize = 1_000;
+use crate::values::ids::Timestamp;
+use crate::values::refusal::Refusal;
 
 /// Stores a request for approval, unless too many wait. It replaces an earlier request of the same person for
 /// the same key with another reason or user. It counts as a denial does, since nobody sees a key by it.
@@ -174,13 +174,6 @@ fn judge<'a, S: State>(
     }
     let may = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());
     Ok(may.map(|()| approval))
-}
-
-/// The refusal to decide about a reveal that does not wait for a second person.
-pub fn gone(approval: RequestId) -> Refusal {
-    Refusal::NotFound(format!(
-        "no reveal {approval} waits for approval: it was decided, used, asked for anew, or has expired"
-    ))
 }
 
 fn forget_expired<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {

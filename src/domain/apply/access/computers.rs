@@ -9,11 +9,11 @@ use crate::access::enrolment::{
 };
 use crate::access::names::{domain_of, is_same_domain, resolve};
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::Refusal;
+use crate::audit::AuditEvent;
 use crate::reports::lookup;
-use crate::state::records::AuditEvent;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{EnrolmentKeyId, Invalid, MachineId, Role};
+use crate::values::refusal::Refusal;
 
 /// Longest description of a certificate, in bytes.
 pub const CERTIFICATE_NAME_MAX_BYTES: usize = 512;

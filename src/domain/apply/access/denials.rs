@@ -5,11 +5,12 @@
 //! first one, the tenth, the hundredth and so on. So the trail shows how many there were, even if the person
 //! then stops.
 
+use crate::access::disclosure::tallies::DenialTally;
 use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, DenialTally};
 use crate::state::{State, StateError};
 use crate::values::tally::HOUR_MS;
 

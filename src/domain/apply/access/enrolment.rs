@@ -13,13 +13,15 @@ use crate::access::enrolment::{
 use crate::access::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::{Refusal, Reply};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
 use crate::legacy;
+use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, MachineRecord};
 use crate::state::{State, StateError};
 use crate::values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
 
 pub(crate) fn apply<S: State>(

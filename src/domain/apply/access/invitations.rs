@@ -8,17 +8,17 @@ use crate::access::invitations::{
     ProfileRecord, Seat, is_meant,
 };
 use crate::access::scope::SCOPED_ROLES;
-use crate::apply::cluster::nodes::{
-    NODE_ADDRESS_MAX_BYTES, NODES_MAX, check_follows, check_keyring, check_text,
-};
+use crate::apply::cluster::nodes::{NODE_ADDRESS_MAX_BYTES, check_follows, check_keyring, check_text};
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::{Refusal, Reply};
+use crate::audit::AuditEvent;
+use crate::cluster::{ClusterRecord, NODES_MAX};
+use crate::command::Reply;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, ClusterRecord};
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Row as _, State};
 use crate::values::ids::{DeviceId, Identity, Invalid, NodeId, RequestId, Role, Timestamp, UserName};
+use crate::values::refusal::Refusal;
 use crate::values::tally::HOUR_MS;
 
 pub(crate) fn apply<S: State>(

@@ -12,14 +12,17 @@ use crate::access::people::UserNames;
 use crate::apply::keys::copies;
 use crate::apply::machines::labels;
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::command::{Refusal, Reply};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
+use crate::machines::MachineRecord;
 use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyRecord, MachineRecord};
 use crate::state::{Row, State};
 use crate::values::ids::{DeviceId, MachineId, UserName};
+use crate::values::refusal::Refusal;
 
 /// Most users that officers assign to one machine, which leaves space for those of devices and imports.
 const ADDED_MAX: usize = ASSIGNMENTS_MAX / 2;

@@ -21,16 +21,17 @@ use crate::access::MachineAccess;
 use crate::access::assignments::EndCause;
 use crate::access::labels::NAMES_MAX;
 use crate::access::names::{MachineName, reported_names};
-use crate::compliance::MachineReport;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
+use crate::machines::reported::MachineReport;
 use crate::machines::reported::record::in_order;
+use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{Fingerprint, KeyRecord, MachineRecord};
-use crate::state::rows::UserMachine;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{DeviceId, MachineId, Role, Timestamp};
+use crate::values::sealed::Fingerprint;
 
 /// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
 const SHARED_MAX: usize = 16;

@@ -2,17 +2,20 @@
 //! has the rules.
 
 use super::{denials, edit};
+use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::assignments::{Assignment, EndCause};
+use crate::access::credential::SessionGeneration;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
-use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, check_count, requests};
-use crate::command::{ImportOutcome, Refusal, Reply};
+use crate::apply::{ApplyContext, ApplyError, check_count, requests};
+use crate::audit::AuditEvent;
+use crate::command::{ImportOutcome, Reply};
+use crate::machines::{MachineRecord, UserMachine};
 use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{Approval, AuditEvent, MachineRecord, SessionGeneration};
-use crate::state::rows::UserMachine;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{Invalid, UserName};
+use crate::values::refusal::Refusal;
 
 /// Most people of one command.
 pub const PEOPLE_PER_ENTRY_MAX: usize = 128;
@@ -97,8 +100,7 @@ pub(crate) fn release<S: State>(
     if machines == RELEASED_PER_ENTRY_MAX {
         return Ok(Reply::Unfinished);
     }
-    let had_profile =
-        !keeps_machines && crate::apply::access::invitations::end_self_service(context, &names)?;
+    let had_profile = !keeps_machines && super::invitations::end_self_service(context, &names)?;
     match person {
         None if machines == 0 && !had_profile => {
             return Err(

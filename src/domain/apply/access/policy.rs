@@ -4,15 +4,17 @@
 
 use crate::apply::audit::audit_expiry;
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::command::{Refusal, Reply, SetPolicy};
+use crate::audit::AuditEvent;
+use crate::command::{Reply, SetPolicy};
 use crate::compliance::CompliancePolicyRecord;
 use crate::latest::{CompliancePolicy, Policy};
-use crate::policy::Operation;
+use crate::policy::{Operation, PolicyRecord};
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::records::{AuditEvent, PolicyRecord, ReviewRecord};
+use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::values::ids::Timestamp;
+use crate::values::refusal::Refusal;
 
 /// Replaces the policy of reveals.
 pub(crate) fn apply<S: State>(

@@ -10,13 +10,15 @@ use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGr
 use crate::apply::compliance::agents;
 use crate::apply::keys::{copies, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::command::{Reply, Reveal, Revealed};
+use crate::keys::{KeyRecord, KeyState};
 use crate::latest::AuditFields;
 use crate::legacy;
+use crate::machines::MachineRecord;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
 use crate::values::ids::{Identity, Invalid, KeyId, MachineId, Timestamp};

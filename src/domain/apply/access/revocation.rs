@@ -6,10 +6,11 @@ use crate::access::revocation::{
     ListHeading, ListPart, ListRecord,
 };
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::{Refusal, Reply};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
 use crate::state::State;
-use crate::state::records::AuditEvent;
 use crate::values::ids::{Invalid, Role};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

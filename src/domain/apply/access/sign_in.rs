@@ -2,11 +2,11 @@
 
 use super::denials::is_power_of_ten;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
+use crate::audit::AuditEvent;
 use crate::command::{NoteSignIn, Reply};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::records::AuditEvent;
 use crate::values::ids::Role;
 use crate::values::tally::HOUR_MS;
 

@@ -1,10 +1,10 @@
 //! Ends a person's sessions of the portal at every node.
 
+use crate::access::credential::SessionGeneration;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Reply;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::records::SessionGeneration;
 
 /// The command names the generation, so a retry that arrives late leaves newer sessions alone.
 pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, ended: u64) -> Result<Reply, ApplyError> {

@@ -6,14 +6,15 @@
 use data_encoding::HEXLOWER;
 
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::audit::expiry::{self, AuditExpiry, DELETED_PER_ENTRY_MAX, EXPIRY_EVERY_MS, GRACE_DAYS};
-use crate::command::{Refusal, Reply};
+use crate::command::Reply;
 use crate::latest::AuditRecord;
 use crate::reports::lookup;
-use crate::state::records::AuditEvent;
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
 use crate::values::ids::{Role, Timestamp};
+use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
 
 pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {

@@ -2,14 +2,15 @@
 //! delivered in turn.
 
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::audit::notify::{
     GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, WHY_MAX_CHARS, check_receiver_name,
 };
-use crate::command::{Refusal, Reply};
+use crate::command::Reply;
 use crate::policy::Operation;
-use crate::state::records::AuditEvent;
 use crate::state::{Row as _, State};
 use crate::values::ids::{Invalid, Role};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

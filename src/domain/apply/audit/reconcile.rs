@@ -15,18 +15,21 @@
 //! Approvals that were given without a quorum are recorded and have no other effect: see
 //! [`approvals`](crate::audit::journal::approvals).
 
+use crate::access::approval::Approval;
 use crate::access::disclosure::{REPEAT_MAX_MS, RepeatLimit};
 use crate::apply::access::{approval, reveal};
 use crate::apply::compliance::agents;
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError, check_source, requests};
-use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES};
+use crate::audit::AuditEvent;
+use crate::audit::journal::{
+    DegradedReveal, JournalEntry, JournalEvent, JournalPlace, REFUSAL_MAX_BYTES, ReconciledEntry,
+};
 use crate::command::{Action, Reply, Reveal, Revealed};
 use crate::keys::sources::KeySources;
 use crate::latest::{AuditRecord, Command};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{Approval, AuditEvent, ReconciledEntry};
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
 use crate::values::ids::{ClusterName, Invalid};

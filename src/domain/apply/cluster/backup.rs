@@ -1,16 +1,18 @@
 //! Records backups and drills, and turns the state of a backup into that of a new cluster.
 
 use super::{nodes, recipients};
+use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::apply::audit::{audit_expiry, reconcile};
-use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, requests};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::audit::notify::ReceiverRecord;
-use crate::cluster::backup::{BackupAction, BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
+use crate::cluster::backup::{BackupRecord, DrillOutcome, FAULT_MAX_CHARS, RestoreCluster};
 use crate::cluster::lineage::{Fork, Lineage};
-use crate::command::Reply;
+use crate::cluster::{ClusterRecord, NodeRecord};
+use crate::command::{BackupAction, Reply};
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{Approval, AuditEvent, ClusterRecord, NodeRecord};
 use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{Row as _, State};
 

@@ -2,15 +2,17 @@
 
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::{Refusal, Reply};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
 use crate::latest::{Command, LevelFields};
+use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::features::FeatureLevel;
+use crate::state::features::{FeatureLevel, FeatureLevelRecord, ReviewRecord};
 use crate::state::growth::AddedRow as _;
-use crate::state::records::{AuditEvent, FeatureLevelRecord, MachineRecord, ReviewRecord};
 use crate::state::rows::ONLY_ROW;
+use crate::values::refusal::Refusal;
 
 /// Refuses a command that not every member may be able to apply.
 pub(crate) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {

@@ -8,20 +8,20 @@
 //! data key.
 
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
 use crate::cluster::lineage::{Fork, Lineage};
-use crate::command::{AdmitNode, Initialize, RecoverCluster, Refusal, RemoveNode, Reply};
+use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord};
+use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
 use crate::latest::{AddedEvent, NodePlace};
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::growth::Grown;
-use crate::state::records::{AuditEvent, ClusterRecord, DepartedNode, KeyringRecord, NodeRecord};
 use crate::state::rows::ONLY_ROW;
 use crate::values::ids::{Invalid, NodeId, Role};
+use crate::values::refusal::Refusal;
 
-/// Most nodes registered in the life of a cluster, including those that left.
-pub const NODES_MAX: usize = 1_024;
 /// Longest address of a node, in bytes: a DNS name, a colon and a port.
 pub const NODE_ADDRESS_MAX_BYTES: usize = 259;
 /// Longest name of a zone, in bytes.

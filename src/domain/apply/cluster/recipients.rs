@@ -8,17 +8,19 @@
 
 use super::nodes;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
+use crate::audit::AuditEvent;
+use crate::cluster::KeyringRecord;
 use crate::cluster::recipients::{
     OFFLINE_RECIPIENT_MAX_BYTES, OFFLINE_RECIPIENTS_MAX, OfflineRecipient, OfflineRecipients, RecipientChange,
 };
-use crate::command::{Refusal, Reply};
+use crate::command::Reply;
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyringRecord};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, Role};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -4,12 +4,12 @@ use crate::access::names::domain_by;
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::command::{Reply, UploadOutcome};
-use crate::compliance::{MachineReport, Merged};
+use crate::keys::{KeyRecord, KeyState};
 use crate::latest::{AddedEvent, AgentRecord, AgentReport, Noted, Requirements};
 use crate::legacy;
+use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::records::{KeyRecord, KeyState};
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp, VolumeId};
 

@@ -3,13 +3,14 @@
 
 use crate::apply::access::reveal;
 use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
-use crate::command::{DecideExemption, Refusal, Reply, RequestExemption};
+use crate::audit::AuditEvent;
+use crate::command::{DecideExemption, Reply, RequestExemption};
 use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::AuditEvent;
 use crate::state::{Row, State};
 use crate::values::ids::{Invalid, Timestamp, is_plain};
+use crate::values::refusal::Refusal;
 use crate::values::tally::HOUR_MS;
 
 /// Most exemptions that one person may ask for within an hour: each leaves an audit record.

@@ -18,19 +18,20 @@ use super::keys::rotation;
 use super::machines::{life, machine};
 use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
-use crate::command::{Contact, Refusal, Reply, UploadOutcome};
-use crate::compliance::{
-    ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
-    MachineReport, Merged, ReportMerger,
-};
+use crate::command::{Contact, Reply, UploadOutcome};
 use crate::legacy;
 use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::machines::reported::history::HistoryWrites;
 use crate::machines::reported::record::{credible_time, in_order};
+use crate::machines::reported::{
+    ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
+    MachineReport, Merged, ReportMerger,
+};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, MachineId, Role};
+use crate::values::refusal::Refusal;
 
 /// Most uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;

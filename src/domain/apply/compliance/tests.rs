@@ -7,14 +7,14 @@ use uuid::Uuid;
 use super::*;
 use crate::apply::apply;
 use crate::command::{Action, Command};
-use crate::compliance::{HistoryIndex, StateAt, VolumeReport};
+use crate::machines::MachineRecord;
 use crate::machines::reported::facts::{RECOVERY_KEYS_MAX, VOLUMES_MAX};
 use crate::machines::reported::history::{CHANGES_MAX, HISTORY_MAX_BYTES, HISTORY_MAX_DAYS};
 use crate::machines::reported::words::{Cipher, Conversion, Protection, Protector, VolumeKind};
-use crate::state::features::FeatureLevel;
+use crate::machines::reported::{HistoryIndex, StateAt, VolumeReport};
+use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::records::{FeatureLevelRecord, LogPosition, MachineRecord};
-use crate::state::{Row, Rows, Table};
+use crate::state::{LogPosition, Row, Rows, Table};
 use crate::testing::{command, initialize, report};
 use crate::values::ids::{KeyId, Role, Timestamp, VOLUME_ID_MAX_BYTES};
 use crate::values::tally::DAY_MS;
@@ -240,7 +240,7 @@ fn an_unchanged_report_writes_one_small_row() {
             Contact { machine: report.machine.clone(), at: Timestamp(at * 1_000), digest: report.digest() };
         let note = Action::NoteContact(vec![contact]);
         let (_, cost) = metered.apply(Role::Importer, at * 1_000, note);
-        let row: crate::compliance::LastContact = metered.state.all().unwrap().remove(0);
+        let row: crate::machines::reported::LastContact = metered.state.all().unwrap().remove(0);
         if cost.written > 2 {
             // Now and then, the waiting confirmations are added to their run.
             settled += 1;

@@ -9,14 +9,14 @@ use super::rotation;
 use crate::access::disks::OwnerChange;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
-use crate::state::records::MachineRecord;
+use crate::machines::MachineRecord;
 use crate::state::{State, StateError};
 use crate::values::ids::MachineId;
 
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]
 pub(crate) struct BatchNotes {
-    /// The free places of machines with many keys: see [`take_place`](crate::apply::keys::capacity::take_place).
+    /// The free places of machines with many keys: see [`take_place`](super::capacity::take_place).
     pub free_places: BTreeMap<MachineId, usize>,
     /// The machines that wait for the end of the command. `None` in a command that settles each change at once.
     unsettled: Option<BTreeMap<MachineId, MachineNews>>,

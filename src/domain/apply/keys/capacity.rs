@@ -12,9 +12,8 @@
 use super::batch;
 use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
+use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::legacy;
-use crate::state::records::KEYS_PER_MACHINE_MAX;
-use crate::state::rows::{MachineKey, OlderKey};
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::tally::DAY_MS;

@@ -9,13 +9,14 @@ use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Reply;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::{COPIES_MAX, IndexProgress, SecretRecord};
+use crate::keys::{KeyRecord, KeyState, MachineKey};
 use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{Fingerprint, KeyRecord, KeyState};
-use crate::state::rows::{MachineKey, ONLY_ROW};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::sealed::Fingerprint;
 
 /// Most copies that an escrow looks at: the newest. A thousand clones of one image must not cost a million reads.
 const COMPARED_MAX: usize = 16;

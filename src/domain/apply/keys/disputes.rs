@@ -18,15 +18,17 @@ use super::refile::{self, Verdict};
 use crate::access::MachineAccess;
 use crate::apply::machines::{imports, merge};
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, Renaming, RowNotes};
-use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
+use crate::keys::{KeyRecord, KeyState};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyRecord, KeyState};
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Role, VolumeId};
+use crate::values::refusal::Refusal;
 
 /// Most disputed keys of a machine that conflicts may add.
 pub const DISPUTED_MAX: usize = 8;

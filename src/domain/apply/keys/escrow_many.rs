@@ -9,13 +9,15 @@ use super::escrow::{self, Offer};
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::filing::{RowNotes, SealingRequest};
-use crate::command::{Action, BatchedEscrow, Escrow, EscrowAnswer, ImportedKey, Refusal, Reply};
+use crate::command::{Action, BatchedEscrow, Escrow, EscrowAnswer, ImportedKey, Reply};
+use crate::keys::KeyState;
 use crate::latest::Command;
 use crate::legacy;
 use crate::policy::Operation;
-use crate::state::records::KeyState;
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, RequestId};
+use crate::values::refusal::Refusal;
+use crate::values::sealed;
 
 /// Most escrows of one command. More would gain little, and commands behind it have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
@@ -86,7 +88,7 @@ fn check<'a, S: State>(
 ) -> Result<(), ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import keys and machines")?;
     check_count("escrows", escrows.len(), ESCROWS_PER_ENTRY_MAX)?;
-    let size = |escrow: &Escrow| escrow::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
+    let size = |escrow: &Escrow| sealed::sealed_bytes(&escrow.sealed, &escrow.sealed_package);
     let bytes: usize = escrows.map(size).sum();
     if bytes > ESCROWS_PER_ENTRY_MAX_BYTES {
         let expected = format!("at most {ESCROWS_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");

@@ -3,16 +3,18 @@
 
 use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
+use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::apply::access::edit_id;
 use crate::apply::machines::machine;
-use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
+use crate::cluster::KeyringRecord;
 use crate::command::filing::{KeyPlace, SealingRequest};
+use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::sources::{KeySources, Withdrawal};
-use crate::reports::lookup::{self, FIND_ROWS_MAX};
-use crate::state::records::{
-    Approval, AuditEvent, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
-};
-use crate::state::rows::{MachineKey, ONLY_ROW, OlderKey};
+use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
+use crate::reports::lookup;
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::KeyId;
 

@@ -10,14 +10,18 @@
 
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::command::{Refusal, Reply, Reseal, ResealedKey};
+use crate::audit::AuditEvent;
+use crate::cluster::{KeyringRecord, ResealRecord};
+use crate::command::{Reply, Reseal, ResealedKey};
+use crate::keys::KeyRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::records::{AuditEvent, KeyRecord, KeyringRecord, ResealRecord, Sealed};
 use crate::state::rows::ONLY_ROW;
 use crate::values::digest::Canonical;
 use crate::values::ids::Invalid;
+use crate::values::refusal::Refusal;
+use crate::values::sealed::Sealed;
 
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;

@@ -5,17 +5,19 @@ use crate::access::names::speaks_for;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Refusal, Reply};
-use crate::compliance::VolumeReport;
+use crate::audit::AuditEvent;
+use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Reply};
 use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
+use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
+use crate::machines::MachineRecord;
+use crate::machines::reported::VolumeReport;
 use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyHistory, KeyRecord, KeyState, MachineRecord};
-use crate::state::rows::MachineKey;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{KeyId, Timestamp, VolumeId};
+use crate::values::refusal::Refusal;
 
 /// Confirms a key. Doing it again changes nothing and leaves no record, since no older key is left to retire.
 pub(crate) fn apply<S: State>(

@@ -7,15 +7,18 @@ use crate::apply::access::{AccessEdit, edit, edit_id, reveal};
 use crate::apply::keys::disputes;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::{ApplyContext, ApplyError, check_reason, requests};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
 use crate::command::filing::{Correction, KeyPlace, REFILED_PER_ENTRY_MAX};
-use crate::command::{Refusal, Reply};
 use crate::keys::rotation::{keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, Withdrawal};
+use crate::keys::{KeyRecord, KeyState};
+use crate::machines::MachineRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::records::{AuditEvent, KeyRecord, KeyState, MachineRecord};
 use crate::values::ids::{Invalid, KeyId, MachineId};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -2,24 +2,28 @@
 
 use super::{labels, machine, review};
 use crate::access::MachineAccess;
+use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
 use crate::apply::access::{AccessEdit, edit, enrolment, people};
 use crate::apply::keys::{copies, refile};
-use crate::apply::{APPROVALS_MAX, ApplyContext, ApplyError, compliance};
-use crate::command::{Refusal, Reply};
-use crate::compliance::{ComplianceRecord, Exemption};
+use crate::apply::{ApplyContext, ApplyError, compliance};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
+use crate::compliance::Exemption;
+use crate::keys::KeyState;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
+use crate::machines::reported::ComplianceRecord;
+use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::records::{Approval, AuditEvent, KeyState, MachineRecord};
-use crate::state::rows::UserMachine;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{Identity, MachineId, UserName};
+use crate::values::refusal::Refusal;
 
 /// Most keys that one entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! The record of an import, and what it claims about keys and machines. [`undo`](crate::apply::machines::undo) takes that back.
+//! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
 
 use super::life;
 use crate::access::imports::ImportStatement;
@@ -7,11 +7,12 @@ use crate::apply::keys::escrow::Offer;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies, disputes};
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, RowNotes};
 use crate::keys::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
+use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyOrigin, KeyRecord};
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
 

@@ -10,10 +10,9 @@ use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::filing::RowNotes;
 use crate::command::{ImportOutcome, Reply};
 use crate::machines::inventory::{ImportedMachine, InventoryRecord};
+use crate::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::USERS_PER_MACHINE_MAX;
-use crate::state::rows::UserMachine;
 use crate::state::{State, StateError};
 use crate::values::ids::Timestamp;
 

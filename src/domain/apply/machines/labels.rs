@@ -7,7 +7,7 @@ use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::apply::access::AccessEdit;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
-use crate::command::{Refusal, Reply};
+use crate::command::Reply;
 use crate::keys::rotation::keys_of;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
@@ -15,6 +15,7 @@ use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Role};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

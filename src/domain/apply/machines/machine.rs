@@ -5,12 +5,11 @@ use crate::access::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
 };
 use crate::apply::ApplyContext;
-use crate::compliance::{ComplianceRecord, LastContact, LastReport};
 use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
+use crate::machines::reported::{ComplianceRecord, LastContact, LastReport};
+use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
-use crate::state::records::MachineRecord;
-use crate::state::rows::UserMachine;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 

@@ -6,14 +6,16 @@ use crate::access::enrolment::devices_of;
 use crate::access::names::MachineName;
 use crate::apply::access::edit_id;
 use crate::apply::keys::{batch, copies, disputes, refile};
-use crate::apply::{ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES, sealed_bytes};
+use crate::apply::{ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES};
+use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyRecord};
 use crate::state::{Row, State, StateError};
 use crate::values::ids::MachineId;
+use crate::values::sealed::sealed_bytes;
 
 /// Renames `from`. Its old name is free for another computer, unless a device has called under it.
 pub(crate) fn rename<S: State>(

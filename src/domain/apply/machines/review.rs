@@ -14,16 +14,19 @@ use crate::access::names::{self, MachineName};
 use crate::apply::access::AccessEdit;
 use crate::apply::keys::{capacity, reseal};
 use crate::apply::{ApplyContext, ApplyError, compliance};
+use crate::audit::AuditEvent;
+use crate::cluster::KeyringRecord;
 use crate::command::{Reply, ResealedKey, ReviewedMachine};
 use crate::compliance::Exemption;
+use crate::keys::lookup::FIND_ROWS_MAX;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey, OlderKey};
 use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
+use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Operation;
-use crate::reports::lookup::{self, FIND_ROWS_MAX};
-use crate::state::records::{
-    AuditEvent, KEYS_PER_MACHINE_MAX, KeyRecord, KeyringRecord, MachineRecord, ReviewRecord,
-};
-use crate::state::rows::{MachineKey, ONLY_ROW, OlderKey, UserMachine};
+use crate::reports::lookup;
+use crate::state::features::ReviewRecord;
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, Rows, State, StateError};
 use crate::values::ids::{Invalid, MachineId};
 use crate::values::typed::lower;
@@ -151,7 +154,7 @@ pub(crate) fn join_rest<S: State>(
         move_labels(context, &theirs, into)?;
         // One computer is in use if either of its records is.
         if theirs.life.retirement().is_none() {
-            crate::apply::machines::life::bring_back(context, edit, false);
+            super::life::bring_back(context, edit, false);
         }
         edit.access.absorb(theirs);
         context.state.delete::<MachineAccess>(&id.row_key());

@@ -8,15 +8,17 @@ use crate::apply::access::AccessEdit;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies, disputes};
 use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
+use crate::audit::AuditEvent;
+use crate::command::Reply;
 use crate::command::filing::{KeyPlace, SealingRequest};
-use crate::command::{Refusal, Reply};
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
+use crate::keys::{KeyOrigin, KeyState};
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, KeyOrigin, KeyState};
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -8,7 +8,7 @@ use crate::apply::audit::reconcile;
 use crate::apply::machines::undo;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::command::{Refusal, Reply, SalvageOutcome};
+use crate::command::{Reply, SalvageOutcome};
 use crate::keys::sources::ImportLog;
 use crate::latest::AddedEvent;
 use crate::policy::Operation;
@@ -21,6 +21,7 @@ use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Invalid, is_plain};
+use crate::values::refusal::Refusal;
 
 /// Answers [`SalvageOutcome::Differs`] for a change that a person must still repeat.
 pub(in crate::apply) fn apply<S: State>(

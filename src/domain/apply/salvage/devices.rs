@@ -11,9 +11,9 @@ use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope}
 use crate::apply::access::enrolment::{self, namesakes, replace_computer, revoke_device};
 use crate::apply::access::machine_change;
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::reports::lookup;
 use crate::salvage::Cost;
-use crate::state::records::AuditEvent;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 

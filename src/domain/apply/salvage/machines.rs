@@ -9,11 +9,14 @@ use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::machines::life;
 use crate::apply::{ApplyContext, ApplyError, check_reason};
+use crate::audit::AuditEvent;
 use crate::keys::sources::Withdrawal;
+use crate::keys::{KeyRecord, KeyState};
+use crate::machines::MachineRecord;
 use crate::reports::lookup;
-use crate::state::records::{AuditEvent, Fingerprint, KeyRecord, KeyState, MachineRecord};
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use crate::values::sealed::Fingerprint;
 
 /// The machine that `name` means.
 pub(super) fn known<S: State>(

@@ -26,27 +26,28 @@ use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
 use crate::access::names::domain_by;
+use crate::audit::AuditEvent;
+use crate::cluster::KeyringRecord;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
 use crate::keys::sources::SecretRecord;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineKey};
 use crate::latest::{AddedAction, AuditRecord};
 use crate::legacy;
+use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::salvage::{Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::records::{
-    AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, KeyringRecord,
-    MachineRecord, USERS_PER_MACHINE_MAX,
-};
-use crate::state::rows::{MachineKey, ONLY_ROW};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use crate::values::sealed::{self, Fingerprint};
 
 /// Most keys of one command.
 pub const SALVAGED_PER_ENTRY_MAX: usize = 64;
-/// Most sealed bytes of one command, as for [many escrows](crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES).
-pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES;
+/// Most sealed bytes of one command, as for [many escrows](super::ESCROWS_PER_ENTRY_MAX_BYTES).
+pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = super::ESCROWS_PER_ENTRY_MAX_BYTES;
 
 /// Names what is hashed. Every node that offers a key again must get the same id.
 const BESIDE_LABEL: &str = "strongroom salvaged key id v1";
@@ -118,7 +119,7 @@ fn presence<R: Rows>(
         None => Presence::Missing,
         Some(stored)
             if stored.fingerprint == *fingerprint
-                && escrow::covers(escrow::package_bytes(&stored.sealed_package), package_bytes) =>
+                && escrow::covers(sealed::package_bytes(&stored.sealed_package), package_bytes) =>
         {
             Presence::Kept
         }
@@ -148,7 +149,7 @@ pub(crate) fn apply<S: State>(
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Salvage, "may not bring back lost keys")?;
     check_count("keys", keys.len(), SALVAGED_PER_ENTRY_MAX)?;
-    let size = |key: &KeyRecord| escrow::sealed_bytes(&key.sealed, &key.sealed_package);
+    let size = |key: &KeyRecord| sealed::sealed_bytes(&key.sealed, &key.sealed_package);
     let bytes: usize = keys.iter().map(|salvaged| size(&salvaged.key)).sum();
     if bytes > SALVAGED_PER_ENTRY_MAX_BYTES {
         let expected = format!("at most {SALVAGED_PER_ENTRY_MAX_BYTES} sealed bytes at once, not {bytes}");
@@ -178,7 +179,7 @@ pub(crate) fn apply_handed_over<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[SalvagedKey],
 ) -> Result<Reply, ApplyError> {
-    let size = |key: &KeyRecord| 1 + escrow::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
+    let size = |key: &KeyRecord| 1 + sealed::sealed_bytes(&key.sealed, &key.sealed_package) as u64 / 1024;
     let cost = Cost::Records(keys.iter().map(|salvaged| size(&salvaged.key)).sum());
     let Some(quota) = HandedOver::current(context.state)?.with(cost) else {
         return Ok(Reply::Salvaged(vec![SalvageOutcome::Refused(changes::beyond_quota()); keys.len()]));
@@ -226,7 +227,7 @@ fn keep<S: State>(
     salvaged: &SalvagedKey,
 ) -> Result<SalvageOutcome, ApplyError> {
     let SalvagedKey { key, history, seen, instead_of } = salvaged;
-    match presence(context.state, key.id, &key.fingerprint, escrow::package_bytes(&key.sealed_package))? {
+    match presence(context.state, key.id, &key.fingerprint, sealed::package_bytes(&key.sealed_package))? {
         Presence::Kept => return Ok(SalvageOutcome::KnownBefore),
         Presence::Differs => return Ok(SalvageOutcome::Differs),
         Presence::Missing => {}

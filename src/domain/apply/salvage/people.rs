@@ -1,6 +1,7 @@
 //! Lost endings of the access of people and nodes. Each spares the rights that began after it.
 
 use crate::access::MachineAccess;
+use crate::access::credential::SessionGeneration;
 use crate::access::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
 };
@@ -10,11 +11,12 @@ use crate::apply::access::invitations::{self, end_access, is_token_of};
 use crate::apply::access::people;
 use crate::apply::machines::erase;
 use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
+use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::salvage::Cost;
-use crate::state::records::{AuditEvent, MachineRecord, SessionGeneration};
-use crate::state::rows::{UserMachine, number_key};
+use crate::state::rows::number_key;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
 

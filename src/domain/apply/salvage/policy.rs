@@ -3,8 +3,8 @@
 use crate::apply::access::policy;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::Policy;
+use crate::policy::PolicyRecord;
 use crate::reports::lookup;
-use crate::state::records::PolicyRecord;
 use crate::state::{State, StateError};
 use crate::values::ids::Timestamp;
 

@@ -2,9 +2,9 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::*;
+use crate::audit::AuditRecord;
 use crate::audit::line::render;
 use crate::audit::tests::{altered, chain, events, every_event, head};
-use crate::state::records::AuditRecord;
 
 /// The checkpoint of a node that has this trail.
 fn signed(records: &[AuditRecord]) -> Vec<SignedHead> {

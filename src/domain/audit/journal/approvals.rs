@@ -9,8 +9,8 @@
 //! anew. So no approval can be used on both sides of a partition.
 
 use super::{DegradedAsk, DegradedDecision, JournalEntry, JournalEvent};
-use crate::reports::lookup;
-use crate::state::records::Approval;
+use crate::access::approval::Approval;
+use crate::audit::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{RequestId, Timestamp};
 

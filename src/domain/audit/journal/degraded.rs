@@ -5,18 +5,21 @@
 
 use super::approvals::{asked_for, open_approvals};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge};
+use crate::access::approval::{Approval, DecideApproval, gone};
+use crate::access::disclosure::denial::Denial;
+use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{
     self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, is_for, limit_denials,
 };
-use crate::apply::gone;
-use crate::command::{DecideApproval, Refusal};
-use crate::latest::{Denial, Source};
+use crate::access::latest::Source;
+use crate::access::{self};
+use crate::audit::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};
 pub use crate::released::disclosure::{Circumstances, decide_approval, decide_reveal};
-use crate::reports::lookup;
-use crate::state::records::{Approval, LogPosition, RevealTally};
-use crate::state::{Rows, StateError};
+use crate::state::{LogPosition, Rows, StateError, features};
 use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
+use crate::{cluster, policy};
 
 /// Most requests for approval that one person can have in a journal. This leaves space for others.
 pub const ASKED_BY_ONE_MAX: usize = 32;
@@ -97,7 +100,7 @@ pub fn judge_reveal<R: Rows>(
     };
     let before = match pending.of(situation.request) {
         // The reveals of a node that left go on record, and get nobody a key here.
-        Some(entry) if lookup::has_departed(rows, entry.what.source().node)? => None,
+        Some(entry) if cluster::lookup::has_departed(rows, entry.what.source().node)? => None,
         Some(entry) if is_outdated(rows, pending, entry, asked)? => None,
         Some(entry) if entry.what.reveal().is_some_and(is_denied_by_one_behind) => None,
         before => before,
@@ -111,7 +114,7 @@ pub fn judge_reveal<R: Rows>(
     let Some(grounds) = Grounds::read(rows, pending, situation, asked.at)? else {
         return Ok(Err(DegradedOutcome::Closed));
     };
-    if let Err(invalid) = grounds.policy.reasons.admit_at(lookup::feature_level(rows)?, asked.reason) {
+    if let Err(invalid) = grounds.policy.reasons.admit_at(features::feature_level(rows)?, asked.reason) {
         return Ok(Err(DegradedOutcome::Refused(invalid.into())));
     }
     if let Err(limit) = grounds.check_denials(rows, asked.by)? {
@@ -125,7 +128,7 @@ pub fn judge_reveal<R: Rows>(
         person: grounds.tally(rows, Some(asked.by.person()))?,
         cluster: grounds.tally(rows, None)?,
         always_approve: grounds.policy.without_quorum == WithoutQuorum::Approve,
-        level: lookup::feature_level(rows)?,
+        level: features::feature_level(rows)?,
     };
     let reveal = |machine, denied, approval| {
         Ok(Ok(JournalEvent::Reveal(DegradedReveal {
@@ -255,7 +258,9 @@ impl DegradedReveal {
             (None, _) => None,
             (_, Some(ask)) => Some(ask.expires_at),
             // An approval whose end is not known counts as ended.
-            (Some(id), None) => Some(lookup::approval(rows, id)?.map_or(self.at, |known| known.expires_at)),
+            (Some(id), None) => {
+                Some(access::lookup::approval(rows, id)?.map_or(self.at, |known| known.expires_at))
+            }
         };
         Ok(RepeatLimit { shown_at: self.at, approved_until, policy_version: self.knowledge.policy_version })
     }
@@ -328,7 +333,7 @@ impl<'a> Grounds<'a> {
         situation: &Situation<'_>,
         at: Timestamp,
     ) -> Result<Option<Self>, StateError> {
-        let (policy, policy_version) = match lookup::policy_record(rows)? {
+        let (policy, policy_version) = match policy::lookup::policy_record(rows)? {
             Some(record) => (Policy::stored(&record.policy)?, record.version),
             None => (Policy::default(), 0),
         };
@@ -353,7 +358,7 @@ impl<'a> Grounds<'a> {
 
     /// Recent reveals to `person`, or to everybody, including those in journals.
     fn tally<R: Rows>(&self, rows: &R, person: Option<String>) -> Result<RevealTally, StateError> {
-        let mut tally = lookup::reveals(rows, person)?;
+        let mut tally = access::lookup::reveals(rows, person)?;
         for reveal in self.unrecorded.iter().filter_map(|event| event.reveal()) {
             let counts = tally.person.as_ref().is_none_or(|person| reveal.by.person() == *person);
             if reveal.was_shown() && counts {
@@ -366,7 +371,7 @@ impl<'a> Grounds<'a> {
     /// As apply does, but with the denials in journals. A refusal here leaves no trace.
     fn check_denials<R: Rows>(&self, rows: &R, by: &Identity) -> Result<Result<(), Denial>, StateError> {
         let person = by.person();
-        let mut denied = lookup::denials(rows, &person)?.slots;
+        let mut denied = access::lookup::denials(rows, &person)?.slots;
         let unrecorded = self.unrecorded.iter().filter(|event| event.is_denial());
         for event in unrecorded.filter(|event| event.by().person() == person) {
             denied.count_late(event.at(), self.at);

@@ -14,10 +14,12 @@ pub mod degraded;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::command::Refusal;
-use crate::state::records::{LogPosition, Source};
+use crate::access::credential::Source;
+use crate::state::LogPosition;
+use crate::state::rows::{joined, row};
 use crate::values::digest::Canonical;
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
+use crate::values::refusal::Refusal;
 
 /// Names what is hashed and the version of its layout.
 const ENTRY_LABEL: &str = "strongroom journal entry v1";
@@ -310,4 +312,30 @@ fn hash_refusal(canonical: Canonical, denied: Option<&Refusal>) -> Canonical {
         Some(Refusal::NotFound(_)) => 4,
     };
     canonical.number(number).optional_text(denied)
+}
+
+/// A journal entry that is on record. Kept even after its audit record has expired: without it an entry that arrives
+/// late would be recorded a second time.
+///
+/// An entry is known by its hash, not by its place alone. A node whose disk was restored from an older copy
+/// reuses the numbers of entries that it has forgotten. Both decisions were made, and both go on record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReconciledEntry {
+    /// Its place in the journal.
+    pub place: JournalPlace,
+    /// Its hash.
+    pub hash: [u8; 32],
+    /// The audit record that names it. `None` for a denial if the same request was committed and denied as
+    /// well.
+    pub audit_sequence: Option<u64>,
+}
+
+row!(ReconciledEntry, Reconciled, |entry| Self::row_key(&entry.place, &entry.hash));
+
+impl ReconciledEntry {
+    /// The row key of the entry with this hash in this place. A journal that forked has several entries in
+    /// one place.
+    pub fn row_key(place: &JournalPlace, hash: &[u8; 32]) -> Vec<u8> {
+        joined(place.row_key(), hash)
+    }
 }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::compliance::{self, DeviceError};
+use crate::compliance;
+use crate::machines::reported::DeviceError;
 use crate::machines::reported::facts::{ERROR_TEXT_MAX_BYTES, check_length, check_text};
 use crate::values::ids::{Invalid, Timestamp};
 use crate::values::json;

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::latest::AgentReport;
+use super::AgentReport;
+use crate::keys::KeyRecord;
 use crate::state::growth::AddedRow;
-use crate::state::records::KeyRecord;
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::tally::{DAY_MS, HOUR_MS};
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::facts::MachineReport;
 use super::history::{ComplianceChange, Moment, ReportTime};
 use super::record::{Merged, credible_time};
+use crate::state::rows::row;
 use crate::values::ids::{MachineId, Timestamp};
 
 /// Most confirmations that wait.
@@ -123,3 +124,5 @@ impl LastReport {
         Merged::Newest { state_changed: false, clock_ahead: device > at }
     }
 }
+
+row!(LastContact, LastContact, |contact| contact.machine.row_key(), of machine);

@@ -4,9 +4,9 @@
 
 use serde_json::{Map, Value};
 
+use super::MachineReport;
 use super::facts::{TEXT_MAX_BYTES, check_text};
 use super::words::TpmState;
-use crate::compliance::MachineReport;
 use crate::values::ids::{Invalid, MachineId};
 use crate::values::json;
 use crate::values::secrets::check_is_none;

@@ -27,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::facts::VOLUMES_MAX;
 use super::state::{MachineState, VOLUME_STATE_MAX_BYTES};
+use crate::state::rows::{joined, row, terminated};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 use crate::values::tally::DAY_MS;
@@ -401,6 +402,29 @@ pub fn is_too_old(runs: &[ComplianceChange], newest: Timestamp) -> bool {
 pub fn as_of(runs: &[ComplianceChange], at: Timestamp) -> Option<&ComplianceChange> {
     runs[..runs.partition_point(|run| run.at <= at)].last()
 }
+
+row!(ComplianceChange, ComplianceChange, |change| Self::row_key(&change.machine, change.moment()), of machine);
+
+impl ComplianceChange {
+    /// The row keys of all changes of `machine` begin with this, in the order of time.
+    pub fn prefix(machine: &MachineId) -> Vec<u8> {
+        terminated(machine.as_str())
+    }
+
+    /// The parts of a row key: the prefix of the machine, and the time of the change.
+    pub fn parts(key: &[u8]) -> Option<(&[u8], Timestamp)> {
+        let (rest, _rank) = key.split_last_chunk::<8>()?;
+        let (prefix, at) = rest.split_last_chunk::<8>()?;
+        Some((prefix, Timestamp(u64::from_be_bytes(*at))))
+    }
+
+    /// The row key of the change that was first reported at `first`.
+    pub fn row_key(machine: &MachineId, first: Moment) -> Vec<u8> {
+        joined(joined(Self::prefix(machine), &first.at.0.to_be_bytes()), &first.rank.to_be_bytes())
+    }
+}
+
+row!(HistoryIndex, HistoryIndex, |index| index.machine.row_key(), of machine);
 
 #[cfg(test)]
 mod tests {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::contact::LastReport;
 use super::facts::MachineReport;
 use super::history::{ComplianceHistory, Moment, ReportTime};
+use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
@@ -19,7 +20,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 pub const CLOCK_AHEAD_MAX_MS: u64 = 10 * 60 * 1_000;
 
 /// The newest report of a machine. Its row has the times of when it was written. Later times are in
-/// [`LastReport`], and [`lookup::compliance`](crate::reports::lookup::compliance) combines the two.
+/// [`LastReport`], and [`lookup::compliance`](crate::machines::lookup::compliance) combines the two.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComplianceRecord {
     /// The report, with the time of the device's own clock.
@@ -170,3 +171,5 @@ pub(crate) fn in_order(users: &[UserName], at: Timestamp) -> impl Iterator<Item 
 fn add_users(seen: &mut Vec<(UserName, Timestamp)>, users: &[UserName], at: Timestamp) {
     seen.extend(in_order(users, at).map(|(user, at)| (user.clone(), at)));
 }
+
+row!(ComplianceRecord, Compliance, |record| record.report.machine.row_key(), of report.machine);

@@ -1,6 +1,6 @@
 //! The changed rows that a census depends on, as the store notes them.
 
-use crate::latest::AgentRecord;
+use crate::compliance::latest::AgentRecord;
 use crate::state::Table;
 use crate::state::growth::AddedRow as _;
 

@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use super::entry::{NewEntry, Rules};
 use super::{ChangedRows, KeptCensus};
-use crate::latest::Bundle;
+use crate::keys::KeyRecord;
+use crate::machines::MachineRecord;
+use crate::reports::latest::Bundle;
 use crate::reports::{MachineQuery, lookup};
-use crate::state::records::{KeyRecord, LogPosition, MachineRecord};
-use crate::state::{Rows, StateError};
+use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::Timestamp;
 
 /// Most machines that one step reads for each purpose: some milliseconds.

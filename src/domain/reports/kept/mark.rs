@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::compliance::{ReasonKind, Status, Verdict};
-use crate::latest::FindingKind;
 use crate::reports::MachineFilter;
 use crate::reports::census::BY_URGENCY;
+use crate::reports::latest::FindingKind;
 
 const FIRST_STATUS: usize = BY_URGENCY.len();
 const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();

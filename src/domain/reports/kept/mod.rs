@@ -45,11 +45,11 @@ use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
 use super::census::COURSE_WEEKS;
+use super::latest::Bundle;
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
-use crate::latest::Bundle;
 use crate::policy::document::Policy;
-use crate::state::records::LogPosition;
+use crate::state::LogPosition;
 use crate::values::ids::Timestamp;
 
 /// Most machines in a segment. A change packs the changed columns of its segment again.

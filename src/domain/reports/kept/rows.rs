@@ -7,7 +7,7 @@ use super::entry::{RowJoiner, TextKind, who_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
 use crate::access::scope::Scope;
-use crate::latest::FindingKind;
+use crate::reports::latest::FindingKind;
 use crate::reports::{MachineQuery, ReportKind};
 
 /// The rows of a report. They keep only what is still to be read, and not the census: a slow reader would soon be the only
@@ -20,7 +20,7 @@ pub struct KeptRows {
 }
 
 impl KeptCensus {
-    /// Whether it has this report of the present: as an [overview](crate::reports::kept::Selection::overview), or as [rows](Self::rows).
+    /// Whether it has this report of the present: as an [overview](super::Selection::overview), or as [rows](Self::rows).
     pub fn has_report(kind: ReportKind) -> bool {
         matches!(kind, ReportKind::Enterprise | ReportKind::EnterpriseDetails | ReportKind::Findings)
     }

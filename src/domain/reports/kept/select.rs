@@ -10,8 +10,8 @@ use super::segment::{Segment, Texts};
 use super::signature::{of_parts, of_whole};
 use super::totals::Counts;
 use crate::access::scope::Scope;
-use crate::latest::{Figures, FindingKind};
 use crate::reports::enterprise::Overview;
+use crate::reports::latest::{Figures, FindingKind};
 use crate::reports::{Cell, MachineFilter};
 use crate::values::ids::{Timestamp, UserName};
 

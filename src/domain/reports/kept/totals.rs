@@ -14,9 +14,8 @@ use super::mark::Mark;
 use super::select::Selection;
 use crate::access::scope::Scope;
 use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::latest;
-use crate::reports::MachineQuery;
 use crate::reports::census::{COURSE_WEEKS, UNPROTECTED};
+use crate::reports::{MachineQuery, latest};
 use crate::values::ids::Timestamp;
 
 /// Most combinations of groups that are counted apart. The machines of further ones count only for the whole fleet.

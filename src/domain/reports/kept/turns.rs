@@ -4,9 +4,10 @@
 //! the present or for the past. A time too many costs one verdict.
 
 use crate::access::counts_as_clone_until;
-use crate::compliance::{ComplianceChange, CompliancePolicy, Exemption};
-use crate::latest::{self, AgentRecord};
-use crate::reports::Bundle;
+use crate::compliance::latest::AgentRecord;
+use crate::compliance::{CompliancePolicy, Exemption};
+use crate::machines::reported::ComplianceChange;
+use crate::reports::{Bundle, latest};
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 

@@ -2,35 +2,29 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
-use std::str::FromStr;
 
 use super::user_filter::UserFilter;
 use crate::access::names;
-use crate::compliance::{ComplianceRecord, VolumeReport};
+use crate::keys::lookup::FIND_ROWS_MAX;
+use crate::keys::prefix::KeyIdPrefix;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::KeySources;
+use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey, OlderKey};
 use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
+use crate::machines::reported::{ComplianceRecord, VolumeReport};
+use crate::machines::{MachineRecord, UserMachine};
 use crate::policy::Domains;
-use crate::state::records::{KeyHistory, KeyRecord, KeyState, LogPosition, MachineRecord};
-use crate::state::rows::{MachineKey, OlderKey, UserMachine};
-use crate::state::{Row, Rows, StateError};
+use crate::state::{LogPosition, Row, Rows, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, Role, Timestamp, UserName, VolumeId};
-use crate::values::typed::{hex_digit, is_separator};
 
-/// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
-pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;
 /// Most keys found, if no limit is given.
 pub const FIND_LIMIT_DEFAULT: usize = 100;
 /// Highest limit that can be given.
 pub const FIND_LIMIT_MAX: usize = 1_000;
-/// Most rows read for one query. If there are more, the result is marked as truncated.
-pub const FIND_ROWS_MAX: usize = 10_000;
 /// Most rows read by [`find_briefly`].
 pub const FIND_BRIEFLY_ROWS_MAX: usize = 8;
 /// How many rows are read at a time.
 const PAGE: usize = 128;
-/// Most words and separators before a key id that are skipped.
-const LABEL_WORDS_MAX: usize = 16;
 
 /// Why a lookup failed.
 #[derive(Debug, thiserror::Error)]
@@ -41,74 +35,6 @@ pub enum LookupError {
     /// The storage failed.
     #[error(transparent)]
     State(#[from] StateError),
-}
-
-/// The first digits of a key id, hexadecimal in lower case, at least [`KEY_ID_PREFIX_MIN_DIGITS`] of them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeyIdPrefix(String);
-
-impl KeyIdPrefix {
-    /// The digits.
-    pub fn digits(&self) -> &str {
-        &self.0
-    }
-
-    pub(crate) fn matches(&self, id: KeyId) -> bool {
-        id.0.simple().to_string().starts_with(&self.0)
-    }
-
-    /// The whole bytes of it. An odd last digit is left to [`KeyIdPrefix::matches`].
-    fn row_prefix(&self) -> Vec<u8> {
-        let even = &self.0.as_bytes()[..self.0.len() & !1];
-        data_encoding::HEXLOWER.decode(even).expect("an even number of lower-case digits, by construction")
-    }
-}
-
-impl FromStr for KeyIdPrefix {
-    type Err = Invalid;
-    /// Ignores case, braces, separators, and the label that a screen has before the id: `Recovery key ID: `.
-    fn from_str(text: &str) -> Result<Self, Invalid> {
-        let text = without_label(text);
-        let expected = format!("the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 hexadecimal digits of a key id");
-        if is_part_of_password(text) {
-            return Err(Invalid::new("key_id", format!("{expected}, not of a recovery password")));
-        }
-        let mut digits = String::new();
-        for (place, letter) in text.chars().enumerate() {
-            if is_separator(letter) || matches!(letter, '{' | '}') {
-                continue;
-            }
-            let none = || Invalid::new("key_id", format!("{expected}: character {} is none", place + 1));
-            digits.push(hex_digit(letter).ok_or_else(none)?);
-        }
-        if (KEY_ID_PREFIX_MIN_DIGITS..=32).contains(&digits.len()) {
-            return Ok(Self(digits));
-        }
-        Err(Invalid::new("key_id", format!("{expected}, not {}", digits.len())))
-    }
-}
-
-fn without_label(mut text: &str) -> &str {
-    let is_between = |letter: char| is_separator(letter) || letter == ':';
-    for _ in 0..LABEL_WORDS_MAX {
-        let Some((word, behind)) = text.split_once(is_between) else { break };
-        if !["", "id", "key", "recovery", "identifier"].contains(&word.to_lowercase().as_str()) {
-            break;
-        }
-        text = behind;
-    }
-    text
-}
-
-/// Whether a text is several groups of six digits: then it is part of a recovery password in the wrong field.
-fn is_part_of_password(text: &str) -> bool {
-    let groups: Vec<&str> = text.split(is_separator).filter(|group| !group.is_empty()).collect();
-    // The last group may be incomplete.
-    let is_group = |(place, group): (usize, &&str)| {
-        let is_whole = group.len() == 6 || (place + 1 == groups.len() && group.len() < 6);
-        is_whole && group.bytes().all(|digit| digit.is_ascii_digit())
-    };
-    groups.len() > 1 && groups.iter().enumerate().all(is_group)
 }
 
 /// A search for keys that match everything given here. At least one of id, machine and user must be given.
@@ -180,7 +106,7 @@ pub struct FoundKeys {
 /// [`LookupError::Invalid`] if the query is empty or its limit is above [`FIND_LIMIT_MAX`];
 /// [`LookupError::State`] if the storage fails.
 pub fn find<S: Rows>(rows: &S, query: &Query) -> Result<FoundKeys, LookupError> {
-    find_at(rows, query, crate::reports::lookup::heads(rows)?.last_stamp)
+    find_at(rows, query, super::heads(rows)?.last_stamp)
 }
 
 /// As [`find`], with the assignments that hold at the time `at`.
@@ -196,7 +122,7 @@ pub fn find_at<S: Rows>(rows: &S, query: &Query, at: Timestamp) -> Result<FoundK
 /// # Errors
 /// As [`find`].
 pub fn find_briefly<S: Rows>(rows: &S, query: &Query) -> Result<Option<FoundKeys>, LookupError> {
-    find_briefly_at(rows, query, crate::reports::lookup::heads(rows)?.last_stamp)
+    find_briefly_at(rows, query, super::heads(rows)?.last_stamp)
 }
 
 /// As [`find_briefly`], with the assignments that hold at the time `at`.
@@ -294,8 +220,7 @@ impl<S: Rows> KeySearch<'_, S> {
             let mut rivals = Vec::new();
             for rival in KeySources::read(search.rows, key.id)?.rivals {
                 rivals.extend(
-                    crate::reports::lookup::key(search.rows, rival)?
-                        .filter(|rival| rival.state == KeyState::Disputed),
+                    super::key(search.rows, rival)?.filter(|rival| rival.state == KeyState::Disputed),
                 );
             }
             for key in [key].into_iter().chain(rivals) {
@@ -359,14 +284,13 @@ impl<S: Rows> KeySearch<'_, S> {
     fn made_at(&self, key: &KeyRecord) -> Result<Option<Timestamp>, StateError> {
         // Only imported keys have an origin.
         let is_imported = key.escrowed_by.role == Role::Importer;
-        let origin = if is_imported { crate::reports::lookup::origin(self.rows, key.id)? } else { None };
+        let origin = if is_imported { super::origin(self.rows, key.id)? } else { None };
         Ok(origin.map(|origin| origin.made_at))
     }
 
     /// The machine, if it has the user of the query, and the end user who asks.
     fn machine(&self, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
-        Ok(crate::reports::lookup::machine(self.rows, id)?
-            .filter(|machine| self.users.admits_machine(machine)))
+        Ok(super::machine(self.rows, id)?.filter(|machine| self.users.admits_machine(machine)))
     }
 
     fn take(
@@ -405,8 +329,7 @@ impl<S: Rows> KeySearch<'_, S> {
     /// keys of the volume, or may be older than the key.
     fn is_on_disk(&mut self, key: &KeyRecord) -> Result<Option<bool>, StateError> {
         if self.last_report.as_ref().is_none_or(|(machine, _)| *machine != key.machine) {
-            self.last_report =
-                Some((key.machine.clone(), crate::reports::lookup::compliance(self.rows, &key.machine)?));
+            self.last_report = Some((key.machine.clone(), super::compliance(self.rows, &key.machine)?));
         }
         let Some((_, Some(ComplianceRecord { at, report, .. }))) = &self.last_report else {
             return Ok(None);

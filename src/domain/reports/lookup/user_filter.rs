@@ -6,7 +6,7 @@ use crate::access::MachineAccess;
 use crate::access::people::UserNames;
 use crate::keys::rotation::MachineKeyState;
 use crate::legacy;
-use crate::state::records::MachineRecord;
+use crate::machines::MachineRecord;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 

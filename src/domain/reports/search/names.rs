@@ -3,8 +3,8 @@
 
 use super::term::fold;
 use crate::access::MachineAccess;
-use crate::compliance::ComplianceRecord;
 use crate::machines::inventory::InventoryRecord;
+use crate::machines::reported::ComplianceRecord;
 use crate::reports::{Bundle, lookup};
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;

@@ -1,11 +1,12 @@
 //! What a result says about a machine: enough to confirm it with the caller, and to tell why a key is missing.
 
-use crate::compliance::{CompliancePolicy, Evidence, KeyFacts, StateAt};
+use crate::compliance::{CompliancePolicy, Evidence, KeyFacts};
 use crate::keys::rotation::all_keys_of;
+use crate::machines::MachineRecord;
 use crate::machines::inventory::Description;
+use crate::machines::reported::StateAt;
 use crate::machines::reported::words::Conversion;
 use crate::reports::lookup;
-use crate::state::records::MachineRecord;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp, VolumeId};
 use crate::values::named::named;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::reports::lookup::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
+use crate::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use crate::values::ids::{Invalid, MachineId, UserName};
 use crate::values::secrets::check_is_none;
 use crate::values::typed::{composed, hex_digit, is_separator, letters, lower};

@@ -3,7 +3,7 @@
 //! A released type cannot change: bincode stores its fields by position, and programs take it apart. So an addition
 //! stands *beside* the released value, and is stored with the names of its fields, which lets it grow in turn. A value
 //! without an addition has exactly its released bytes. A release refuses an addition that it does not know, so only a
-//! new [feature level](crate::state::features) may write one.
+//! new [feature level](super::features) may write one.
 //!
 //! | type | adds |
 //! |---|---|

@@ -17,7 +17,7 @@ const GROWN_TABLES: [u8; 3] = [Table::Audit as u8, Table::FeatureLevel as u8, Ta
 
 /// [`Table`] cannot gain a variant, so the table of this row also stores all added rows, each under the number of its own
 /// table and its key. This row is the only released one there, and has the empty key.
-type HostRow = crate::state::records::ReviewRecord;
+type HostRow = crate::state::features::ReviewRecord;
 
 /// The added fields of a released row, or a row of a new table.
 ///

@@ -6,21 +6,22 @@ use serde::{Deserialize, Serialize};
 use super::*;
 use crate::access::scope::Scope;
 use crate::audit::kind::EventKind;
+use crate::audit::latest::AuditRecord;
 use crate::audit::query::{Filter, Window};
 use crate::audit::readers::Reader;
-use crate::audit::{ChainHead, follow_stored, line, notify};
-use crate::command::{Action, Refusal, Reply, SetPolicy};
-use crate::compliance;
-use crate::latest::{self, AddedAction, AuditRecord, StoredCommand};
-use crate::reports::lookup;
-use crate::state::features::FeatureLevel;
+use crate::audit::{self, ChainHead, follow_stored, line, notify};
+use crate::command::latest::{AddedAction, StoredCommand};
+use crate::command::{Action, Reply, SetPolicy};
+use crate::compliance::{self, latest, lookup};
+use crate::state::features::{FeatureLevel, ReviewRecord};
 use crate::state::memory::Memory;
-use crate::state::records::{LogPosition, ReviewRecord};
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows as _, State as _};
+use crate::state::{LogPosition, Rows as _, State as _};
 use crate::testing::{TestReplica, command, day, machine, reveal};
 use crate::tests::pinned::{decode, encode};
 use crate::values::ids::{MachineId, Role};
+use crate::values::refusal::Refusal;
+use crate::{policy, reports};
 
 fn is_refused<T: DeserializeOwned>(bytes: &[u8]) -> bool {
     bincode::serde::decode_from_slice::<T, _>(bytes, bincode::config::standard()).is_err()
@@ -36,7 +37,7 @@ fn assert_too_new(reply: &Reply) {
 /// Applies the added action as it comes out of the log.
 fn note_example(replica: &mut TestReplica) -> Reply {
     let action = Grown::Added(AddedAction::Example(machine()));
-    let sent = latest::Command { action, ..(&command(99, Role::Officer, reveal())).into() };
+    let sent = crate::command::latest::Command { action, ..(&command(99, Role::Officer, reveal())).into() };
     let bytes = encode(&sent.stored(FeatureLevel::VERSION_0_3));
     assert!(is_refused::<crate::command::Command>(&bytes));
     let received = decode::<StoredCommand<'_>>(&bytes).into_command();
@@ -83,7 +84,7 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
     note_example(&mut replica);
     replica.keep_audit_for(30, 1);
-    let (rows, head) = (&replica.state, lookup::heads(&replica.state).unwrap().audit);
+    let (rows, head) = (&replica.state, audit::lookup::heads(&replica.state).unwrap().audit);
     assert_eq!(follow_stored(rows, ChainHead::default()).unwrap(), Ok(head));
 
     let filter = Filter {
@@ -105,7 +106,7 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     assert!(notify::is_event("example-noted") && !record.is_readable_by(Reader::SecondRelease));
 
     // A released program that reads page by page does not take it for the end of the trail.
-    assert_eq!(lookup::audit(rows, record.sequence - 1, 1).unwrap()[0].sequence, head.sequence);
+    assert_eq!(reports::lookup::audit(rows, record.sequence - 1, 1).unwrap()[0].sequence, head.sequence);
     assert_eq!(replica.expire_on(100), record.sequence);
 }
 
@@ -131,7 +132,7 @@ fn a_new_table_is_listed_in_pages_and_by_scope_and_does_not_disturb_its_host() {
     assert_eq!(Note::read(&state, b"PC-1").unwrap(), Some(note("PC-1")));
     assert_eq!(state.row(ONLY_ROW).unwrap(), Some(ReviewRecord { done_at: day(1) }));
 
-    let policy = latest::Policy::from_json(r#"{"groups": {"desks": ["PC-*"]}}"#).unwrap();
+    let policy = policy::latest::Policy::from_json(r#"{"groups": {"desks": ["PC-*"]}}"#).unwrap();
     let members = Scope::new(["desks"]).unwrap().members(&policy);
     assert_eq!(Note::<0>::list(&members.over(&state), &[], None, 1).unwrap(), [note("PC-1")]);
 }

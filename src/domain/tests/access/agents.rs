@@ -4,12 +4,12 @@ use super::*;
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_reveal};
 use crate::audit::journal::{JournalEntry, JournalPlace};
 use crate::command::Contact;
-use crate::compliance::DeviceError;
 use crate::latest::RecoveryCause::{self, AfterChange, TwiceInAWeek};
 use crate::latest::{self, AddedAction, AddedEvent, AgentRecord, AgentReport};
+use crate::machines::reported::DeviceError;
 use crate::reports::MachineQuery;
+use crate::state::LogPosition;
 use crate::state::growth::{AddedRow as _, Grown};
-use crate::state::records::LogPosition;
 use crate::values::tally::HOUR_MS;
 
 const UNUSUAL: &str = "unusual-recovery";

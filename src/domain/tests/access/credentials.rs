@@ -4,8 +4,8 @@ use super::*;
 use crate::access::disclosure::DenialCause;
 use crate::access::scope::Scope;
 use crate::latest::{self, Answer, AuditFields, AuditRecord, Credential, Denial, StoredCommand};
+use crate::state::LogPosition;
 use crate::state::growth::AddedRow as _;
-use crate::state::records::LogPosition;
 use crate::testing::reveal;
 use crate::tests::pinned::{decode, encode};
 

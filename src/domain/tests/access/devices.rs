@@ -3,7 +3,7 @@
 use super::*;
 use crate::access::devices::{DEVICES_MAX, Standing};
 use crate::state::State as _;
-use crate::state::records::FeatureLevelRecord;
+use crate::state::features::FeatureLevelRecord;
 
 /// `PC-1`, imported with key 1 and its owner Ada.
 fn imported() -> Fleet {

@@ -11,9 +11,9 @@ use crate::policy::document::WithoutQuorum;
 use crate::salvage::{
     Change, ChangeReader, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange, Quota, Revealers,
 };
+use crate::state::LogPosition;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::memory::Memory;
-use crate::state::records::LogPosition;
 use crate::state::rows::ONLY_ROW;
 use crate::testing::day;
 

@@ -24,18 +24,19 @@ use uuid::Uuid;
 use super::census::Follower;
 use crate::access::MachineAccess;
 use crate::access::changes::{AccessAction, MachineChange};
-use crate::access::credential::Subject;
+use crate::access::credential::{Source, Subject};
+use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{Disclosure, RevealGrounds, RevealRequest, decide};
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::names::{domain_by, sealed_for};
 use crate::command::{Action, Command, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
-use crate::compliance::MachineReport;
+use crate::keys::KeyState;
 use crate::keys::rotation::keys_of;
 use crate::machines::inventory::{Description, ImportedMachine};
+use crate::machines::reported::MachineReport;
 use crate::reports::kept::KeptCensus;
 use crate::reports::lookup::{self, Query};
 use crate::state::features::FeatureLevel;
-use crate::state::records::{KeyState, RevealTally, Source};
 use crate::testing::{TestReplica, command, escrow, identity};
 use crate::values::ids::{
     DeviceId, EnrolmentKeyId, Identity, KeyId, MachineId, RequestId, Role, Timestamp, UserName,

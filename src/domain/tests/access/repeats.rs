@@ -1,12 +1,13 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
 use super::*;
+use crate::access::approval::DecideApproval;
 use crate::access::disclosure::REPEAT_MAX_MS;
+use crate::audit::AuditEvent;
 use crate::audit::journal::degraded::{Circumstances, DegradedOutcome, PendingEntries, decide_reveal};
 use crate::audit::journal::{JournalEntry, JournalPlace};
-use crate::cluster::backup::BackupAction;
-use crate::command::DecideApproval;
-use crate::state::records::{AuditEvent, LogPosition};
+use crate::command::BackupAction;
+use crate::state::LogPosition;
 
 /// What happens between a reveal and its repetition, and whether it is then the same one.
 type Interlude = (fn(&mut Fleet), bool);

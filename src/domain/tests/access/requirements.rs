@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::access::labels::MachineLabel;
-use crate::compliance::{CompliancePolicy, DeviceError, FindingKind, Requirements, Status};
+use crate::compliance::{CompliancePolicy, FindingKind, Requirements, Status};
 use crate::latest::{self, MayChange};
+use crate::machines::reported::DeviceError;
 use crate::machines::reported::words::{
     Cipher, Conversion, Enforcement, Protection, Protector, TpmState, VolumeKind,
 };

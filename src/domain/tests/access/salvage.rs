@@ -4,10 +4,11 @@ use super::*;
 use crate::access::names::domain_of;
 use crate::apply::salvaged;
 use crate::apply::unapplied::Unapplied;
+use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::SalvagedKey;
 use crate::command::filing::{Correction, Filing};
+use crate::state::LogPosition;
 use crate::state::memory::Memory;
-use crate::state::records::{AuditEvent, AuditRecord, LogPosition};
 
 impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.

@@ -1,15 +1,16 @@
 //! Desks that are limited to groups, with a quorum and without.
 
 use super::*;
+use crate::access::approval::DecideApproval;
 use crate::access::invitations::{InvitationAction, Invitee};
 use crate::access::labels::MachineLabel;
 use crate::access::scope::{Members, Scope};
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
-use crate::command::{DecideApproval, RequestExemption};
+use crate::command::RequestExemption;
+use crate::machines::MachineRecord;
 use crate::reports::MachineFilter;
-use crate::state::Rows as _;
-use crate::state::records::{LogPosition, MachineRecord};
+use crate::state::{LogPosition, Rows as _};
 
 const GROUPS: &str = r#""groups": {"berlin": ["BER-*", "corp.example/Sites/Berlin"], "paris": ["*.paris.example"],
     "all": ["corp.example/"], "board": ["CORP\\ada"]}"#;

@@ -13,11 +13,12 @@ use crate::apply::apply;
 use crate::command::Action;
 use crate::compliance::ExemptionRuling;
 use crate::latest::{self, Bundle};
+use crate::machines::MachineRecord;
 use crate::reports::census::Census;
 use crate::reports::kept::{CensusKeeper, ChangedRows, KeptCensus};
 use crate::reports::{Cell, MachineFilter, MachineQuery, ReportBuilder, ReportKind, lookup};
+use crate::state::LogPosition;
 use crate::state::memory::Memory;
-use crate::state::records::{LogPosition, MachineRecord};
 use crate::values::ids::Timestamp;
 use crate::values::tally::{DAY_MS, HOUR_MS};
 

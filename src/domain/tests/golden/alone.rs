@@ -4,6 +4,8 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
+use crate::access::approval::DecideApproval;
+use crate::access::credential::Source;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::approvals::open_approvals;
 use crate::audit::journal::degraded::{
@@ -11,9 +13,9 @@ use crate::audit::journal::degraded::{
 };
 use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
 use crate::audit::key_requests;
-use crate::command::{Action, Command, DecideApproval};
+use crate::command::{Action, Command};
 use crate::reports::lookup;
-use crate::state::records::{LogPosition, Source};
+use crate::state::LogPosition;
 use crate::values::ids::{Identity, KeyId, RequestId, Timestamp};
 
 #[derive(Default)]
@@ -86,7 +88,7 @@ impl Script {
 
     pub(super) fn key_requests(&self, args: &mut ArgumentConsumer<'_>) -> Outcome {
         let journal = self.own(optional(args, "node")?.unwrap_or(1));
-        let now = crate::tests::golden::at(optional(args, "now")?.unwrap_or(self.seconds));
+        let now = super::at(optional(args, "now")?.unwrap_or(self.seconds));
         let lines = key_requests::recent(&self.state, &journal, now)?.into_iter().map(|request| {
             let second = request.approval.and_then(|steps| steps.decided_by).map(|by| by.name);
             format!(
@@ -117,7 +119,7 @@ impl Script {
                 source: Source { node: 2, address: String::new() },
                 action: Action::Reconcile(entry),
             };
-            text.push(crate::tests::golden::describe(&self.commit(&command)?));
+            text.push(super::describe(&self.commit(&command)?));
         }
         let state = &self.state;
         let journal = self.journals.entry(node).or_default();

@@ -4,8 +4,8 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{Outcome, keyring, node, optional, required};
-use crate::cluster::backup::{BackupAction, BackupPoint, DrillOutcome, RestoreCluster, backup_records};
-use crate::command::Action;
+use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster, backup_records};
+use crate::command::{Action, BackupAction};
 use crate::state::memory::Memory;
 use crate::values::ids::{ClusterId, Timestamp};
 

@@ -8,14 +8,13 @@ use super::{Outcome, at, id, ids, optional, or_none, required};
 use crate::command::{
     Action, Contact, DecideExemption, ImportOutcome, RequestExemption, SetPolicy, UploadOutcome,
 };
-use crate::compliance::{
-    DeviceError, DevicePolicy, ExemptionRuling, MachineReport, Merged, ReportTime, VolumeReport,
-};
+use crate::compliance::ExemptionRuling;
 use crate::latest::Bundle;
 use crate::machines::inventory::{Description, ImportedMachine};
 use crate::machines::reported::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, VolumeKind,
 };
+use crate::machines::reported::{DeviceError, DevicePolicy, MachineReport, Merged, ReportTime, VolumeReport};
 use crate::reports::judged::JudgedMachine;
 use crate::reports::{MachineFilter, MachineQuery, ReportKind, lookup};
 use crate::state::memory::Memory;
@@ -113,7 +112,7 @@ fn volume(args: &mut ArgumentConsumer<'_>, name: &str, kind: VolumeKind) -> Outc
         None | Some("untold") => None,
         Some(list) => {
             let keys = list.split('/').filter(|digits| !digits.is_empty());
-            Some(keys.map(|digits| Ok(KeyId(crate::tests::golden::full(digits)?))).collect::<Outcome<_>>()?)
+            Some(keys.map(|digits| Ok(KeyId(super::full(digits)?))).collect::<Outcome<_>>()?)
         }
     };
     let list = |text: Option<&str>| -> Vec<String> {

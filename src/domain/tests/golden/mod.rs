@@ -64,23 +64,25 @@ use goldenscript::ArgumentConsumer;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::access::approval::DecideApproval;
+use crate::access::credential::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
 use crate::audit::line::render;
-use crate::audit::{ChainHead, follow};
+use crate::audit::{AuditRecord, ChainHead, follow};
+use crate::cluster::{KeyringRecord, NodeRecord};
 use crate::command::{
-    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, DecideApproval, Escrow, EscrowAnswer, Escrowed,
-    ImportedKey, Initialize, RecoverCluster, Refusal, RemoveNode, Reply, Reseal, ResealedKey, Reveal,
-    ReviewedMachine, SetPolicy,
+    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Escrow, EscrowAnswer, Escrowed, ImportedKey,
+    Initialize, RecoverCluster, RemoveNode, Reply, Reseal, ResealedKey, Reveal, ReviewedMachine, SetPolicy,
 };
 use crate::keys::rotation;
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::state::records::{
-    AuditRecord, Fingerprint, KeyringRecord, LogPosition, NodeRecord, Sealed, Source,
-};
 use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Timestamp};
+use crate::values::refusal::Refusal;
+use crate::values::sealed::{Fingerprint, Sealed};
 
 mod alone;
 

@@ -6,12 +6,12 @@ use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, optional, required};
 use crate::audit::query::{Filter, Window};
+use crate::machines::MachineRecord;
 use crate::reports::query::stale_days;
 use crate::reports::{
     AuditedRequest, Cell, MachineFilter, MachineQuery, RecoveryFilter, ReportBuilder, ReportKind, lookup,
 };
 use crate::state::memory::Memory;
-use crate::state::records::MachineRecord;
 use crate::values::ids::Timestamp;
 
 pub(super) fn report(state: &Memory, args: &mut ArgumentConsumer<'_>, now: Timestamp) -> Outcome {

@@ -4,7 +4,8 @@ use goldenscript::ArgumentConsumer;
 
 use super::{Outcome, at, escrow, id, identity, optional, refused};
 use crate::command::{Action, Escrow, SalvageOutcome, SalvagedKey};
-use crate::state::records::{KeyHistory, KeyRecord, KeyState, LogPosition};
+use crate::keys::{KeyHistory, KeyRecord, KeyState};
+use crate::state::LogPosition;
 use crate::values::ids::KeyId;
 
 pub(super) fn salvage(args: &mut ArgumentConsumer<'_>, drawn: u128) -> Outcome<Action> {

@@ -3,14 +3,14 @@
 use serde::Serialize;
 
 use crate::access::changes::{AccessAction, MachineChange};
+use crate::access::credential::SignInWay;
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::invitations::{InvitationAction, Invitee, Seat};
 use crate::audit::journal::JournalEvent;
 use crate::audit::notify::NotifyAction;
-use crate::cluster::backup::BackupAction;
 use crate::cluster::recipients::RecipientChange;
 use crate::command::filing::{Correction, Filing, Renaming};
-use crate::command::{Action, SignInWay};
+use crate::command::{Action, BackupAction};
 use crate::compliance::ExemptionRuling;
 use crate::testing::variants_of;
 

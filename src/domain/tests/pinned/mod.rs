@@ -15,8 +15,8 @@ use self::replica::ByteReplica;
 use crate::command::Reply;
 use crate::latest::StoredCommand;
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::state::records::LogPosition;
 
 const LEVEL_12: &[u8] = include_bytes!("level-12.lz4");
 

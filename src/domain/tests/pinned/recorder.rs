@@ -19,8 +19,8 @@ use super::replica::ByteReplica;
 use super::{Log, Step, decode, encode};
 use crate::command::{Action, Reply};
 use crate::latest::{Command, StoredCommand};
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
-use crate::state::records::LogPosition;
 use crate::testing;
 use crate::values::ids::Role;
 

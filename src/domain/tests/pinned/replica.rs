@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::{decode, encode};
 use crate::command::Reply;
 use crate::latest::Command;
-use crate::state::records::LogPosition;
-use crate::state::{Row, Rows, State, StateError};
+use crate::state::{LogPosition, Row, Rows, State, StateError};
 use crate::values::digest::Canonical;
 
 #[derive(Default)]

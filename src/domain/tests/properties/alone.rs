@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use uuid::Uuid;
 
+use crate::access::approval::DecideApproval;
+use crate::access::credential::Source;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};
-use crate::audit::{ChainHead, follow};
-use crate::command::{Action, Command, DecideApproval, Reply, Reveal, SetPolicy};
+use crate::audit::{AuditEvent, AuditRecord, ChainHead, follow};
+use crate::command::{Action, Command, Reply, Reveal, SetPolicy};
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::state::records::{AuditEvent, AuditRecord, LogPosition, Source};
 use crate::testing::{TestReplica, command, escrow, identity};
 use crate::values::ids::{Identity, KeyId, RequestId, Role, Timestamp};
 

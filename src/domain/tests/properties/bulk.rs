@@ -8,10 +8,9 @@ use super::play;
 use crate::apply::apply;
 use crate::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
 use crate::reports::lookup;
-use crate::state::State as _;
-use crate::state::features::FeatureLevel;
+use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::records::{FeatureLevelRecord, LogPosition};
+use crate::state::{LogPosition, State as _};
 use crate::testing::command;
 use crate::values::ids::{RequestId, Role, Timestamp};
 

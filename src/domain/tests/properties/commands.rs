@@ -5,25 +5,28 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::compliance;
+use crate::access::approval::DecideApproval;
+use crate::access::credential::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,
 };
+use crate::cluster::KeyringRecord;
 use crate::command::{
-    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Contact, DecideApproval, DecideExemption, Escrow,
-    ImportedKey, RecoverCluster, Refusal, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal,
-    SalvagedKey, SetPolicy,
+    Action, AdmitNode, BatchedEscrow, Command, ConfirmKey, Contact, DecideExemption, Escrow, ImportedKey,
+    RecoverCluster, RemoveNode, RequestExemption, Reseal, ResealedKey, Reveal, SalvagedKey, SetPolicy,
 };
 use crate::compliance::{Exemption, ExemptionRuling};
+use crate::keys::{KeyHistory, KeyRecord, KeyState};
 use crate::machines::inventory::{Description, ImportedMachine};
 use crate::reports::lookup;
+use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 use crate::state::memory::Memory;
-use crate::state::records::{
-    Fingerprint, KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, Sealed, Source,
-};
 use crate::testing::{self, initialize, keyring, node};
 use crate::values::ids::{ClusterId, Identity, KeyId, RequestId, Role, Timestamp};
+use crate::values::refusal::Refusal;
+use crate::values::sealed::{Fingerprint, Sealed};
 use crate::values::secrets::SecretKind;
 
 /// One of a few names, so that commands often concern the same things.

@@ -7,14 +7,17 @@ use uuid::Uuid;
 
 use crate::command::{Action, Contact, Reply, UploadOutcome};
 use crate::compliance::{
-    Code, ComplianceChange, CompliancePolicy, ComplianceRecord, DeviceError, DevicePolicy, Evidence,
-    Exemption, ExemptionGrant, ExemptionRequest, HistoryIndex, KeyFacts, MachineReport, Merged, Moment,
-    ReportMerger, ReportTime, StateAt, Status, VolumeReport, findings, verdict,
+    CompliancePolicy, Evidence, Exemption, ExemptionGrant, ExemptionRequest, KeyFacts, Status, findings,
+    verdict,
 };
 use crate::machines::reported::history::{AGAIN_MAX, CHANGES_MAX, HISTORY_MAX_DAYS, around, as_of};
 use crate::machines::reported::record::CLOCK_AHEAD_MAX_MS;
 use crate::machines::reported::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
+};
+use crate::machines::reported::{
+    Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, MachineReport, Merged,
+    Moment, ReportMerger, ReportTime, StateAt, VolumeReport,
 };
 use crate::reports::lookup;
 use crate::state::Table;

@@ -10,23 +10,25 @@ mod rotation;
 use self::commands::commands;
 use proptest::prelude::*;
 
+use crate::access::approval::{Approval, UsedApproval};
+use crate::access::disclosure::tallies::{DenialTally, RevealTally};
 use crate::apply::apply;
-use crate::audit::{ChainHead, follow};
+use crate::audit::journal::ReconciledEntry;
+use crate::audit::{AuditEvent, AuditRecord, ChainHead, Heads, follow};
+use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NodeRecord, ResealRecord};
+use crate::command::requests::{RequestRow, RequestSlot};
 use crate::command::{
     Action, Command, Escrow, EscrowAnswer, Escrowed, ImportOutcome, Reply, SalvageOutcome, UploadOutcome,
 };
-use crate::compliance::{ComplianceChange, CompliancePolicyRecord, ComplianceRecord, Exemption, Merged};
-use crate::policy::{self, Operation};
+use crate::compliance::{CompliancePolicyRecord, Exemption};
+use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
+use crate::machines::reported::{ComplianceChange, ComplianceRecord, Merged};
+use crate::machines::{MachineRecord, UserMachine};
+use crate::policy::{self, Operation, PolicyRecord};
 use crate::reports::lookup;
-use crate::state::Table;
-use crate::state::features::FeatureLevel;
+use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
-use crate::state::records::{
-    Approval, AuditEvent, AuditRecord, ClusterRecord, DenialTally, DepartedNode, FeatureLevelRecord,
-    KeyHistory, KeyRecord, KeyState, KeyringRecord, LogPosition, MachineRecord, NodeRecord, PolicyRecord,
-    ReconciledEntry, ResealRecord, RevealTally, UsedApproval,
-};
-use crate::state::rows::{Heads, MachineKey, RequestRow, RequestSlot, UserMachine};
+use crate::state::{LogPosition, Table};
 use crate::values::ids::{KeyId, Role};
 
 /// Applies `commands` as the entries from `index` on.

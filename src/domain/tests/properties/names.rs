@@ -8,11 +8,11 @@ use uuid::Uuid;
 use super::compliance;
 use crate::access::names::{NamedMachine, resolve};
 use crate::command::{Action, ConfirmKey, Escrow, ImportedKey, Reply, Reveal, SetPolicy};
-use crate::compliance::{MachineReport, VolumeReport};
+use crate::keys::KeyRecord;
+use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::records::KeyRecord;
 use crate::testing::{self, TestReplica};
 use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 

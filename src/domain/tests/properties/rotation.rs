@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use crate::command::{Action, Command, ConfirmKey, Escrow, Refusal, Reply, Reveal};
+use crate::command::{Action, Command, ConfirmKey, Escrow, Reply, Reveal};
 use crate::keys::rotation::PENDING_PER_VOLUME_MAX;
+use crate::keys::{KeyRecord, KeyState};
+use crate::machines::MachineRecord;
 use crate::reports::lookup::{self, Query};
 use crate::state::features::FeatureLevel;
-use crate::state::records::{KeyRecord, KeyState, MachineRecord};
 use crate::testing::{TestReplica, command, escrow, identity, machine};
 use crate::values::ids::{KeyId, Role, Timestamp};
+use crate::values::refusal::Refusal;
 
 /// Volumes of the device.
 const VOLUMES: [&str; 2] = ["C:", "D:"];

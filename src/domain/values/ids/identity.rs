@@ -117,7 +117,7 @@ impl Identity {
     /// named with a domain. Two people whose accounts have the same name count as one. They see fewer keys
     /// and approve less, never more.
     pub fn person(&self) -> String {
-        crate::access::invitations::person_of(&self.name)
+        person_of(&self.name)
     }
 
     /// Whether releases before 0.2.0 can read the name.
@@ -204,4 +204,9 @@ impl From<Identity> for String {
     fn from(identity: Identity) -> String {
         identity.to_string()
     }
+}
+
+/// The account in the name of an identity, in lower case.
+pub(crate) fn person_of(name: &str) -> String {
+    name.rsplit_once('/').map_or(name, |(_, account)| account).to_lowercase()
 }

@@ -105,6 +105,7 @@ mod machine;
 mod timestamp;
 mod user;
 
+pub(crate) use self::identity::person_of;
 pub use self::identity::{Identity, Role};
 pub use self::machine::{MACHINE_ID_MAX_BYTES, MachineId, VOLUME_ID_MAX_BYTES, VolumeId, with_domain_before};
 pub use self::timestamp::Timestamp;

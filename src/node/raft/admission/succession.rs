@@ -12,10 +12,11 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use strongroom_domain::audit::Heads;
 use strongroom_domain::cluster::lineage::{Lineage, Origin, PREDECESSORS_MAX, Standing};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::state::rows::{Heads, ONLY_ROW};
+use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_store::directory::DataDir;
 use strongroom_util::mutex::lock;

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::command::Refusal;
 use strongroom_domain::latest::StoredCommand;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::metadata::NOT_BEGUN_KEY;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::peer::{

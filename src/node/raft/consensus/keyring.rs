@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
+use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{KeyringRecord, NodeRecord};
 use strongroom_domain::values::ids::{ClusterName, NodeId};
 use strongroom_store::view::View;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
+use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::NodeRecord;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_util::task::spawn;
 use tokio::sync::watch;

@@ -3,10 +3,11 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{ClusterRecord, LogPosition};
 use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_store::view::View;
 

@@ -20,7 +20,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{Instant as _, RaftMetrics, RaftTypeConfig};
 use strongroom_domain::mutation::Mutation;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_store::StoreError;
 use strongroom_store::directory::DataDir;
 use strongroom_store::log::LogState;

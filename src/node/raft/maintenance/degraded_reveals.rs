@@ -31,6 +31,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use strongroom_domain::access::approval::Approval;
 use strongroom_domain::access::disclosure::RevealRequest;
 use strongroom_domain::apply::check_entry;
 pub use strongroom_domain::audit::journal::degraded::DegradedOutcome;
@@ -39,7 +40,6 @@ use strongroom_domain::audit::journal::{JournalEntry, JournalEvent, approvals};
 use strongroom_domain::command::{Action, Reply, Reveal};
 use strongroom_domain::latest::{Command, Denial};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::Approval;
 use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
 use strongroom_protocol::proto::peer::KeepJournalRequest;
 use strongroom_store::format;

@@ -1,7 +1,6 @@
 //! Reads this node's replica for reports: all rows as of the same index, with or without a quorum.
 
-use strongroom_domain::state::Table;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::{LogPosition, Table};
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_store::census::CensusFile;
 use strongroom_store::spool::machines::{MachineSink, TABLES, TABLES_WITH_CHANGES};

@@ -27,12 +27,14 @@ use std::time::Duration;
 use strongroom_domain::access::invitations::InvitationAction;
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
-use strongroom_domain::command::{Action, Refusal, Reply, Reseal, ResealedKey};
+use strongroom_domain::cluster::{KeyringRecord, ResealRecord};
+use strongroom_domain::command::{Action, Reply, Reseal, ResealedKey};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::latest::{Command, Source};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{KeyRecord, KeyringRecord, ResealRecord};
 use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
+use strongroom_domain::values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
 
 use super::index_secrets::index_secrets;
@@ -372,8 +374,10 @@ fn log_pass(pass: &ResealRecord) {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::state::records::{KeyState, LogPosition, Sealed};
+    use strongroom_domain::keys::KeyState;
+    use strongroom_domain::state::LogPosition;
     use strongroom_domain::values::ids::Timestamp;
+    use strongroom_domain::values::sealed::Sealed;
     use strongroom_domain::values::secret::Secret;
     use strongroom_domain::values::secrets::SecretKind;
     use uuid::Uuid;

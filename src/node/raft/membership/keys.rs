@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, RemoveNode, Reply};
 use strongroom_domain::latest::Command;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::NodeRecord;
 use strongroom_domain::values::ids::{NodeId, RequestId};
 use tokio::time::timeout;
 use uuid::Uuid;

@@ -4,10 +4,10 @@
 //! such member, it announces the identity, and a member that opens the keyring does it.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
+use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::command::{Action, AdmitNode, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::NodeRecord;
 use strongroom_domain::values::ids::{Invalid, NodeId};
 use strongroom_protocol::proto::peer::NewIdentity;
 

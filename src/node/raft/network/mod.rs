@@ -361,7 +361,7 @@ mod tests {
 
     use openraft::Entry;
     use openraft::entry::EntryPayload;
-    use strongroom_domain::state::records::LogPosition;
+    use strongroom_domain::state::LogPosition;
     use strongroom_domain::values::ids::Role;
     use strongroom_protocol::tls::testing::TestCa;
     use tokio::net::TcpListener;

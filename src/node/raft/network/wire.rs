@@ -67,7 +67,7 @@ mod tests {
     };
     use openraft::{Entry, EntryPayload, Membership};
     use serde::de::DeserializeOwned;
-    use strongroom_domain::state::records::LogPosition;
+    use strongroom_domain::state::LogPosition;
     use strongroom_store::format;
 
     use super::*;

@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::Membership;
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::Rows;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{KeyringRecord, LogPosition};
+use strongroom_domain::state::{LogPosition, Rows};
 use strongroom_domain::values::ids::{ClusterId, NodeId};
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;

@@ -12,7 +12,7 @@ use openraft::entry::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{Entry, Membership, OptionalSend, Vote};
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_store::format::{self, Payload};
 use strongroom_store::log::{self, Log};

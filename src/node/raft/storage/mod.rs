@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_store::StoreError;
 use strongroom_store::cut_off::CutOff;
 use strongroom_store::directory::DataDir;

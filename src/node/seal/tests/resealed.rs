@@ -1,6 +1,7 @@
 //! Sealing an escrowed key under the current data key.
 
-use strongroom_domain::state::records::{KeyRecord, KeyState, LogPosition};
+use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::Timestamp;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
-use strongroom_domain::state::records::Sealed;
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::sealed::Sealed;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
 use uuid::Uuid;

@@ -9,11 +9,11 @@ use strongroom_domain::access::enrolment::devices_of;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
+use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::{KeyRecord, KeyState, MachineRecord};
-use strongroom_domain::state::rows::UserMachine;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto::{

@@ -4,12 +4,14 @@ use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::enrolment::{DeviceRecord, devices_of};
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
+use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{Fingerprint, KeyRecord, KeyState, MachineRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
+use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::DAY_MS;
 

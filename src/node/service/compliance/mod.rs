@@ -7,8 +7,8 @@ mod upload;
 
 use strongroom_domain::access::scope::Members;
 use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
-use strongroom_domain::compliance::StateAt;
 use strongroom_domain::latest::CompliancePolicy;
+use strongroom_domain::machines::reported::StateAt;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::{Bundle, ReportKind, lookup};
 use strongroom_domain::state::features::FeatureLevel;

@@ -9,13 +9,14 @@ use futures_util::{StreamExt as _, stream};
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::domain_by;
 use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
-use strongroom_domain::command::{Action, Contact, Refusal, Reply, UploadOutcome};
-use strongroom_domain::compliance::{ComplianceDocument, MachineReport, Merged};
+use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
 use strongroom_domain::latest::{AddedAction, AgentRecord, AgentReport, AnyAction};
+use strongroom_domain::machines::reported::{ComplianceDocument, MachineReport, Merged};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::latest::{
     self as proto, PutComplianceRequest, PutComplianceResponse, PutManyRequest, PutManyResponse,
 };

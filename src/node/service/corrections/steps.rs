@@ -3,14 +3,15 @@
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::Facts;
 use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
-use strongroom_domain::compliance::ComplianceRecord;
 use strongroom_domain::keys::sources::{ImportLog, KeySources};
 use strongroom_domain::latest::AuditRecord;
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
-use strongroom_domain::state::records::{AuditEvent, MachineRecord};
 use strongroom_domain::state::{Row, Rows, StateError};
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};

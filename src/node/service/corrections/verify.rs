@@ -2,9 +2,9 @@
 
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::command::deposit::ImportedDeposit;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::KeyRecord;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{KeyId, MachineId};

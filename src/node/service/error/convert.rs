@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use strongroom_domain::access::credential::Source;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::journal::DegradedAsk;
-use strongroom_domain::command::{ApprovalAsked, Refusal, Reply};
+use strongroom_domain::command::{ApprovalAsked, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::state::StateError;
-use strongroom_domain::state::records::Source;
 use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
 use strongroom_domain::values::json::plain;
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::RefusedRecord;
 use strongroom_store::StoreError;
 use strongroom_util::error::chain;

@@ -1,5 +1,5 @@
-use strongroom_domain::command::Refusal;
 use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::peer::RelayedRefusal;
 use uuid::Uuid;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::resolve;
 use strongroom_domain::apply::{
-    ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES, sealed_bytes,
+    ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::filing::{Filing, RowNotes, SealedCopy};
@@ -14,6 +14,7 @@ use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, 
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::values::sealed::sealed_bytes;
 use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
 use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};

@@ -1,10 +1,12 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
+use strongroom_domain::access::credential::Source;
+use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Command, Escrow};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{AuditEvent, Fingerprint, Sealed, Source};
 use strongroom_domain::values::ids::{RequestId, Role};
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
 use strongroom_domain::values::secrets::SecretKind;
 use uuid::Uuid;
 

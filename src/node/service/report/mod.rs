@@ -25,8 +25,7 @@ use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::latest::Bundle;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
-use strongroom_domain::state::StateError;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::{LogPosition, StateError};
 use strongroom_domain::values::ids::{MachineId, Role, Timestamp};
 use strongroom_protocol::proto::{
     Freshness, ReportChunk, ReportColumn, ReportHeader, ReportRequest, ReportRow,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::{self, FindingKind};
 use strongroom_domain::latest::{CompliancePolicy, MachineLine, MayChange};
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets};
 use strongroom_domain::reports::{MachineQuery, lookup};
 use strongroom_domain::state::Rows as _;
-use strongroom_domain::state::records::MachineRecord;
 use strongroom_domain::values::ids::MachineId;
 use strongroom_store::view::View;
 

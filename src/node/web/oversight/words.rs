@@ -4,9 +4,10 @@ use std::fmt::Display;
 use std::sync::LazyLock;
 
 use strongroom_domain::audit::AuditEvent;
-use strongroom_domain::compliance::{DeviceError, ExemptionRuling, Reason, ReasonKind};
+use strongroom_domain::compliance::{ExemptionRuling, Reason, ReasonKind};
+use strongroom_domain::keys::KeyState;
 use strongroom_domain::latest::{AddedEvent, Event};
-use strongroom_domain::state::records::KeyState;
+use strongroom_domain::machines::reported::DeviceError;
 use strongroom_domain::values::ids::Identity;
 
 /// By section, name and language.
@@ -194,8 +195,9 @@ mod tests {
     use strongroom_domain::access::assignments::EndCause;
     use strongroom_domain::access::devices::Standing;
     use strongroom_domain::access::people::NameSource;
-    use strongroom_domain::compliance::{Code, Status};
+    use strongroom_domain::compliance::Status;
     use strongroom_domain::latest::{FindingKind, HardwareTest, MayChange, SecureBootBinding};
+    use strongroom_domain::machines::reported::Code;
     use strongroom_domain::machines::reported::words::{
         Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
     };

@@ -6,10 +6,11 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::audit::journal::JournalPlace;
-use strongroom_domain::state::records::{Fingerprint, KeyState};
+use strongroom_domain::keys::KeyState;
 use strongroom_domain::values::ids::{
     ClusterId, ClusterName, Identity, KeyId, MachineId, Timestamp, UserName, VolumeId,
 };
+use strongroom_domain::values::sealed::Fingerprint;
 
 use super::flat::flat_receipt;
 use crate::signed::json::{fingerprint, text};

@@ -1,8 +1,8 @@
 //! Receipts as messages of gRPC.
 
 use strongroom_domain::audit::journal::JournalPlace;
-use strongroom_domain::state::records::Fingerprint;
 use strongroom_domain::values::ids::{ClusterId, Invalid, Timestamp};
+use strongroom_domain::values::sealed::Fingerprint;
 use uuid::Uuid;
 
 use super::disclosure::{DisclosureReceipt, DisclosureStatement, DisclosureTag};

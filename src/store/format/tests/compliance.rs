@@ -1,22 +1,28 @@
 //! Golden vectors of compliance: what was once written must keep decoding, from the first tagged release on.
 
+use strongroom_domain::audit::{AuditEvent, AuditRecord};
+use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::command::{
-    Action, Command, Contact, DecideExemption, ImportOutcome, Refusal, Reply, RequestExemption, SetPolicy,
+    Action, Command, Contact, DecideExemption, ImportOutcome, Reply, RequestExemption, SetPolicy,
 };
+use strongroom_domain::compliance::exemption::ExemptionTally;
 use strongroom_domain::compliance::{
-    Code, ComplianceChange, CompliancePolicyRecord, ComplianceRecord, DeviceError, DevicePolicy,
-    EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling,
-    HistoryIndex, LastContact, LastReport, MachineReport, Moment, ReportTime, VolumeReport,
+    CompliancePolicyRecord, EndedExemption, Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest,
+    ExemptionRuling,
 };
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::inventory::{Description, ImportedMachine, InventoryRecord};
 use strongroom_domain::machines::reported::contact::{Ahead, CONFIRMATIONS_MAX};
 use strongroom_domain::machines::reported::history::RunEntry;
 use strongroom_domain::machines::reported::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
-use strongroom_domain::state::records::{AuditEvent, AuditRecord, ExemptionTally, MachineRecord};
-use strongroom_domain::state::rows::RequestRow;
+use strongroom_domain::machines::reported::{
+    Code, ComplianceChange, ComplianceRecord, DeviceError, DevicePolicy, HistoryIndex, LastContact,
+    LastReport, MachineReport, Moment, ReportTime, VolumeReport,
+};
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, RequestId, Timestamp};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::tally::Slots;
 use uuid::Uuid;
 

@@ -65,7 +65,7 @@ fn lost_changes_keep_their_bytes() {
 
 #[test]
 fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
-    use strongroom_domain::compliance::{DeviceError, MachineReport};
+    use strongroom_domain::machines::reported::{DeviceError, MachineReport};
 
     let report = MachineReport::from_json(
         r#"{"machine": "PC-0001", "at": "2026-01-01T00:00:00Z", "users": ["CORP\\ada"], "error": {"code": 1},

@@ -9,14 +9,14 @@ use super::{
 use crate::access::names::domain_by;
 use crate::apply::keys::{capacity, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
-use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::command::{Escrow, Escrowed, Reply};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
 use crate::mutation::Mutation;
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::features::FeatureLevel;
-use crate::state::records::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
-use crate::state::rows::MachineKey;
+use crate::values::refusal::Refusal;
 
 pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,

@@ -18,21 +18,23 @@ use crate::access::names::{self, domain_by, speaks_for};
 use crate::apply::access::{AccessEdit, denials};
 use crate::apply::machines::{imports, life, machine};
 use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::audit::AuditEvent;
+use crate::cluster::KeyringRecord;
 use crate::command::filing::RowNotes;
-use crate::command::{Escrow, Escrowed, Refusal, Reply};
+use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::rotation::{MachineKeyState, key_of};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
+use crate::machines::MachineRecord;
 use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::records::{
-    AuditEvent, Fingerprint, KEYS_PER_MACHINE_MAX, KeyHistory, KeyOrigin, KeyRecord, KeyState, KeyringRecord,
-    MachineRecord, Sealed,
-};
-use crate::state::rows::{MachineKey, ONLY_ROW};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
+use crate::values::refusal::Refusal;
+use crate::values::sealed::{Fingerprint, Sealed, package_bytes};
 use crate::values::secrets::{SECRET_MAX_BYTES, SecretKind};
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
@@ -498,11 +500,6 @@ pub(crate) fn has_package(key: &KeyRecord, escrow: &Escrow) -> bool {
     covers(package_bytes(&key.sealed_package), package_bytes(&escrow.sealed_package))
 }
 
-/// Length of a sealed package, which tells it from another: see `covers`.
-pub fn package_bytes(package: &Option<Sealed>) -> Option<usize> {
-    package.as_ref().map(|sealed| sealed.ciphertext.len())
-}
-
 /// The key of the machine that the escrow names again under another id. Of several keys with the same secret
 /// it is the first, so that a repeated escrow gets the same answer whatever was stored meanwhile. A key whose
 /// derived id was replaced comes last.
@@ -522,11 +519,6 @@ fn same_key<S: State>(
         }
     }
     Ok(first)
-}
-
-/// The size of a sealed secret with its package, which counts towards the limits of a command.
-pub fn sealed_bytes(secret: &Sealed, package: &Option<Sealed>) -> usize {
-    secret.ciphertext.len() + package_bytes(package).unwrap_or(0)
 }
 
 pub(crate) fn check_size(field: &str, sealed: &Sealed) -> Result<(), Invalid> {

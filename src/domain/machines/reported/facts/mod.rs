@@ -16,7 +16,7 @@ use super::state::{MachineState, VolumeState};
 use super::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
-use crate::state::records::USERS_PER_MACHINE_MAX;
+use crate::machines::USERS_PER_MACHINE_MAX;
 use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId, is_plain};
 use crate::values::json;
@@ -412,7 +412,7 @@ mod optional_time_text {
     use crate::values::ids::Timestamp;
 
     #[derive(Serialize, Deserialize)]
-    struct TimeText(#[serde(with = "crate::machines::reported::facts::time_text")] Timestamp);
+    struct TimeText(#[serde(with = "super::time_text")] Timestamp);
 
     pub(super) fn serialize<S: Serializer>(at: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
         at.map(TimeText).serialize(serializer)

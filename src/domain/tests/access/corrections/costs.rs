@@ -6,11 +6,11 @@ use serde_json::json;
 
 use super::*;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
-use crate::compliance::{Requirements, VolumeReport};
+use crate::compliance::Requirements;
+use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
+use crate::machines::reported::VolumeReport;
 use crate::policy::document::Policy;
 use crate::state::memory::rows_read;
-use crate::state::records::KEYS_PER_MACHINE_MAX;
-use crate::state::rows::{MachineKey, OlderKey};
 use crate::state::{Row, State, Table};
 
 pub(super) const IMPORT: RequestId = RequestId(Uuid::from_u128(1 << 100));

@@ -3,8 +3,7 @@
 use super::*;
 use crate::apply::unapplied::Unapplied;
 use crate::apply::{missing, salvaged};
-use crate::state::Table;
-use crate::state::records::LogPosition;
+use crate::state::{LogPosition, Table};
 
 impl Fleet {
     fn purge(&mut self, by: &str, machine: &str) -> Reply {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::apply::apply;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
-use crate::state::records::LogPosition;
+use crate::state::LogPosition;
 use crate::testing::sealings;
 
 fn rename(machine: &str, to: &str) -> Correction {

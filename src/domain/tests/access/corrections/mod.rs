@@ -10,12 +10,15 @@ mod row_order;
 mod set_aside;
 
 use super::*;
+use crate::audit::AuditEvent;
+use crate::command::EscrowAnswer;
 use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
-use crate::command::{EscrowAnswer, Refusal};
 use crate::compliance::CompliancePolicy;
+use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
+use crate::machines::MachineRecord;
 use crate::reports::{Bundle, Cell, MachineQuery, ReportBuilder, ReportKind};
-use crate::state::records::{AuditEvent, KeyRecord, MachineRecord};
+use crate::values::refusal::Refusal;
 
 /// A row of a file of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

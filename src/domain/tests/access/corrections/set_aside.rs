@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::access::disks::ClosedKey;
-use crate::state::records::KEYS_PER_MACHINE_MAX;
-use crate::state::rows::{MachineKey, OlderKey};
+use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::state::{State, Table};
 
 const CLEO: &str = r"CORP\cleo";

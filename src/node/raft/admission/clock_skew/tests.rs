@@ -1,7 +1,7 @@
 use proptest::prelude::*;
+use strongroom_domain::access::credential::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::records::Source;
 use strongroom_domain::values::ids::{KeyId, RequestId};
 use strongroom_store::format;
 use uuid::Uuid;

@@ -1,7 +1,8 @@
 use futures_util::future::join_all;
+use strongroom_domain::access::credential::Source;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
-use strongroom_domain::state::records::{Fingerprint, Sealed, Source};
 use strongroom_domain::values::ids::{KeyId, RequestId};
+use strongroom_domain::values::sealed::{Fingerprint, Sealed};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::peer::peer_service_client::PeerServiceClient;
 use tokio::sync::Semaphore;

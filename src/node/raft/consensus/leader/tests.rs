@@ -1,6 +1,7 @@
-use strongroom_domain::command::{Action, Command, Refusal, Reveal};
-use strongroom_domain::state::records::Source;
+use strongroom_domain::access::credential::Source;
+use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::{latest, testing};
 use uuid::Uuid;
 

@@ -2,12 +2,13 @@
 //! node that hands over both read through this, so the node leaves nothing behind that the command would find.
 
 use strongroom_domain::apply::salvaged;
+use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::deposit::OpenedKey;
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{Change, ChangeReader, LostChange};
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::records::{ClusterRecord, KeyRecord};
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
 use strongroom_store::remains::Remains;

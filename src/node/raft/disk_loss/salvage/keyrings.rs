@@ -3,8 +3,9 @@
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::deposit::OpenedKey;
-use strongroom_domain::state::records::{KeyRecord, KeyringRecord};
+use strongroom_domain::keys::KeyRecord;
 
 use super::disk::open_key;
 use crate::seal::{Keyring, SealError};

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use strongroom_domain::apply::unapplied::disputed;
-use strongroom_domain::apply::{missing, package_bytes, salvaged};
+use strongroom_domain::apply::{missing, salvaged};
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::keys::sources::KeySources;
-use strongroom_domain::state::records::{Fingerprint, KeyRecord};
-use strongroom_domain::state::rows::MachineKey;
+use strongroom_domain::keys::{KeyRecord, MachineKey};
 use strongroom_domain::state::{State as _, StateError};
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::sealed::{Fingerprint, package_bytes};
 use strongroom_store::remains::Remains;
 
 use super::disk::pages;

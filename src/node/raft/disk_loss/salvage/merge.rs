@@ -5,19 +5,19 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 
 use strongroom_domain::access::names::sealed_for;
-use strongroom_domain::apply::{
-    SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, package_bytes, sealed_bytes, too_new,
-};
-use strongroom_domain::cluster::backup::BackupAction;
+use strongroom_domain::apply::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, too_new};
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::filing::KeyPlace;
-use strongroom_domain::command::{Action, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::command::{Action, BackupAction, Reply, SalvageOutcome, SalvagedKey};
+use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, Change, LostChange};
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
-use strongroom_domain::state::records::{KeyRecord, KeyringRecord, LogPosition};
 use strongroom_domain::values::ids::{Identity, KeyId};
+use strongroom_domain::values::sealed::{package_bytes, sealed_bytes};
 use strongroom_store::view::Transaction;
 
 use crate::raft::consensus::Consensus;

@@ -1,9 +1,9 @@
 //! The side of the successor: it commits what it lacks.
 
 use strongroom_domain::apply::SALVAGED_PER_ENTRY_MAX;
+use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
-use strongroom_domain::state::records::KeyringRecord;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::proto::peer::{HandOverRequest, HandOverResponse};
 use strongroom_protocol::tls::PeerCertificate;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use strongroom_domain::audit::journal::JournalEntry;
 use strongroom_domain::salvage::LostChange;
-use strongroom_domain::state::records::LogPosition;
+use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::ClusterId;
 use strongroom_protocol::proto::peer::HandOverRequest;
 use strongroom_store::journal::Journal;

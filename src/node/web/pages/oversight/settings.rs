@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use strongroom_domain::compliance::Code;
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::machines::reported::Code;
 use strongroom_domain::machines::reported::words::{Cipher, Protector};
 use strongroom_domain::policy::document::LAPSE_DAYS_DEFAULT;
 use strongroom_domain::policy::patterns::is_of_people;

@@ -1,0 +1,51 @@
+//! The recent reveals and denials of a person, for their limits.
+
+use serde::{Deserialize, Serialize};
+
+use crate::state::rows::row;
+use crate::values::tally::Slots;
+
+/// Recent reveals to one person, or to everybody.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevealTally {
+    /// The person; `None` for everybody.
+    pub person: Option<String>,
+    /// How many there were, by time.
+    pub slots: Slots,
+}
+
+impl RevealTally {
+    /// A tally without reveals.
+    pub fn none(person: Option<String>) -> Self {
+        Self { person, slots: Slots::default() }
+    }
+}
+
+/// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`](super::DENIALS_PER_HOUR_MAX).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DenialTally {
+    /// The person.
+    pub person: String,
+    /// How many are on record, by time.
+    pub slots: Slots,
+    /// How many came after them and have no record.
+    pub unrecorded: u64,
+}
+
+row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
+
+impl DenialTally {
+    /// The row key for `person`.
+    pub fn row_key(person: &str) -> Vec<u8> {
+        person.as_bytes().to_vec()
+    }
+}
+
+row!(RevealTally, RevealTally, |tally| Self::row_key(tally.person.as_deref()));
+
+impl RevealTally {
+    /// The row key for `person`, or for everybody.
+    pub fn row_key(person: Option<&str>) -> Vec<u8> {
+        person.unwrap_or_default().as_bytes().to_vec()
+    }
+}

@@ -1,0 +1,46 @@
+//! Reads the rows of access. Each function fails only if the storage does.
+
+use super::MachineAccess;
+use super::approval::Approval;
+use super::credential::SessionGeneration;
+use super::disclosure::tallies::{DenialTally, RevealTally};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::values::tally::Slots;
+
+/// The stored access of a machine. [`MachineAccess::read`] gives the one that counts.
+pub fn access<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
+    rows.row(&id.row_key())
+}
+
+/// The requests for approval that are open at `now`, granted or not, by key.
+pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, StateError> {
+    let mut approvals: Vec<Approval> = rows.rows(&[], None, super::approval::APPROVALS_MAX)?;
+    approvals.retain(|approval| approval.expires_at > now);
+    Ok(approvals)
+}
+
+/// The request for approval with this id, granted or not, expired or not. This reads all requests, which are
+/// few.
+pub fn approval<S: Rows>(rows: &S, id: RequestId) -> Result<Option<Approval>, StateError> {
+    let all: Vec<Approval> = rows.rows(&[], None, super::approval::APPROVALS_MAX)?;
+    Ok(all.into_iter().find(|approval| approval.id == id))
+}
+
+/// Recent reveals to `person`, or to everybody.
+pub fn reveals<S: Rows>(rows: &S, person: Option<String>) -> Result<RevealTally, StateError> {
+    let row = rows.row(&RevealTally::row_key(person.as_deref()))?;
+    Ok(row.unwrap_or_else(|| RevealTally::none(person)))
+}
+
+/// The current generation of the sessions of `person`.
+pub fn session_generation<S: Rows>(rows: &S, person: &str) -> Result<u64, StateError> {
+    Ok(rows.row::<SessionGeneration>(person.as_bytes())?.map_or(0, |row| row.current))
+}
+
+/// Recent denials of `person`.
+pub fn denials<S: Rows>(rows: &S, person: &str) -> Result<DenialTally, StateError> {
+    let row = rows.row(&DenialTally::row_key(person))?;
+    let none = || DenialTally { person: person.to_owned(), slots: Slots::default(), unrecorded: 0 };
+    Ok(row.unwrap_or_else(none))
+}

@@ -1,0 +1,99 @@
+//! Reads the names, units and people of a machine that the patterns of a policy are compared with.
+
+use super::names::real_domain;
+use super::people::UserNames;
+use super::{MachineAccess, lookup};
+use crate::machines;
+use crate::machines::inventory::InventoryRecord;
+use crate::policy::document::Policy;
+use crate::policy::patterns::{PatternSet, PatternTargets, folded, forms, is_of_people, units};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{MachineId, Timestamp, UserName};
+
+impl PatternTargets {
+    /// Every name that the machine has or had, and every name of those who have had it since the time `since`. Users are
+    /// read only if `policy` names people.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(
+        rows: &R,
+        policy: &Policy,
+        access: &MachineAccess,
+        since: Timestamp,
+    ) -> Result<Self, StateError> {
+        Self::read_with(
+            rows,
+            policy,
+            access,
+            policy.patterns().any(|pattern| is_of_people(pattern)).then_some(since),
+        )
+    }
+
+    fn read_with<R: Rows>(
+        rows: &R,
+        policy: &Policy,
+        access: &MachineAccess,
+        users_since: Option<Timestamp>,
+    ) -> Result<Self, StateError> {
+        let mut user_names = Vec::new();
+        if let Some(since) = users_since {
+            for assignment in
+                access.assignments.iter().filter(|own| own.end.is_none_or(|(at, _)| at >= since))
+            {
+                user_names.extend(
+                    UserNames::of(rows, &policy.domains, &assignment.user)?.iter().map(UserName::folded),
+                );
+            }
+        }
+        let names = [access.all_names(rows)?, access.claimed_names.clone()].concat();
+        let machine_names = names.iter().flat_map(|name| forms(name)).collect();
+        let units = access.former_units.iter().chain([&access.unit]).flat_map(|unit| units(unit)).collect();
+        Ok(Self { machine_names, user_names, units })
+    }
+
+    /// What no report of a device changes: the id, the domain and the name in the inventory, and the unit.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read_without_reports<R: Rows>(rows: &R, machine: &MachineId) -> Result<Self, StateError> {
+        let (imported, access) =
+            (machines::lookup::inventory(rows, machine)?, lookup::access(rows, machine)?);
+        Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))
+    }
+
+    /// As [`PatternTargets::read_without_reports`], from rows that were read.
+    pub(crate) fn without_reports(
+        machine: &MachineId,
+        imported: Option<&InventoryRecord>,
+        access: Option<&MachineAccess>,
+    ) -> Self {
+        let (host, own_domain) = machine.parts();
+        let mut machine_names = vec![folded(machine.as_str()), folded(host)];
+        if let Some(InventoryRecord { description, .. }) = imported {
+            if own_domain.is_empty() && !real_domain(&description.domain).is_empty() {
+                machine_names.push(folded(&format!("{host}.{}", description.domain)));
+            }
+            machine_names.extend(forms(&description.name).filter(|name| !name.is_empty()));
+        }
+        machine_names.dedup();
+        Self { machine_names, user_names: Vec::new(), units: units(access.map_or("", |access| &access.unit)) }
+    }
+}
+
+impl PatternSet {
+    /// Whether one of them matches what [`PatternTargets::read`] reads of a machine.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn lists<R: Rows>(
+        &self,
+        rows: &R,
+        policy: &Policy,
+        access: &MachineAccess,
+        since: Timestamp,
+    ) -> Result<bool, StateError> {
+        let users_since = self.names_people().then_some(since);
+        Ok(self.matches(&PatternTargets::read_with(rows, policy, access, users_since)?))
+    }
+}

@@ -1,0 +1,52 @@
+//! Reads the rows of the audit trail. Each function fails only if the storage does.
+
+use super::expiry::AuditExpiry;
+use super::journal::{JournalEntry, JournalPlace, ReconciledEntry};
+use super::latest::AuditRecord;
+use super::{ChainHead, Heads};
+use crate::state::rows::{ONLY_ROW, number_key};
+use crate::state::{Rows, StateError};
+
+/// Most audit records read at once.
+pub const AUDIT_PAGE_MAX: usize = 1_000;
+
+/// The last stamp and the head of the audit chain.
+pub fn heads<S: Rows>(rows: &S) -> Result<Heads, StateError> {
+    Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
+}
+
+/// How far the audit trail has expired.
+pub fn audit_expiry<S: Rows>(rows: &S) -> Result<AuditExpiry, StateError> {
+    Ok(rows.row(ONLY_ROW)?.unwrap_or_default())
+}
+
+/// The head that the audit chain had at record `sequence`. `None` beyond the end of the trail, and before the last
+/// expired record.
+pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHead>, StateError> {
+    let last = audit_expiry(rows)?.last;
+    if sequence <= last.sequence {
+        return Ok((sequence == last.sequence).then_some(last));
+    }
+    Ok(rows.row::<AuditRecord>(&number_key(sequence))?.as_ref().map(AuditRecord::head))
+}
+
+/// The row that says a journal entry is on record. Another entry in its place does not count.
+pub fn reconciled<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<Option<ReconciledEntry>, StateError> {
+    rows.row(&ReconciledEntry::row_key(&entry.place, &entry.hash()))
+}
+
+/// Whether another entry is on record in the place of this one. Then the journal of one of them was restored
+/// from an older copy, or two nodes use it.
+pub fn is_displaced<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<bool, StateError> {
+    let there: Vec<ReconciledEntry> = rows.rows(&entry.place.row_key(), None, 2)?;
+    let hash = entry.hash();
+    Ok(there.iter().any(|known| known.hash != hash))
+}
+
+/// Whether an entry is on record that comes after `last`, the last one that a journal has. Then the journal
+/// was restored from an older copy.
+pub fn is_put_back<S: Rows>(rows: &S, last: &JournalPlace) -> Result<bool, StateError> {
+    let after = ReconciledEntry::row_key(last, &[u8::MAX; 32]);
+    let later: Vec<ReconciledEntry> = rows.rows(last.journal.as_bytes(), Some(&after), 1)?;
+    Ok(!later.is_empty())
+}

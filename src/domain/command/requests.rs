@@ -1,0 +1,51 @@
+//! The remembered answers to requests that must not be applied twice.
+
+use serde::{Deserialize, Serialize};
+
+use super::Reply;
+use crate::access::disclosure::denial::Denial;
+use crate::state::Table;
+use crate::state::growth::AddedRow;
+use crate::state::rows::{number_key, row};
+use crate::values::ids::RequestId;
+
+/// Most requests remembered. A retry that comes after this many other requests counts as a new one. At a
+/// hundred reveals a minute that takes more than two hours, when no client retries any more.
+pub const REQUESTS_MAX: u64 = 16_384;
+
+/// The answer to a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestRow {
+    /// The request.
+    pub request: RequestId,
+    /// A digest of the caller and the request. Another request under the same id is refused.
+    pub digest: [u8; 32],
+    /// The answer.
+    pub reply: Reply,
+}
+
+row!(RequestRow, Request, |row| row.request.row_key());
+
+/// A slot of the ring that bounds how many requests are remembered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestSlot {
+    /// The slot, below [`REQUESTS_MAX`].
+    pub slot: u64,
+    /// The request it holds.
+    pub request: RequestId,
+}
+
+row!(RequestSlot, RequestSlot, |row| number_key(row.slot));
+
+/// Added to a [`RequestRow`](super::requests::RequestRow).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RequestFields {
+    /// The rule that denied the request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denial: Option<Denial>,
+}
+
+impl AddedRow for RequestFields {
+    const TABLE: u8 = Table::Request as u8;
+}

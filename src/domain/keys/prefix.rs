@@ -1,0 +1,80 @@
+//! The first digits of a key id, as people read them from a recovery screen.
+
+use std::str::FromStr;
+
+use crate::values::ids::{Invalid, KeyId};
+use crate::values::typed::{hex_digit, is_separator};
+
+/// Fewest digits of a key id prefix: BitLocker's recovery screen shows this many first.
+pub const KEY_ID_PREFIX_MIN_DIGITS: usize = 8;
+
+/// Most words and separators before a key id that are skipped.
+const LABEL_WORDS_MAX: usize = 16;
+
+/// The first digits of a key id, hexadecimal in lower case, at least [`KEY_ID_PREFIX_MIN_DIGITS`] of them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyIdPrefix(String);
+
+impl KeyIdPrefix {
+    /// The digits.
+    pub fn digits(&self) -> &str {
+        &self.0
+    }
+
+    pub(crate) fn matches(&self, id: KeyId) -> bool {
+        id.0.simple().to_string().starts_with(&self.0)
+    }
+
+    /// The whole bytes of it. An odd last digit is left to [`KeyIdPrefix::matches`].
+    pub(crate) fn row_prefix(&self) -> Vec<u8> {
+        let even = &self.0.as_bytes()[..self.0.len() & !1];
+        data_encoding::HEXLOWER.decode(even).expect("an even number of lower-case digits, by construction")
+    }
+}
+
+impl FromStr for KeyIdPrefix {
+    type Err = Invalid;
+    /// Ignores case, braces, separators, and the label that a screen has before the id: `Recovery key ID: `.
+    fn from_str(text: &str) -> Result<Self, Invalid> {
+        let text = without_label(text);
+        let expected = format!("the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 hexadecimal digits of a key id");
+        if is_part_of_password(text) {
+            return Err(Invalid::new("key_id", format!("{expected}, not of a recovery password")));
+        }
+        let mut digits = String::new();
+        for (place, letter) in text.chars().enumerate() {
+            if is_separator(letter) || matches!(letter, '{' | '}') {
+                continue;
+            }
+            let none = || Invalid::new("key_id", format!("{expected}: character {} is none", place + 1));
+            digits.push(hex_digit(letter).ok_or_else(none)?);
+        }
+        if (KEY_ID_PREFIX_MIN_DIGITS..=32).contains(&digits.len()) {
+            return Ok(Self(digits));
+        }
+        Err(Invalid::new("key_id", format!("{expected}, not {}", digits.len())))
+    }
+}
+
+fn without_label(mut text: &str) -> &str {
+    let is_between = |letter: char| is_separator(letter) || letter == ':';
+    for _ in 0..LABEL_WORDS_MAX {
+        let Some((word, behind)) = text.split_once(is_between) else { break };
+        if !["", "id", "key", "recovery", "identifier"].contains(&word.to_lowercase().as_str()) {
+            break;
+        }
+        text = behind;
+    }
+    text
+}
+
+/// Whether a text is several groups of six digits: then it is part of a recovery password in the wrong field.
+fn is_part_of_password(text: &str) -> bool {
+    let groups: Vec<&str> = text.split(is_separator).filter(|group| !group.is_empty()).collect();
+    // The last group may be incomplete.
+    let is_group = |(place, group): (usize, &&str)| {
+        let is_whole = group.len() == 6 || (place + 1 == groups.len() && group.len() < 6);
+        is_whole && group.bytes().all(|digit| digit.is_ascii_digit())
+    };
+    groups.len() > 1 && groups.iter().enumerate().all(is_group)
+}

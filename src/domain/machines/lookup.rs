@@ -1,0 +1,66 @@
+//! Reads the rows of machines. Each function fails only if the storage does.
+
+use super::inventory::InventoryRecord;
+use super::reported::history::CHANGES_MAX;
+use super::reported::{ComplianceChange, ComplianceRecord, LastContact, LastReport};
+use super::{MachineRecord, UserMachine};
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
+use crate::values::typed::lower;
+
+/// The machine with this id.
+pub fn machine<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
+    rows.row(&id.row_key())
+}
+
+/// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
+pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, StateError> {
+    let (mut domains, mut after) = (Vec::new(), None);
+    while domains.len() < limit
+        && let Some(UserMachine { user, .. }) = rows.rows_of_all(after.as_deref(), 1)?.pop()
+    {
+        // No name has the byte 0xff, so this comes after every user of the domain.
+        after = Some([lower(user.domain()).as_bytes(), b"\\\xff"].concat());
+        domains.push(user.domain().to_owned());
+    }
+    Ok(domains)
+}
+
+/// The last contact of a machine.
+pub fn last_contact<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<LastContact>, StateError> {
+    rows.row(&machine.row_key())
+}
+
+/// The digest and the times of a machine's last report, without the report itself.
+pub fn last_report<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<LastReport>, StateError> {
+    Ok(last_contact(rows, machine)?.and_then(|contact| contact.said))
+}
+
+/// Whether the last report of a machine has this digest. This reads one small row, and not the report.
+pub fn is_last_report<S: Rows>(rows: &S, machine: &MachineId, digest: &[u8; 32]) -> Result<bool, StateError> {
+    Ok(last_report(rows, machine)?.is_some_and(|last| last.digest == *digest))
+}
+
+/// The last compliance report of a machine.
+pub fn compliance<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<ComplianceRecord>, StateError> {
+    let Some(record) = rows.row::<ComplianceRecord>(&machine.row_key())? else { return Ok(None) };
+    Ok(Some(record.with_times_of(last_report(rows, machine)?.as_ref())))
+}
+
+/// The changes of a machine's compliance state, the oldest first.
+pub fn compliance_changes<S: Rows>(
+    rows: &S,
+    machine: &MachineId,
+) -> Result<Vec<ComplianceChange>, StateError> {
+    let mut changes: Vec<ComplianceChange> =
+        rows.rows(&ComplianceChange::prefix(machine), None, CHANGES_MAX)?;
+    if let Some(last) = last_report(rows, machine)? {
+        last.add_repeats_to(&mut changes);
+    }
+    Ok(changes)
+}
+
+/// What imports say about a machine.
+pub fn inventory<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
+    rows.row(&machine.row_key())
+}
