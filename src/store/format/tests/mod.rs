@@ -60,20 +60,20 @@ use crate::digest::{Digest, DigestValue};
 
 /// `name: hex`, one a line.
 const GOLDEN: [&str; 11] = [
-    include_str!("../testdata/golden.txt"),
-    include_str!("../testdata/golden-invitations.txt"),
-    include_str!("../testdata/golden-access.txt"),
-    include_str!("../testdata/golden-compliance.txt"),
-    include_str!("../testdata/golden-corrections.txt"),
-    include_str!("../testdata/golden-lineage.txt"),
-    include_str!("../testdata/golden-notify.txt"),
-    include_str!("../testdata/golden-recipients.txt"),
-    include_str!("../testdata/golden-retention.txt"),
-    include_str!("../testdata/golden-revocation.txt"),
-    include_str!("../testdata/golden-growth.txt"),
+    include_str!("../../testdata/golden.txt"),
+    include_str!("../../testdata/golden-invitations.txt"),
+    include_str!("../../testdata/golden-access.txt"),
+    include_str!("../../testdata/golden-compliance.txt"),
+    include_str!("../../testdata/golden-corrections.txt"),
+    include_str!("../../testdata/golden-lineage.txt"),
+    include_str!("../../testdata/golden-notify.txt"),
+    include_str!("../../testdata/golden-recipients.txt"),
+    include_str!("../../testdata/golden-retention.txt"),
+    include_str!("../../testdata/golden-revocation.txt"),
+    include_str!("../../testdata/golden-growth.txt"),
 ];
 /// `expected failure: hex`, one a line; each is refused as a command.
-const REFUSED: &str = include_str!("../testdata/refused.txt");
+const REFUSED: &str = include_str!("../../testdata/refused.txt");
 
 fn lines(text: &'static str) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| {
