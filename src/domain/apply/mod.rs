@@ -34,8 +34,7 @@ pub use self::cluster::nodes::{
 };
 pub use self::compliance::COMPLIANCE_BATCH_MAX;
 pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
-pub use self::keys::disputes::DISPUTED_MAX;
-pub use self::keys::escrow::SEALED_OVERHEAD_MAX_BYTES;
+pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
 pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;

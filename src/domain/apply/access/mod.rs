@@ -247,3 +247,14 @@ fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAcces
     }
     Ok(())
 }
+
+/// The access of a machine, known or not.
+pub(crate) fn access_of<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<MachineAccess, StateError> {
+    match lookup::machine(context.state, id)? {
+        Some(machine) => MachineAccess::read(context.state, &machine, context.at),
+        None => Ok(MachineAccess::none(id.clone())),
+    }
+}

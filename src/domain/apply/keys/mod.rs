@@ -3,7 +3,6 @@
 pub(super) mod batch;
 pub(super) mod capacity;
 pub(super) mod copies;
-pub(super) mod disputes;
 pub(super) mod escrow;
 pub(super) mod escrow_many;
 pub(super) mod refile;

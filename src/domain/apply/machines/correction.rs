@@ -3,8 +3,7 @@
 use super::{erase, imports, life, machine, merge, undo};
 use crate::access::life::RetiredBy;
 use crate::access::names::{NamedMachine, resolve};
-use crate::apply::access::{AccessEdit, edit, edit_id, reveal};
-use crate::apply::keys::disputes;
+use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::{ApplyContext, ApplyError, check_reason, requests};
 use crate::audit::AuditEvent;
@@ -127,7 +126,7 @@ fn rename<S: State>(
         NamedMachine::New(_) => None,
     };
     // A machine with many keys is renamed in several entries.
-    let has_begun = disputes::access_of(context, to)?.absorbing.as_ref() == Some(id);
+    let has_begun = access_of(context, to)?.absorbing.as_ref() == Some(id);
     match other {
         _ if id == to => Ok(()),
         Some(other) if !has_begun => {
@@ -217,7 +216,7 @@ fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord)
 
 /// Asks for new keys in the way that every device knows: its keys count as seen.
 fn rotate<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineRecord) -> Result<(), ApplyError> {
-    let (access, keys) = (disputes::access_of(context, &machine.id)?, keys_of(context.state, machine)?);
+    let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, machine)?);
     let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|known| known.key.id).collect();
     if to_rotate.is_empty() {
         return Err(

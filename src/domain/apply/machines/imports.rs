@@ -2,10 +2,10 @@
 
 use super::life;
 use crate::access::imports::ImportStatement;
-use crate::apply::access::AccessEdit;
+use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::keys::escrow::Offer;
 use crate::apply::keys::refile::{self, Verdict};
-use crate::apply::keys::{batch, copies, disputes};
+use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, RowNotes};
@@ -66,7 +66,7 @@ pub(crate) fn is_new_machine<S: State>(
     let Some(machine) = lookup::machine(context.state, id)? else { return Ok(true) };
     Ok(log(context)?.is_some_and(|log| log.began_at <= machine.first_seen)
         && lookup::last_contact(context.state, id)?.is_none()
-        && disputes::access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
+        && access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
 }
 
 /// Notes what a row says about the users of its machine, whose record is written.
@@ -114,7 +114,7 @@ pub(crate) fn claim<S: State>(
     if offer.notes.is_invalid
         && (is_new || !key.state.is_aside())
         && !sources.is_vouched()
-        && disputes::access_of(context, &key.machine)?.rests_on_imports(key)
+        && access_of(context, &key.machine)?.rests_on_imports(key)
     {
         refile::judge(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
         let (withdrawal, judged) =

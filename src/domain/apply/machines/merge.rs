@@ -4,8 +4,8 @@
 use super::{labels, machine, review};
 use crate::access::enrolment::devices_of;
 use crate::access::names::MachineName;
-use crate::apply::access::edit_id;
-use crate::apply::keys::{batch, copies, disputes, refile};
+use crate::apply::access::{access_of, edit_id};
+use crate::apply::keys::{batch, copies, refile};
 use crate::apply::{ApplyContext, ApplyError, SALVAGED_PER_ENTRY_MAX_BYTES};
 use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
@@ -56,7 +56,7 @@ fn move_all<S: State>(
         && !keys.is_empty()
     {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
-        let (moved, theirs) = (refile::sealed_for(context, moves)?, disputes::access_of(context, from)?);
+        let (moved, theirs) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
         begin(context, from, into, is_rename)?;
         for (old, new) in keys.iter().zip(&moved) {
             refile::store(context, old, new)?;
@@ -82,7 +82,7 @@ fn move_all<S: State>(
             context.state.put(&row);
         }
     }
-    for id in disputes::access_of(context, into)?.shared {
+    for id in access_of(context, into)?.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))?)
@@ -97,7 +97,7 @@ fn begin<S: State>(
 ) -> Result<(), StateError> {
     // The access of a machine that an older release stored is converted from its keys, so it needs them.
     edit_id(context, from, |_| ())?;
-    let (known, theirs) = (lookup::machine(context.state, into)?, disputes::access_of(context, from)?);
+    let (known, theirs) = (lookup::machine(context.state, into)?, access_of(context, from)?);
     machine::note_machine(context, known, into, Vec::new())?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {

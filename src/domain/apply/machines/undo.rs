@@ -4,9 +4,9 @@
 use super::{erase, life, machine};
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
-use crate::apply::access::AccessEdit;
+use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::keys::refile::{self, Verdict};
-use crate::apply::keys::{batch, copies, disputes};
+use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
@@ -87,7 +87,7 @@ fn check_stays_guarded<S: State>(
             .collect(),
     };
     if machines.iter().any(|machine| *machine != key.machine)
-        && disputes::access_of(context, &key.machine)?.rests_on_imports(&key)
+        && access_of(context, &key.machine)?.rests_on_imports(&key)
         && disclosure::is_guarded(context.state, &key, context.at)?
     {
         let why = format!(
@@ -111,12 +111,12 @@ fn undo_key<S: State>(
     let claims = sources.claims.len();
     sources.claims.retain(|claim| claim.import != Some(import));
     if sources.claims.len() < claims {
-        let is_free = disputes::access_of(context, &key.machine)?.rests_on_imports(&key);
+        let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
         // Before the claim goes: it is how a later attempt finds the key.
         if let Some(ruling) = sources.ruling().filter(|_| is_free) {
             let machine = machine::addressed(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.
-            let known = disputes::access_of(context, &machine)?;
+            let known = access_of(context, &machine)?;
             let is_gone = machine != key.machine
                 && !ruling.import.is_some_and(|import| known.is_named_by(import))
                 && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
@@ -174,7 +174,7 @@ pub(crate) fn withdraw_only<S: State>(
     };
     let claims = KeySources::read(context.state, id)?.claims;
     let is_only_source = !claims.is_empty() && claims.iter().all(|claim| claim.import == Some(import));
-    if is_only_source && disputes::access_of(context, &key.machine)?.rests_on_imports(&key) {
+    if is_only_source && access_of(context, &key.machine)?.rests_on_imports(&key) {
         refile::judge(context, id, Verdict::Withdrawn(Withdrawal::Undone(import)), "its import is undone")?;
     }
     Ok(())

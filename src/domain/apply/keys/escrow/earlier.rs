@@ -1,11 +1,14 @@
 //! The escrow of feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. Only old logs come here, and clusters
 //! that are being upgraded.
 
-use super::{
-    Offer, adopt, already_escrowed, check, differences, escrowed, has_package, in_words, is_moved,
-    is_replaced, keep, listed_keys, machine_is_full, record_conflict, retire_derived_ids, same_key,
-    sealed_for_another_name, sealed_with_old_key,
+use super::classify::{
+    by_id, differences, has_package, is_moved, is_replaced, same_key, sealed_with_old_key,
 };
+use super::execute::{
+    execute, in_words, listed_keys, machine_is_full, record_conflict, sealed_for_another_name,
+};
+use super::store::{already_escrowed, escrowed, keep, retire_derived_ids};
+use super::{Offer, check};
 use crate::access::names::domain_by;
 use crate::apply::keys::{capacity, rotation};
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -89,6 +92,14 @@ fn answer_by_id<S: State>(
     }
     let is_same = exact_differences(stored, offer.escrow).is_empty();
     Ok(is_same.then(|| already_escrowed(context, stored, offer)).transpose()?)
+}
+
+fn adopt<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    offer: &Offer<'_>,
+) -> Result<Option<Reply>, ApplyError> {
+    by_id(stored, offer.escrow).map(|case| execute(context, offer, case)).transpose()
 }
 
 /// The one of the machine's `keys` that the escrow names again under another id.

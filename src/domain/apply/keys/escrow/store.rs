@@ -1,0 +1,178 @@
+//! Writes the rows of an escrowed key, and what the escrow says about its machine.
+
+use super::Offer;
+use crate::apply::ApplyContext;
+use crate::apply::access::AccessEdit;
+use crate::apply::keys::{capacity, copies};
+use crate::apply::machines::{imports, life, machine};
+use crate::command::{Escrowed, Reply};
+use crate::keys::rotation::{MachineKeyState, key_of};
+use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey};
+use crate::machines::MachineRecord;
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+use crate::values::ids::KeyId;
+use crate::values::secrets::SecretKind;
+
+/// Writes a new key, and every row by which it is found.
+pub(super) fn keep<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: Option<MachineRecord>,
+    offer: &Offer<'_>,
+    mut edit: Option<AccessEdit>,
+) -> Result<KeyRecord, StateError> {
+    let (key, domain) = (record_of(context, offer), offer.domain);
+    context.state.put_new(&key);
+    context.state.put_new(&MachineKey {
+        machine: key.machine.clone(),
+        key_id: key.id,
+        fingerprint: key.fingerprint,
+    });
+    note_origin(context, key.id, offer)?;
+    if machine.is_none() && !domain.is_empty() {
+        machine::note_domain(context, &key.machine, domain)?;
+    }
+    if let Some(edit) = &mut edit {
+        // An imported key that comes again with its own id is no new secret.
+        if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
+            && let Some(copy) = copies::listed_on(context, &key.machine, key.fingerprint)?
+                .iter()
+                .find(|row| row.key_id != key.id)
+        {
+            edit.sent_again(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
+        }
+        edit.access.stored_key(edit.device, &key);
+        edit.access.life.got_key(context.at);
+    }
+    note_machine(context, machine, &key, (offer, true), edit)?;
+    Ok(key)
+}
+
+/// Stores a key whose id is free, whatever other keys there are. `None` if its machine is full.
+pub(super) fn add<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+) -> Result<Option<KeyRecord>, StateError> {
+    let id = &offer.escrow.machine;
+    if !capacity::take_place(context, id)? {
+        return Ok(None);
+    }
+    let machine = lookup::machine(context.state, id)?;
+    let edit = AccessEdit::begin(context, id, machine.as_ref())?;
+    keep(context, machine, offer, edit).map(Some)
+}
+
+/// The offer as a key that is stored now.
+pub(super) fn record_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>) -> KeyRecord {
+    offer.escrow.to_record(offer.state, context.by(), context.at, context.position)
+}
+
+/// Answers from the stored key. Only what is known of its machine moves on.
+pub(super) fn already_escrowed<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    stored: &KeyRecord,
+    offer: &Offer<'_>,
+) -> Result<Reply, StateError> {
+    note_origin(context, stored.id, offer)?;
+    let machine = context.state.required(&stored.machine.row_key())?;
+    let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
+    if let Some(edit) = &mut edit {
+        edit.sent_again(context, &machine, stored)?;
+    }
+    note_machine(context, Some(machine), stored, (offer, false), edit)?;
+    Ok(Reply::Escrowed(escrowed(stored, true)))
+}
+
+pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
+    Escrowed {
+        key_id: key.id,
+        machine: key.machine.clone(),
+        volume: key.volume.clone(),
+        fingerprint: key.fingerprint,
+        at: key.escrowed_at,
+        position: key.position,
+        already_escrowed,
+        keys_left: None,
+    }
+}
+
+/// Retires derived ids of `key`. A BitLocker key that came without its id is stored under a derived one,
+/// which no locked screen shows. Once the same secret comes with its id, that one counts.
+pub(super) fn retire_derived_ids<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[MachineKey],
+    key: &KeyRecord,
+) -> Result<(), StateError> {
+    let is_same = |row: &&MachineKey| row.fingerprint == key.fingerprint && row.key_id.is_derived();
+    let same: Vec<&MachineKey> = keys.iter().filter(is_same).collect();
+    if same.is_empty() || key.kind != SecretKind::BitlockerPassword {
+        return Ok(());
+    }
+    for row in same {
+        let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
+        let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
+        if old.kind != key.kind || old.state.is_aside() || history.replaced_by.is_some() || loses_package {
+            continue;
+        }
+        if old.state == KeyState::Disclosed || history.disclosed_at.is_some() {
+            context.state.put(&KeyRecord { state: KeyState::Disclosed, ..key.clone() });
+            context.state.put(&KeyHistory { disclosed_at: history.disclosed_at, ..KeyHistory::none(key.id) });
+        }
+        context.state.put(&KeyHistory { retired_at: Some(context.at), replaced_by: Some(key.id), ..history });
+        context.state.put(&KeyRecord { state: KeyState::Retired, ..old });
+    }
+    Ok(())
+}
+
+/// Stores when a key was made, unless that is known already and the offer does not overrule it.
+fn note_origin<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key_id: KeyId,
+    offer: &Offer<'_>,
+) -> Result<(), StateError> {
+    if let Some(made_at) = offer.made_at
+        && (offer.notes.overrules || lookup::origin(context.state, key_id)?.is_none())
+    {
+        context.state.put(&KeyOrigin { key_id, made_at: made_at.min(context.at) });
+    }
+    Ok(())
+}
+
+/// Stores what an escrow says about the machine of `key`: the contact, and the user.
+fn note_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    known: Option<MachineRecord>,
+    key: &KeyRecord,
+    (offer, has_new_key): (&Offer<'_>, bool),
+    edit: Option<AccessEdit>,
+) -> Result<(), StateError> {
+    let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), context.at);
+    let seen = users.iter().filter(|_| edit.is_none()).map(|user| (user.clone(), now)).collect();
+    match (offer.import, &known) {
+        (Some(_), _) => machine::note_machine(context, known, id, seen)?,
+        (None, Some(_)) => {
+            machine::note_contact(context, known, id, seen, lookup::last_report(context.state, id)?)?
+        }
+        (None, None) => machine::note_contact(context, known, id, seen, None)?,
+    }
+    let Some(mut edit) = edit else { return Ok(()) };
+    if offer.import.is_some() {
+        let made_at = offer.made_at.map(|made_at| made_at.min(now));
+        imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?;
+    } else {
+        if offer.is_of_device(context) {
+            life::bring_back(context, &mut edit, false);
+            edit.access.confirm(edit.device, key);
+        }
+        let AccessEdit { access, device, .. } = &mut edit;
+        // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
+        if access.reporter.is_none() {
+            access.saw_only(*device, users);
+        }
+        users.iter().for_each(|user| access.saw(*device, user, now, now));
+        if access.speaks(*device) {
+            access.reopen(key.id);
+        }
+    }
+    edit.finish(context)
+}
