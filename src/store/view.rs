@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use sled::IVec;
+use strongroom_domain::latest::{Answer, Command};
 use strongroom_domain::state::{LogPosition, Row, Rows, State, StateError};
 
 use super::applied::{Applied, Effect};
@@ -176,6 +177,15 @@ impl Transaction {
             encoded: Vec::new(),
             written: BytesMut::new(),
         }
+    }
+
+    /// Applies `command`. Other crates call this, and not the generic [`Command::apply`], so that the rules are compiled once.
+    ///
+    /// # Errors
+    /// As [`Command::apply`].
+    #[inline(never)]
+    pub fn apply(&mut self, command: &Command, position: LogPosition) -> Result<Answer, StateError> {
+        command.apply(self, position)
     }
 
     /// The rows of one table that it has written.

@@ -83,7 +83,7 @@ impl RecoverClusterCommand {
         if self.dry_run {
             // The first Ctrl-C is ignored: the trial is short, and its files are handed over only after it has closed them.
             let stop = stop_signals()?.now;
-            let plan = stop.run_until_cancelled(Box::pin(recover::plan(&config, &allowed))).await;
+            let plan = stop.run_until_cancelled(recover::plan(&config, &allowed)).await;
             let plan = plan.ok_or_else(|| Failure::failed("interrupted; the cluster was not changed"))?;
             return self.show(&plan.map_err(failure_of)?, printer);
         }

@@ -1,4 +1,7 @@
 //! A node as a process: started from its configuration, served on its ports, drained when it stops.
+//!
+//! The entries that the command line calls return a boxed future. The body of an `async fn`, and all that it awaits, would be
+//! compiled again in each crate that awaits it.
 
 mod admin;
 #[doc(hidden)]
@@ -23,6 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use strongroom_config::{Config, NodeLimits, TrustedProxies};
 use strongroom_domain::access::credential::Source;
@@ -204,11 +208,16 @@ fn tls_paths(config: &Config) -> TlsPaths {
 /// # Errors
 /// [`ServerError::AlreadyInitialized`] if the data directory belongs to a cluster, [`PeerError::Recovering`]
 /// if it once did; otherwise any error that keeps the node from starting or from writing the first entry.
-pub async fn initialize(config: &Config, offline_recipient: String) -> Result<ClusterId, ServerError> {
-    let (node, tls, _) = assemble(config).await?;
-    let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
-    node.stop().await;
-    outcome
+pub fn initialize(
+    config: &Config,
+    offline_recipient: String,
+) -> BoxFuture<'_, Result<ClusterId, ServerError>> {
+    Box::pin(async move {
+        let (node, tls, _) = assemble(config).await?;
+        let outcome = initialize_node(&node, &tls, config, offline_recipient).await;
+        node.stop().await;
+        outcome
+    })
 }
 
 async fn initialize_node(
@@ -285,7 +294,11 @@ pub struct Server {
 
 impl Server {
     /// Starts the node and binds its ports; serves nothing yet.
-    pub async fn start(config: &Config) -> Result<Self, ServerError> {
+    pub fn start(config: &Config) -> BoxFuture<'_, Result<Self, ServerError>> {
+        Box::pin(Self::bind(config))
+    }
+
+    async fn bind(config: &Config) -> Result<Self, ServerError> {
         credential::check_can_serve(config)?;
         // Ports first, so that a port in use is found before the data directory is touched.
         let api = listen("api", config.listen.api).await?;
@@ -343,7 +356,11 @@ impl Server {
     ///
     /// # Errors
     /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed.
-    pub async fn run(self, stop: StopSignals) -> Result<(), ServerError> {
+    pub fn run(self, stop: StopSignals) -> BoxFuture<'static, Result<(), ServerError>> {
+        Box::pin(self.serve(stop))
+    }
+
+    async fn serve(self, stop: StopSignals) -> Result<(), ServerError> {
         let Self { service, api, peer, admin, web, limits, proxies } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();

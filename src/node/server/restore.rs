@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_config::Config;
@@ -72,7 +73,16 @@ pub async fn plan_as(
 }
 
 /// As [`plan_as`]. A node without certificate files needs the backup's `keyring` to ask the old members.
-pub async fn plan_with(
+pub fn plan_with<'a>(
+    config: &'a Config,
+    contents: &'a BackupContents,
+    is_copy: bool,
+    keyring: Option<&'a Keyring>,
+) -> BoxFuture<'a, Result<RestorePlan, ServerError>> {
+    Box::pin(plan_restore(config, contents, is_copy, keyring))
+}
+
+async fn plan_restore(
     config: &Config,
     contents: &BackupContents,
     is_copy: bool,
@@ -137,7 +147,16 @@ pub async fn restore(
 }
 
 /// As [`restore`]. If it `is_copy`, the new cluster and the old one leave each other alone.
-pub async fn restore_as(
+pub fn restore_as<'a>(
+    config: &'a Config,
+    contents: &'a BackupContents,
+    keyring: &'a Keyring,
+    is_copy: bool,
+) -> BoxFuture<'a, Result<ClusterId, ServerError>> {
+    Box::pin(carry_out(config, contents, keyring, is_copy))
+}
+
+async fn carry_out(
     config: &Config,
     contents: &BackupContents,
     keyring: &Keyring,

@@ -74,7 +74,7 @@ fn rehearse(
     keyring: &Keyring,
 ) -> Result<Reply, NodeError> {
     for _ in 0..ROUNDS_MAX {
-        match command.apply(state, LogPosition { index: last.index + 1, ..last })?.reply {
+        match state.apply(&command, LogPosition { index: last.index + 1, ..last })?.reply {
             Reply::NeedsSealing(requests) => command = command.with_sealings(seal_copies(keyring, requests)?),
             Reply::Unfinished => {}
             reply => return Ok(reply),

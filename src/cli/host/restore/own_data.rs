@@ -83,7 +83,7 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
     let offline = order.identity.if_given()?;
     let (config, handover) = load_to_recover(&node.file, order.printer)?;
     let allowed = risks.allowed();
-    let mut plan = Box::pin(recover::plan(&config, &allowed)).await.map_err(failure_of)?;
+    let mut plan = recover::plan(&config, &allowed).await.map_err(failure_of)?;
     drop(handover);
     plan.objections.retain(|objection| !(node.is_service && *objection == Objection::Running));
     if offline.is_some() {
@@ -109,11 +109,10 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
     let recovery = RecoveryOrder { allowed, confirmed: report.cluster };
     let (config, handover) =
         load_to_recover(&node.file, order.printer).inspect_err(|_| node.start_again())?;
-    let recovered =
-        Box::pin(recover::recover_with(&config, &recovery, offline)).await.map_err(|error| match error {
-            RecoverError::Server(error) => failure_of(error),
-            error => Failure::new(Exit::Conflict, error.to_string()),
-        });
+    let recovered = recover::recover_with(&config, &recovery, offline).await.map_err(|error| match error {
+        RecoverError::Server(error) => failure_of(error),
+        error => Failure::new(Exit::Conflict, error.to_string()),
+    });
     if node.is_service {
         // The service needs its files now. Otherwise this process runs the node first.
         drop(handover);

@@ -149,12 +149,12 @@ pub(in crate::cli) async fn while_running<T>(
     if is_service || TcpStream::connect(local_api(config)).await.is_ok() {
         return work.await;
     }
-    let (server, stop) = (Box::pin(Server::start(config)).await?, StopSignals::default());
+    let (server, stop) = (Server::start(config).await?, StopSignals::default());
     let working = async {
         let _stops = stop.gently.clone().drop_guard();
         work.await
     };
-    let (served, done) = tokio::join!(Box::pin(server.run(stop.clone())), Box::pin(working));
+    let (served, done) = tokio::join!(server.run(stop.clone()), Box::pin(working));
     // The failure of the node explains that of a request.
     served?;
     done

@@ -17,6 +17,7 @@ mod damaged;
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use strongroom_config::Config;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::salvage::Revealers;
@@ -119,7 +120,14 @@ type StoppedNode = Claimed<Storage>;
 ///
 /// # Errors
 /// [`ServerError`]: the node's data, key or certificate cannot be used.
-pub async fn plan(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, ServerError> {
+pub fn plan<'a>(
+    config: &'a Config,
+    allowed: &'a Allowed,
+) -> BoxFuture<'a, Result<RecoveryPlan, ServerError>> {
+    Box::pin(plan_recovery(config, allowed))
+}
+
+async fn plan_recovery(config: &Config, allowed: &Allowed) -> Result<RecoveryPlan, ServerError> {
     if let Some((plan, _)) = damaged::plan(config, allowed).await? {
         return Ok(plan);
     }
@@ -160,7 +168,15 @@ pub struct Remarks {
 
 /// As [`recover`]. The root of an `offline` identity signs the new CA, as in the restore of a backup.
 #[doc(hidden)]
-pub async fn recover_with(
+pub fn recover_with<'a>(
+    config: &'a Config,
+    order: &'a RecoveryOrder,
+    offline: Option<&'a OfflineIdentity>,
+) -> BoxFuture<'a, Result<(RecoveredCluster, Remarks), RecoverError>> {
+    Box::pin(carry_out(config, order, offline))
+}
+
+async fn carry_out(
     config: &Config,
     order: &RecoveryOrder,
     offline: Option<&OfflineIdentity>,

@@ -207,9 +207,9 @@ impl Consensus {
             let (mut trial, next) = (Transaction::over(view), LogPosition { index: last.index + 1, ..last });
             // During an upgrade, this tells which changes must wait for its end.
             if lookup::feature_level(&trial)? < FeatureLevel::VERSION_0_3 {
-                raise.apply(&mut trial, next)?;
+                trial.apply(&raise, next)?;
             }
-            match command.apply(&mut trial, next)?.reply {
+            match trial.apply(&command, next)?.reply {
                 Reply::Salvaged(outcomes) => Ok(outcomes),
                 other => Err(unexpected(other)),
             }
