@@ -58,7 +58,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 #[test]
 fn the_first_screen_of_the_readme_has_the_demo_and_the_test_command_of_the_gate() {
     let readme = read(&root().join("README.md"));
-    for command in ["cargo run --release -- demo ", "./tests/run "] {
+    for command in ["cargo run -- demo ", "./tests/run "] {
         assert!(readme.lines().take(15).any(|line| line.starts_with(command)), "{command}");
     }
     assert!(read(&root().join(".ci/run")).contains(" ./tests/run\n"));
