@@ -39,7 +39,7 @@ public sealed class StrongroomTrust {
         return uris.Length == 1 ? uris[0] : "";
     }
 
-    // The fields are strings, 64-bit numbers or bytes, laid out as in src/protocol/signed/statement.rs.
+    // The fields are strings, 64-bit numbers or bytes, laid out as in src/protocol/signed/statement/mod.rs.
     public static bool HasSigned(X509Certificate2 signer, object[] fields, byte[] signature) {
         var message = fields.Select(field => field is long ? BigEndian((long)field)
             : field is string ? Encoding.UTF8.GetBytes((string)field) : (byte[])field)

@@ -28,7 +28,7 @@ const SERVICES: [&str; 14] = [
     "strongroom/v1/recovery.proto",
 ];
 
-/// Messages that carry plaintext: what shows them is written by hand, in `proto.rs`.
+/// Messages that carry plaintext: what shows them is written by hand, in `proto/mod.rs`.
 const SECRET_MESSAGES: [&str; 7] = [
     ".strongroom.v1.CustodyRequest",
     ".strongroom.v1.EnrolRequest",

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | kill | SIGKILL, and a later restart |
 //! | pause | SIGSTOP and SIGCONT, in half of the cases to the leader. As soon as the node resumes, it gets quorum reads for keys that may have changed |
-//! | partition | a proxy between all nodes (`common/network.rs`) blocks traffic or breaks connections: for one node, one direction of a node, or one pair |
+//! | partition | a proxy between all nodes (`common/network/mod.rs`) blocks traffic or breaks connections: for one node, one direction of a node, or one pair |
 //! | flapping links | the same, switched on and off every few heartbeats |
 //! | slow links | the proxy delays the traffic from and to one node |
 //! | lost packets | in a separate test ([`namespaces`]): each node has a network namespace, with nftables rules between them |
