@@ -21,13 +21,13 @@
 //! - Each round reads the volume anew, so an interrupted change needs no repair.
 
 mod codes;
-mod desk;
 mod keys;
 mod owner;
-mod patience;
 mod plan;
 mod policy;
+mod prompts;
 mod protect;
+mod recovery;
 mod report;
 mod round;
 mod self_test;
@@ -35,15 +35,15 @@ mod service;
 mod state;
 mod system;
 mod volume;
-mod way_in;
+mod waiting;
 mod work;
 
 use std::str::FromStr;
 
 use strongroom_domain::values::ids::Invalid;
 
-pub use self::desk::Desk;
 pub use self::policy::mbam_interval;
+pub use self::prompts::Desk;
 pub use self::round::{Order, round, round_with};
 pub use self::self_test::{print_drives, self_test};
 pub use self::service::serve;

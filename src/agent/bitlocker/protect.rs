@@ -6,8 +6,8 @@ use strongroom_domain::machines::reported::words::{Conversion, Protection, Prote
 
 use super::codes::{Refusal, THIN_STORAGE};
 use super::plan::{AFTER_TEST, Unlock};
+use super::recovery::SYSTEM_SECRETS;
 use super::volume::WITH_TPM;
-use super::way_in::SYSTEM_SECRETS;
 use super::work::{Stop, Work};
 use super::{Cluster, events};
 

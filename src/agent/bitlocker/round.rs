@@ -8,8 +8,8 @@ use strongroom_domain::values::ids::{MachineId, VolumeId};
 use uuid::Uuid;
 
 use super::codes::Refusal;
-use super::desk::{Asked, Given};
 use super::policy::{Limit, Policies};
+use super::prompts::{Asked, Given};
 use super::volume::Volume;
 use super::work::{Stop, Work};
 use super::{BitLockerVolume, Cluster, Desk, Drive, Setup, Windows};

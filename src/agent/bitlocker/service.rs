@@ -7,8 +7,8 @@ use strongroom_dialog::{Outcome, Topic};
 use strongroom_domain::machines::reported::words::{Conversion, Protector, VolumeKind};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::desk::Given;
 use super::policy::Limit;
+use super::prompts::Given;
 use super::round::{connected, drives};
 use super::volume::{Volume, WITH_PIN};
 use super::{Desk, Setup, Windows, events};

@@ -6,8 +6,8 @@ use strongroom_domain::machines::reported::words::{Conversion, Protection, Volum
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::codes::Refusal;
-use super::desk::Asked;
 use super::policy::Limit;
+use super::prompts::Asked;
 use super::round::{Round, Told};
 use super::volume::{Facts, Volume};
 use super::{BitLockerVolume, Cluster, Drive, KnownKey, Order};

@@ -1,5 +1,5 @@
 //! A command puts the questions of its round to the person who gave it. It holds no lock meanwhile. The service asks
-//! nobody this way: it has its [desk](super::desk).
+//! nobody this way: it has its [desk](super::prompts).
 
 use std::process::Stdio;
 

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::Asking;
-use super::desk::{Call, Desk};
+use super::prompts::{Call, Desk};
 use super::round::Order;
 use crate::state::{AgentState, StateDir};
 use crate::{Agent, AgentError, Uplink, random_up_to};

@@ -1,6 +1,6 @@
 //! The BitLocker rules against a real node. The agent's own tests have every case, with a cluster in memory.
 
-#[path = "../../../src/agent/tests/bitlocker/fake.rs"]
+#[path = "../../../src/agent/tests/bitlocker/fake/mod.rs"]
 mod fake;
 
 use std::process::Output;

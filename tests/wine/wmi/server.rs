@@ -6,7 +6,7 @@
 //!
 //! The test itself sends the commands of [`act`].
 
-#[path = "../../../src/agent/tests/bitlocker/fake.rs"]
+#[path = "../../../src/agent/tests/bitlocker/fake/mod.rs"]
 mod fake;
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
