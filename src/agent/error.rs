@@ -1,4 +1,4 @@
-//! Why the agent did not finish something, by who has to act.
+//! The agent's errors, classified by who has to act.
 
 use std::io;
 use std::path::Path;

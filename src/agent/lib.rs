@@ -10,7 +10,7 @@
 //! | `route` | the nodes to ask: the configured ones, then the members |
 //! | `luks` | the driver for Linux |
 //! | `bitlocker` | the driver for Windows, which builds and is tested on every system |
-//! | `windows` | what only builds there: WMI, the registry, the service |
+//! | `windows` | the calls to Windows: WMI, the registry, the service |
 //!
 //! The agent handles no signal: it may be killed at any moment, and goes on from its state.
 
@@ -24,6 +24,7 @@ mod luks {
     pub(crate) mod state;
 }
 mod recovery;
+mod released;
 mod report;
 mod round;
 mod route;
@@ -77,8 +78,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// The pause after a round with these `problems`, the last of so many `failures` in a row. It is random, so
-    /// that devices which failed together do not return together.
+    /// The pause after a round with these `problems`. `failures` counts the failed rounds in a row, including this one. The
+    /// pause is random, so that devices which failed together do not retry together.
     pub fn pause(&self, problems: &[AgentError], failures: u32) -> Duration {
         let growing = RETRY_FIRST.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)));
         let longest = problems.iter().map(|problem| match problem.kind {
@@ -90,7 +91,7 @@ impl Agent {
         half + random_up_to(half)
     }
 
-    /// The pause after a round of the service, which counts the `failures` in a row.
+    /// Updates the count of `failures` in a row, and returns the pause after this round.
     fn pause_after(&self, problems: &[AgentError], failures: &mut u32) -> Duration {
         *failures = if problems.is_empty() { 0 } else { failures.saturating_add(1) };
         self.pause(problems, *failures)
@@ -110,7 +111,7 @@ fn random_up_to(longest: Duration) -> Duration {
     Duration::from_millis(random_below(longest.as_millis() as u64))
 }
 
-/// 0 if `bound` is.
+/// A random number below `bound`, or 0 if `bound` is 0.
 fn random_below(bound: u64) -> u64 {
     Uuid::new_v4().as_u64_pair().1 % bound.max(1)
 }

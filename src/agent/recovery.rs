@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::values::ids::{KeyId, Timestamp};
 use strongroom_domain::values::tally::{DAY_MS, HOUR_MS};
 
-/// The last part of the limit begins only with a round. So a user who starts the computer after days is still asked.
+/// The last hours before the deadline begin only when a round runs. So a user who starts the computer after days is still
+/// asked.
 const LAST_PART_MS: u64 = 4 * HOUR_MS;
 
 /// The time between the reveal of a key and its removal.
@@ -21,12 +22,13 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// What is left of a limit of so many `days`.
+    /// The time until the deadline, which is `days` after the start.
     pub(crate) fn time_left_ms(&self, days: u64, now: Timestamp) -> u64 {
         (days * DAY_MS).saturating_sub(now.0.saturating_sub(self.since.0))
     }
 
-    /// Whether the limit allows this round to wait.
+    /// Whether time is left before the deadline. The first round that finds less than the last hours left grants them in
+    /// full.
     pub(crate) fn may_wait(&mut self, days: u64, now: Timestamp) -> bool {
         // A clock that was once far ahead must not put the limit off for years.
         self.since = self.since.min(now);

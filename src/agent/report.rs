@@ -30,8 +30,8 @@ pub(crate) struct Description {
     pub volumes: Vec<VolumeReport>,
     /// The system's own code for the first problem of the round, if it has one.
     pub error_code: Option<u32>,
-    /// What the agent says of its own work. [`send`] adds the errors and the time of the last change.
-    pub own: AgentReport,
+    /// The agent's report on its own work. [`send`] adds the errors and the time of the last change.
+    pub agent_report: AgentReport,
 }
 
 /// The computer and its users. An empty text is unknown, and an odd one is cut to what the cluster accepts.
@@ -49,7 +49,7 @@ pub struct MachineFacts {
     pub os: String,
     /// The serial number.
     pub serial: String,
-    /// The names of those at its screen. They may get its keys by self-service.
+    /// The users at its screen. They may get its keys by self-service.
     pub users: Vec<UserName>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) async fn send(
     problems: &[AgentError],
 ) -> Result<(), AgentError> {
     let machine = cluster.machine().await?;
-    let Description { mut facts, tpm, policy, mut volumes, error_code, mut own } =
+    let Description { mut facts, tpm, policy, mut volumes, error_code, mut agent_report } =
         driver.describe(state).await;
     // Past the bound, removable volumes are left out first.
     volumes.sort_by_key(|volume| volume.kind);
@@ -83,14 +83,14 @@ pub(crate) async fn send(
         error: error(state, problems.first(), error_code),
         volumes,
     };
-    own.changed_at = state.changed_at;
-    own.errors = bounded(all_errors(state, problems, error_code).chain(own.errors));
-    own.would_do.truncate(AgentReport::LINES_MAX);
-    own.would_do.iter_mut().for_each(|step| *step = reportable(step, ERROR_TEXT_MAX_BYTES));
-    cluster.submit(&ComplianceDocument { report, serial: text(&facts.serial), tpm }, &own).await
+    agent_report.changed_at = state.changed_at;
+    agent_report.errors = bounded(all_errors(state, problems, error_code).chain(agent_report.errors));
+    agent_report.would_do.truncate(AgentReport::LINES_MAX);
+    agent_report.would_do.iter_mut().for_each(|step| *step = reportable(step, ERROR_TEXT_MAX_BYTES));
+    cluster.submit(&ComplianceDocument { report, serial: text(&facts.serial), tpm }, &agent_report).await
 }
 
-/// The one error of the released report: the worst, with the texts of the warnings.
+/// The released report has room for one error. This is the worst one, with the texts of the warnings appended.
 fn error(state: &AgentState, problem: Option<&AgentError>, code: Option<u32>) -> Option<DeviceError> {
     let worst = failed_proofs(state).next().or(problem.map(|problem| error_of(problem, code)));
     let join = |first: DeviceError, more: DeviceError| DeviceError {
@@ -110,7 +110,8 @@ fn all_errors(
     failed_proofs(state).chain(problems).chain(warnings(state))
 }
 
-/// As many of `errors` as the cluster accepts. The first with each code goes before the others, since findings need the codes.
+/// As many of `errors` as the cluster accepts. The first error of each code has priority, because findings are based on the
+/// codes.
 fn bounded(errors: impl Iterator<Item = DeviceError>) -> Vec<DeviceError> {
     let mut codes = BTreeSet::new();
     let (first, others): (Vec<_>, Vec<_>) = errors.partition(|error| codes.insert(error.code));
@@ -127,11 +128,11 @@ fn failed_proofs(state: &AgentState) -> impl Iterator<Item = DeviceError> {
 }
 
 fn error_of(problem: &AgentError, code: Option<u32>) -> DeviceError {
-    let own = match problem.kind {
+    let general = match problem.kind {
         AgentErrorKind::NeedsPerson => DeviceError::NEEDS_PERSON,
         _ => DeviceError::AGENT_FAILED,
     };
-    DeviceError { code: code.unwrap_or(own), text: problem.to_string() }
+    DeviceError { code: code.unwrap_or(general), text: problem.to_string() }
 }
 
 fn warnings(state: &AgentState) -> impl Iterator<Item = DeviceError> {
@@ -147,7 +148,7 @@ fn reportable_error(error: DeviceError) -> DeviceError {
 /// As much of `text` as the cluster accepts. An odd name of a model must not cost the whole report.
 pub(crate) fn reportable(text: &str, max_bytes: usize) -> String {
     let mut text = text.split_whitespace().filter(|word| is_plain(word)).collect::<Vec<_>>().join(" ");
-    // A key that the cut divides would no longer be recognised.
+    // Check before the cut too: a truncated key would no longer be recognised.
     let was_free = check_is_none("", &text).is_ok();
     while text.len() > max_bytes {
         text.pop();

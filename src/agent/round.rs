@@ -8,7 +8,7 @@ use super::{AgentError, now};
 
 /// What one kind of disk encryption does in a round.
 pub(crate) trait Driver {
-    /// Brings the volume at this place of the state as far as it can.
+    /// Does all that is possible now for the volume at this index of the state.
     async fn work_on(&self, state: &mut AgentState, index: usize) -> Result<(), AgentError>;
 
     /// The machine and its volumes, as they are now.
@@ -27,16 +27,16 @@ pub struct RoundOutcome {
     pub problems: Vec<AgentError>,
 }
 
-/// Works on the volumes at these places of the state, reports on all, and stores the state.
+/// Works on the volumes at these indices of the state, reports on all, and stores the state.
 pub(crate) async fn run(
     driver: &impl Driver,
     cluster: &impl Cluster,
     dir: &StateDir,
     state: &mut AgentState,
-    places: &[usize],
+    indices: &[usize],
     mut problems: Vec<AgentError>,
 ) -> RoundOutcome {
-    for index in places {
+    for index in indices {
         let problem = driver.work_on(state, *index).await.err();
         let volume = &mut state.volumes[*index];
         volume.problem = problem.as_ref().map(ToString::to_string);
@@ -51,7 +51,7 @@ pub(crate) async fn run(
         Err(error) if problems.iter().any(|known| known.message.ends_with(&error.message)) => {}
         Err(error) => problems.push(error),
     }
-    // Nobody is sent for while a server is away.
+    // During an outage, problems that need a person come last, so that the status does not call for one.
     if problems.iter().any(|problem| problem.kind == Away) {
         problems.sort_by_key(|problem| problem.kind == NeedsPerson);
     }
@@ -63,5 +63,5 @@ pub(crate) async fn run(
     state.problem = problems.first().map(ToString::to_string);
     state.problem_kind = problems.first().map(|problem| problem.kind);
     problems.extend(dir.save(state).err());
-    RoundOutcome { volumes: places.iter().map(|index| state.volumes[*index].clone()).collect(), problems }
+    RoundOutcome { volumes: indices.iter().map(|index| state.volumes[*index].clone()).collect(), problems }
 }

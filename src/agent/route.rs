@@ -1,7 +1,7 @@
 //! Which nodes the agent asks: the configured endpoints, and the members that it has learned if those fail.
 //!
-//! The two lists have a client each. In one list, members that are out of reach would delay the calls of a site whose
-//! devices may only reach a balancer.
+//! Each list has its own client. At some sites, devices can reach only a load balancer. In a single list, the unreachable
+//! members would delay their calls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -92,7 +92,7 @@ impl Route {
             answer => return answer,
         };
         let Some(spare) = spare else { return Err(error) };
-        // A short question first, so that members out of reach add little to an outage.
+        // Try a short call first, so that unreachable members add little delay during an outage.
         let asked = timeout(ATTEMPT_TIMEOUT.min(self.timeout), Box::pin(spare.directory())).await;
         match asked {
             Err(_) => return Err(error),

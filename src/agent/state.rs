@@ -35,7 +35,7 @@ pub struct AgentState {
     pub problem: Option<String>,
     /// Who has to act on it.
     pub problem_kind: Option<AgentErrorKind>,
-    /// The volumes in the agent's care.
+    /// The volumes that the agent manages.
     pub volumes: Vec<ManagedVolume>,
     /// The addresses of the cluster's members, as a node last told them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,7 +55,7 @@ pub struct AgentState {
     /// The last round ran on other hardware.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_on_other_hardware: bool,
-    /// The cluster has refused the device, or the device the cluster, and no round has gone through since.
+    /// The cluster and the device have refused each other, and no round has succeeded since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_refused: bool,
     /// What only the Linux agent has.
@@ -69,7 +69,7 @@ pub struct AgentState {
     pub(crate) changed_at: Option<Timestamp>,
 }
 
-/// A volume in the agent's care.
+/// A volume that the agent manages.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ManagedVolume {
     /// The UUID in its LUKS header, or the GUID that Windows has for it.
@@ -80,11 +80,11 @@ pub struct ManagedVolume {
     pub is_absent: bool,
     /// The key that was last confirmed to the cluster.
     pub key: Option<AgentKey>,
-    /// The key that is on its way to replace that one.
+    /// The key that will replace that one.
     pub next: Option<AgentKey>,
     /// An order to encrypt it, until that is done.
     pub encrypt: Option<EncryptOrder>,
-    /// A file that is to open it too, until it does.
+    /// A key file that must still be added to the volume.
     pub new_key_file: Option<PathBuf>,
     /// The confirmed key must be replaced.
     pub must_rotate: bool,
@@ -151,9 +151,9 @@ pub enum KeyStep {
     Added,
     /// It has opened its own slot.
     Tested,
-    /// The agent's older keys are off the volume.
+    /// The agent's older keys are removed from the volume.
     Cleared,
-    /// The cluster knows that.
+    /// The agent has confirmed the key to the cluster.
     Confirmed,
 }
 
@@ -253,7 +253,8 @@ impl AgentState {
         ))
     }
 
-    /// Returns its place. Past the bound, the first volume that is absent is forgotten. Its key stays in escrow.
+    /// Adds a volume, and returns its index. If the state is full, the first absent volume is forgotten. Its key stays in
+    /// escrow.
     pub(super) fn add(&mut self, volume: ManagedVolume) -> Result<usize, AgentError> {
         if self.volumes.len() >= VOLUMES_MAX {
             let absent = self.volumes.iter().position(|known| known.is_absent && known.next.is_none());

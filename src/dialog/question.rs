@@ -1,13 +1,13 @@
-//! Questions, answers, and the agent's side of them.
+//! Questions, answers, and the trait through which the agent offers them.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-/// The agent, as the user at the screen meets it. The caller has made sure that this user is asking.
+/// The agent's interface to the user at the screen. The caller has checked that the request comes from this user.
 pub trait Questions: Send + Sync + 'static {
-    /// Runs before each offer of the two questions below. A user waits for it, so it must end within three seconds.
+    /// Runs before the service calls the next two methods. A user waits for it, so it must end within three seconds.
     fn prepare(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
@@ -112,7 +112,7 @@ impl fmt::Debug for Typed {
     }
 }
 
-/// What became of an answer.
+/// The outcome of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {

@@ -1,4 +1,4 @@
-//! When a question comes back that is still open after its window was closed.
+//! Decides when to show a question again after the user has closed its window.
 
 use std::time::{Duration, Instant};
 

@@ -5,29 +5,30 @@ use crate::{AgentError, AgentErrorKind};
 
 pub(super) const NOT_ACTIVATED: u32 = 0x8031_0008;
 pub(super) const THIN_STORAGE: u32 = 0x8031_00A5;
-/// Windows does not take a PIN or a password as it was typed.
-const UNFIT_SECRET: [u32; 6] = [0x8031_0068, 0x8031_0080, 0x8031_0081, 0x8031_009A, 0x8031_00A4, 0x8031_00CC];
+/// The codes with which Windows rejects a new PIN or password.
+const SECRET_REJECTED: [u32; 6] =
+    [0x8031_0068, 0x8031_0080, 0x8031_0081, 0x8031_009A, 0x8031_00A4, 0x8031_00CC];
 
 /// A call that failed.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Refusal {
+pub(super) struct CallError {
     pub method: &'static str,
     pub fault: Fault,
 }
 
-impl Refusal {
+impl CallError {
     pub fn code(self) -> u32 {
         self.fault.0
     }
 
-    pub fn is_of_unfit_secret(self) -> bool {
-        UNFIT_SECRET.contains(&self.code())
+    pub fn rejects_secret(self) -> bool {
+        SECRET_REJECTED.contains(&self.code())
     }
 }
 
-impl From<Refusal> for AgentError {
+impl From<CallError> for AgentError {
     /// A known cause needs a person, so the agent does not hurry to try again.
-    fn from(Refusal { method, fault: Fault(code) }: Refusal) -> Self {
+    fn from(CallError { method, fault: Fault(code) }: CallError) -> Self {
         match cause(code) {
             Some(cause) => AgentErrorKind::NeedsPerson.because(format!("{cause} ({method}: {code:#010X})")),
             None => AgentErrorKind::Failed.because(format!("{method} failed with {code:#010X}")),
@@ -37,7 +38,7 @@ impl From<Refusal> for AgentError {
 
 pub(super) fn cause(code: u32) -> Option<&'static str> {
     Some(match code {
-        // Only the backup to Active Directory answers this.
+        // Only the backup to Active Directory returns this code.
         0x0000_0001 => "group policy does not let Windows store recovery passwords in Active Directory",
         0x8004_100E | 0x8004_1010 | 0x8031_0049 | 0x8031_005A => {
             "this Windows has no BitLocker: it needs the edition Pro or Enterprise, or the feature on a server"
@@ -90,7 +91,7 @@ pub(super) fn cause(code: u32) -> Option<&'static str> {
         0x8031_00B5 | 0x8031_00B6 => {
             "Windows finds no keyboard before it starts; attach one, or allow that for tablets by group policy"
         }
-        _ if UNFIT_SECRET.contains(&code) => "the PIN or password does not meet group policy",
+        _ if SECRET_REJECTED.contains(&code) => "the PIN or password does not meet group policy",
         _ => return None,
     })
 }

@@ -1,8 +1,10 @@
 //! The recovery passwords of one volume.
 //!
-//! Windows chooses the id of a protector, and gives its password back. So a password is on the volume first, and is
-//! escrowed from there in every round: the receipt proves that the cluster has that very password. Whoever made it
-//! does not matter, which is how the password of another manager is adopted, and how a crash is survived.
+//! Windows chooses the id of a protector, and lets the agent read its password. So a password is first added to the volume,
+//! and every round escrows it from there. The receipt proves that the cluster has exactly that password.
+//!
+//! It does not matter who made a password. So the same code adopts the password of another manager, and continues after a
+//! crash.
 
 use strongroom_client::Deposit;
 use strongroom_domain::machines::reported::words::Conversion;
@@ -12,7 +14,7 @@ use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 
 use super::state::elapsed;
-use super::work::{Stop, Work};
+use super::work::{VolumeWork, WorkError};
 use super::{Cluster, DirectoryBackup, KnownKey, Order, events};
 use crate::AgentErrorKind::NeedsPerson;
 use crate::{AgentKey, KeyStanding, KeyStep, OtherKey};
@@ -22,23 +24,23 @@ const PASSWORDS_MAX: usize = 12;
 /// How long a refused password is not sent again. Each refusal is an audit record.
 const REFUSED_PAUSE_MS: u64 = DAY_MS;
 
-impl<C: Cluster> Work<'_, C> {
+impl<C: Cluster> VolumeWork<'_, C> {
     /// Escrows every password of the volume, and chooses the one that counts as its key.
-    pub async fn escrow_all(&mut self) -> Result<(), Stop> {
+    pub async fn escrow_all(&mut self) -> Result<(), WorkError> {
         let now = self.round.windows.now();
-        let refused_at = &mut self.own().refused_at;
+        let refused_at = &mut self.stored_mut().refused_at;
         let sends_refused = refused_at.is_none() || elapsed(refused_at, now) >= REFUSED_PAUSE_MS;
         for id in self.facts.passwords() {
             if sends_refused || self.entry().other_keys.iter().all(|other| other.key_id != id) {
                 self.escrow(id).await?.ok();
             }
         }
-        self.own().is_getting_password = false;
+        self.stored_mut().is_getting_password = false;
         self.choose_key();
         Ok(())
     }
 
-    /// Notes the passwords that are to be replaced. One that another manager has made beside them stays.
+    /// Notes which passwords must be replaced. A password that another manager has added beside them stays.
     pub fn note_need_of_rotation(&mut self) {
         let now = self.round.windows.now();
         let Some(AgentKey { made_at, receipt: Some(receipt), opens: true, .. }) = self.entry().key.clone()
@@ -48,15 +50,17 @@ impl<C: Cluster> Work<'_, C> {
         // A retired password is back from an old image. If it is the only one, its confirmation decides: copies of one
         // disk would otherwise replace each other's passwords for ever.
         let has_several = self.receipts.len() > 1;
-        let is_spent = |known: &&KnownKey| known.seen_at.is_some() || (known.is_retired && has_several);
-        for known in Vec::from_iter(self.known_passwords().filter(is_spent).cloned()) {
-            if !self.own().replaces.contains(&known.id) {
-                self.own().replaces.push(known.id);
+        let must_be_replaced =
+            |known: &&KnownKey| known.seen_at.is_some() || (known.is_retired && has_several);
+        for known in Vec::from_iter(self.known_passwords().filter(must_be_replaced).cloned()) {
+            if !self.stored_mut().replaces.contains(&known.id) {
+                self.stored_mut().replaces.push(known.id);
             }
         }
-        // Only a newer key settles one that has left the volume.
+        // A revealed password may have left the volume already. The cluster still wants a rotation until it gets a newer
+        // key.
         let guid = receipt.volume.data_guid();
-        let is_owed = |known: &KnownKey| {
+        let awaits_newer_key = |known: &KnownKey| {
             let is_of_volume =
                 known.volume.is_same(&receipt.volume) || (guid.is_some() && known.volume.data_guid() == guid);
             known.seen_at.is_some() && is_of_volume && known.escrowed_at > receipt.at
@@ -64,30 +68,30 @@ impl<C: Cluster> Work<'_, C> {
         // In both directions: a key that was made under a clock far ahead must not last for years.
         let days = self.round.setup.agent.settings.rotate_days;
         let is_old = days.is_some_and(|days| now.0.abs_diff(made_at.0) >= days * DAY_MS);
-        if self.own().replaces.is_empty() && (is_old || self.known.iter().any(is_owed)) {
+        if self.stored_mut().replaces.is_empty() && (is_old || self.known.iter().any(awaits_newer_key)) {
             self.entry().must_rotate = true;
         }
         self.choose_key();
     }
 
-    /// Leaves the volume with a password in escrow that nobody has seen, as far as this round may.
-    pub async fn keep_password(&mut self) -> Result<(), Stop> {
+    /// Ensures that the volume has an escrowed password that nobody has seen. Removes the old ones if this round may do so.
+    pub async fn ensure_password(&mut self) -> Result<(), WorkError> {
         let is_ordered = matches!(self.round.order, Some(Order::Rotate(_) | Order::RemoveOtherKeys(_)));
-        let may_delete = (!self.is_first || is_ordered) && !self.waits_for_user();
+        let may_delete = (!self.is_new || is_ordered) && !self.waits_for_user();
         if self.entry().must_rotate && may_delete && !self.receipts.is_empty() {
             let all = self.receipts.iter().map(|receipt| receipt.key_id).collect();
-            let spent = std::mem::replace(&mut self.own().replaces, all);
+            let spent = std::mem::replace(&mut self.stored_mut().replaces, all);
             self.entry().must_rotate = false;
-            // Or the round after a crash would take the new password for one more to replace.
+            // Save first. Otherwise the round after a crash would replace the new password too.
             match self.save() {
                 // The rest of the rotation waits for disk space.
                 Err(_) if self.has_seen_password() => {
-                    (self.own().replaces, self.entry().must_rotate) = (spent, true)
+                    (self.stored_mut().replaces, self.entry().must_rotate) = (spent, true)
                 }
                 saved => saved?,
             }
         }
-        let replaces = if may_delete { self.own().replaces.clone() } else { Vec::new() };
+        let replaces = if may_delete { self.stored_mut().replaces.clone() } else { Vec::new() };
         if self.receipts.iter().all(|receipt| replaces.contains(&receipt.key_id)) {
             self.add_password().await?;
         }
@@ -95,19 +99,21 @@ impl<C: Cluster> Work<'_, C> {
         let others = Vec::from_iter(self.entry().other_keys.iter().map(|other| other.key_id));
         let removes_others = matches!(self.round.order, Some(Order::RemoveOtherKeys(_)));
         let mut older = Vec::from_iter(replaces.into_iter().filter(|id| self.has_receipt(*id)));
-        // The last that was revealed goes last, or the round after a crash would begin a recovery for another.
-        older.sort_by_key(|id| self.stored().recovery.as_ref().is_some_and(|own| own.key_id == *id));
+        // Remove the most recently revealed password last. Otherwise the round after a crash would begin a recovery for an
+        // older one.
+        older
+            .sort_by_key(|id| self.stored().recovery.as_ref().is_some_and(|recovery| recovery.key_id == *id));
         for id in older.into_iter().chain(others.into_iter().filter(|_| removes_others)) {
             self.remove(id)?;
         }
         self.confirm().await
     }
 
-    /// Tells the cluster that the key is the only one, if it is. Not before the first report, by which the cluster knows
-    /// which imported keys belong to other volumes.
-    pub async fn confirm(&mut self) -> Result<(), Stop> {
+    /// Confirms the key to the cluster, if it is the volume's only escrowed password. This waits for the first report,
+    /// which tells the cluster which imported keys belong to other volumes.
+    pub async fn confirm(&mut self) -> Result<(), WorkError> {
         let [Receipt { key_id, .. }] = self.receipts[..] else { return Ok(()) };
-        if self.round.is_first || self.facts.conversion == Conversion::Decrypted {
+        if self.round.is_unreported || self.facts.conversion == Conversion::Decrypted {
             return Ok(());
         }
         let standing = self.round.cluster.confirm(key_id).await?;
@@ -117,7 +123,7 @@ impl<C: Cluster> Work<'_, C> {
         Ok(())
     }
 
-    async fn add_password(&mut self) -> Result<(), Stop> {
+    async fn add_password(&mut self) -> Result<(), WorkError> {
         if let Some(refused) = self.entry().next.as_ref().map(|next| next.id) {
             return Err(NeedsPerson
                 .because(format!("the cluster refuses the new recovery password {refused}"))
@@ -130,30 +136,30 @@ impl<C: Cluster> Work<'_, C> {
             return Err(NeedsPerson.because(why).into());
         }
         let is_bare = self.facts.protectors.is_empty();
-        (self.own().is_own, self.own().is_getting_password) = (true, true);
-        self.save_progress().inspect_err(|_| self.own().is_getting_password = false)?;
+        (self.stored_mut().is_own, self.stored_mut().is_getting_password) = (true, true);
+        self.save_progress().inspect_err(|_| self.stored_mut().is_getting_password = false)?;
         if is_bare && self.facts.conversion == Conversion::Decrypted {
-            // Any cause but an earlier preparation shows in the next call.
+            // This fails if the volume is prepared already. Any other failure shows again in the next call.
             let _ = self.volume.prepare();
         }
-        let id = self.volume.add_password().inspect_err(|_| self.own().is_getting_password = false)?;
+        let id = self.volume.add_password().inspect_err(|_| self.stored_mut().is_getting_password = false)?;
         self.entry().next = Some(self.key(id, None));
-        self.read()?;
+        self.refresh()?;
         self.escrow(id).await?.map_err(|refusal| NeedsPerson.because(refusal))?;
-        (self.entry().must_rotate, self.own().is_getting_password) = (false, false);
+        (self.entry().must_rotate, self.stored_mut().is_getting_password) = (false, false);
         self.choose_key();
         Ok(())
     }
 
-    /// Returns the cluster's refusal, if it has another machine or secret for this id.
-    async fn escrow(&mut self, id: KeyId) -> Result<Result<(), String>, Stop> {
-        // No source says that a package is of use before the encryption has begun.
+    /// Escrows one password. The inner error is the cluster's refusal: it has another machine or secret for this id.
+    async fn escrow(&mut self, id: KeyId) -> Result<Result<(), String>, WorkError> {
+        // No documentation says that a key package is usable if it was read before the encryption began.
         let wants_package = self.facts.conversion != Conversion::Decrypted
-            && !self.own().packaged.contains(&id)
+            && !self.stored_mut().packaged.contains(&id)
             && self.round.policies().sends_packages();
         let mut deposit = Deposit {
-            machine: self.told()?.machine.clone(),
-            volume: self.own().name.clone(),
+            machine: self.instructions()?.machine.clone(),
+            volume: self.stored_mut().name.clone(),
             kind: SecretKind::BitlockerPassword,
             key_id: Some(id),
             secret: self.volume.password(id)?,
@@ -168,12 +174,12 @@ impl<C: Cluster> Work<'_, C> {
             // An import may have stored another package with the same password.
             answer = self.round.cluster.deposit(&deposit).await?;
         }
-        self.own().packaged.extend(has_package.then_some(id));
+        self.stored_mut().packaged.extend(has_package.then_some(id));
         self.entry().other_keys.retain(|other| other.key_id != id);
         let receipt = match answer {
             Ok(receipt) => receipt,
             Err(refusal) => {
-                self.own().refused_at = Some(self.round.windows.now());
+                self.stored_mut().refused_at = Some(self.round.windows.now());
                 self.entry().other_keys.push(OtherKey { key_id: id, slot: 0, owner: String::new() });
                 return Ok(Err(refusal));
             }
@@ -191,10 +197,13 @@ impl<C: Cluster> Work<'_, C> {
         Ok(Ok(()))
     }
 
-    /// The key stays the same for as long as it may. Otherwise it is the newest password that is not being replaced.
+    /// Keeps the current key unless it is being replaced. Otherwise chooses the newest password that is not being replaced.
     fn choose_key(&mut self) {
-        let (replaces, current) = (self.own().replaces.clone(), self.entry().key.as_ref().map(|key| key.id));
-        let rank = |own: &&Receipt| (!replaces.contains(&own.key_id), Some(own.key_id) == current, own.index);
+        let (replaces, current) =
+            (self.stored_mut().replaces.clone(), self.entry().key.as_ref().map(|key| key.id));
+        let rank = |receipt: &&Receipt| {
+            (!replaces.contains(&receipt.key_id), Some(receipt.key_id) == current, receipt.index)
+        };
         if let Some(receipt) =
             self.receipts.iter().max_by_key(rank).filter(|best| Some(best.key_id) != current)
         {
@@ -202,18 +211,21 @@ impl<C: Cluster> Work<'_, C> {
         }
     }
 
-    fn back_up(&mut self) -> Result<(), Stop> {
+    fn back_up(&mut self) -> Result<(), WorkError> {
         let (to, key) = (self.round.setup.backup, self.entry().key.as_ref().map(|key| key.id));
-        if let Some(id) = key.filter(|_| to != DirectoryBackup::default() && self.own().backed_up != key) {
+        if let Some(id) =
+            key.filter(|_| to != DirectoryBackup::default() && self.stored_mut().backed_up != key)
+        {
             self.volume.back_up(id, to)?;
-            self.own().backed_up = key;
+            self.stored_mut().backed_up = key;
         }
         Ok(())
     }
 
-    /// Removes a password if the key is still on the volume: another manager may have been at work meanwhile.
-    fn remove(&mut self, id: KeyId) -> Result<(), Stop> {
-        self.read()?;
+    /// Removes a password, but only if the current key is still on the volume. Another manager may have removed that
+    /// meanwhile.
+    fn remove(&mut self, id: KeyId) -> Result<(), WorkError> {
+        self.refresh()?;
         let key = self.entry().key.as_ref().map(|key| key.id);
         if key.is_some_and(|key| key != id && self.has_receipt(key)) && self.facts.passwords().contains(&id) {
             self.volume.delete(id)?;
@@ -223,7 +235,7 @@ impl<C: Cluster> Work<'_, C> {
                 self.drive_name()
             );
         }
-        self.read()
+        self.refresh()
     }
 
     pub fn has_seen_password(&self) -> bool {

@@ -3,22 +3,22 @@
 //! | module | what it does |
 //! |---|---|
 //! | `round` | finds the volumes, and takes orders |
-//! | `policy` | what the cluster, MBAM's policy and Windows' policy want together |
+//! | `policy` | combines the policies of the cluster, MBAM and Windows |
 //! | `work` | one volume in one round |
-//! | `owner` | whether it belongs to this computer, or is visiting |
+//! | `owner` | whether the volume belongs to this computer |
 //! | `keys` | escrows, adopts and rotates its recovery passwords |
-//! | `way_in` | whether its user gets in without them, and what follows a recovery |
-//! | `plan`, `patience`, `protect` | decide what brings it closer to the policy, and when, and do that |
-//! | `desk`, `service` | the user's questions and answers, and the rounds of the service |
+//! | `recovery` | whether its user can unlock it without them, and what follows a recovery |
+//! | `plan`, `waiting`, `protect` | decide how and when to protect it, and do that |
+//! | `prompts`, `service` | the user's questions and answers, and the rounds of the service |
 //! | `volume`, `codes`, `system` | the calls of BitLocker, and their failures in words |
 //! | `report`, `self_test` | what the cluster and an administrator are told |
 //!
 //! Invariants:
-//! - Protection is turned on, and a protector is removed, only with a receipt of this round for a password that stays.
-//! - Protection begins only behind the TPM alone, automatic unlocking that works, or a secret that was typed here.
+//! - The agent turns protection on, or removes a protector, only after this round has escrowed a password that stays.
+//! - Protection begins only with the TPM alone, with automatic unlocking that works, or with a secret that was typed here.
 //! - A revealed password stays until its user can do without it, for at most `recovery_days`.
 //! - No step decrypts, suspends, or leaves an encrypted volume with fewer ways to start.
-//! - Each round reads the volume anew, so an interrupted change needs no repair.
+//! - Each round reads the volume again, so an interrupted change needs no repair.
 
 mod codes;
 mod keys;
@@ -43,17 +43,19 @@ use std::str::FromStr;
 use strongroom_domain::values::ids::Invalid;
 
 pub use self::policy::mbam_interval;
-pub use self::prompts::Desk;
+pub use self::prompts::PromptBroker;
 pub use self::round::{Order, round, round_with};
 pub use self::self_test::{print_drives, self_test};
 pub use self::service::serve;
 pub use self::state::BitLockerVolume;
 pub use self::system::{Drive, Fault, Outputs, Value, Windows};
 use crate::Agent;
+#[doc(hidden)]
+pub use crate::released::Desk;
 pub use crate::report::MachineFacts;
 pub use crate::uplink::{Cluster, KnownKey};
 
-/// The ids of events, for the field `event` of a log line. Those that MBAM's client has too keep its numbers.
+/// The ids of events, for the field `event` of a log line. An event that MBAM's client also logs has MBAM's number.
 pub mod events {
     /// Encryption has started, or protection is back on.
     pub const POLICY_APPLIED: u16 = 1;
@@ -67,7 +69,7 @@ pub mod events {
     pub const CLUSTER_BACK: u16 = 19;
     /// A recovery password is in escrow.
     pub const ESCROWED: u16 = 29;
-    /// A recovery password is off its volume.
+    /// A recovery password was removed from its volume.
     pub const ROTATED: u16 = 30;
     /// A user has set a PIN or a password.
     pub const SECRET_SET: u16 = 40;
@@ -78,21 +80,21 @@ pub mod events {
 /// The settings of one round.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// Those that every agent has.
+    /// The settings that both agents have.
     pub agent: Agent,
-    /// Whether it changes volumes, unless the cluster says that.
+    /// Whether the agent changes volumes. The cluster's `may_change` overrides this.
     pub mode: Mode,
-    /// Where else a new password must be before an old one goes.
+    /// The directories that must have a new password before an old one is removed.
     pub backup: DirectoryBackup,
 }
 
 /// Whether the agent changes volumes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// Not while MBAM's client is installed.
+    /// It changes volumes unless MBAM's client is installed.
     #[default]
     Auto,
-    /// It does.
+    /// It changes volumes.
     Manage,
     /// It only escrows and reports.
     EscrowOnly,

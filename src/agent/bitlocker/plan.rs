@@ -11,7 +11,7 @@ use super::Cluster;
 use super::codes::cause;
 use super::state::elapsed;
 use super::volume::WITH_TPM;
-use super::work::{Stop, Work};
+use super::work::{VolumeWork, WorkError};
 use crate::AgentErrorKind::NeedsPerson;
 
 /// How long a postponed question stays away.
@@ -22,10 +22,10 @@ const WITH_KEY_FILE: [Protector; 3] =
 pub(super) const AFTER_TEST: &str =
     "encryption begins after the next restart, which tests that the computer starts with BitLocker";
 
-/// The way to unlock that a volume gets before it is protected.
+/// The unlock method that a volume gets before it is protected.
 pub(super) enum Unlock {
-    /// It has one.
-    Kept,
+    /// The volume has a usable protector already.
+    Existing,
     Tpm,
     Pin(Typed),
     Automatic,
@@ -33,10 +33,10 @@ pub(super) enum Unlock {
 }
 
 impl Unlock {
-    /// What the agent does with it, in words.
-    pub fn deed(&self, is_protected: bool) -> String {
+    /// The planned change, in words for the report.
+    pub fn describe(&self, is_protected: bool) -> String {
         let way = match self {
-            Self::Kept => "its present protectors",
+            Self::Existing => "its present protectors",
             Self::Tpm => "the TPM",
             Self::Pin(_) => "the TPM and a PIN",
             Self::Automatic => "automatic unlocking",
@@ -46,56 +46,58 @@ impl Unlock {
     }
 }
 
-/// What came of a question.
+/// The user's reply to a question.
 enum Reply {
     Given(Typed),
-    /// There is none yet, and the grace period lasts.
+    /// The user has not answered, and the grace period is not over.
     Awaited,
     Overdue,
 }
 
-impl<C: Cluster> Work<'_, C> {
-    /// `None` if there is nothing to do now. Unless the agent `may_comply`, it only restores the way in after a recovery.
-    pub fn plan(&mut self, may_comply: bool) -> Result<Option<Unlock>, Stop> {
+impl<C: Cluster> VolumeWork<'_, C> {
+    /// Returns the unlock method to set up, or `None` if there is nothing to do now. Without `may_enforce`, the agent only
+    /// restores the user's unlock method after a recovery.
+    pub fn plan(&mut self, may_enforce: bool) -> Result<Option<Unlock>, WorkError> {
         let (policies, kind) = (self.round.policies(), self.kind());
         let is_plain = self.facts.conversion == Conversion::Decrypted;
         let is_encrypting = self.facts.conversion == Conversion::Encrypting;
-        let (is_protected, has_way_in) = (self.facts.protection == Protection::On, self.has_way_in());
+        let (is_protected, user_can_unlock) =
+            (self.facts.protection == Protection::On, self.user_can_unlock());
         let is_required =
-            may_comply && policies.rule(kind) == DriveRule::Required && !policies.cluster.is_exempt;
-        let is_restoring = self.is_restoring();
-        let wants_pin = (is_required || is_restoring)
+            may_enforce && policies.rule(kind) == DriveRule::Required && !policies.cluster.is_exempt;
+        let needs_unlock_restored = self.needs_unlock_restored();
+        let wants_pin = (is_required || needs_unlock_restored)
             && kind == VolumeKind::Os
-            && policies.wants_pin(|types| has_way_in && self.facts.has(types));
-        let (now, is_bare, own) = (self.round.windows.now(), self.facts.is_bare(), self.own());
-        if is_protected && has_way_in {
-            (own.is_ordered, own.is_starting) = (false, false);
+            && policies.wants_pin(|types| user_can_unlock && self.facts.has(types));
+        let (now, is_bare, stored) = (self.round.windows.now(), self.facts.is_bare(), self.stored_mut());
+        if is_protected && user_can_unlock {
+            (stored.is_ordered, stored.is_starting) = (false, false);
         }
-        let is_testing = own.hardware_test == HardwareTest::Pending;
-        // What has begun is finished, or the key would stay in the clear.
-        let has_begun = own.is_starting && !is_bare && (!is_plain || is_testing);
-        if !(is_required || is_restoring || (may_comply && (own.is_ordered || has_begun))) {
-            (own.due_since, own.unprotected_since, own.is_starting) = (None, None, has_begun);
-            own.restart_pending_since = None;
+        let is_testing = stored.hardware_test == HardwareTest::Pending;
+        // A change that has begun must be finished, or the volume would keep its clear key.
+        let has_begun = stored.is_starting && !is_bare && (!is_plain || is_testing);
+        if !(is_required || needs_unlock_restored || (may_enforce && (stored.is_ordered || has_begun))) {
+            (stored.due_since, stored.unprotected_since, stored.is_starting) = (None, None, has_begun);
+            stored.restart_pending_since = None;
             return Ok(None);
         }
         // A clear key cannot be seen while the encryption runs.
-        let is_under_way = is_testing || (is_encrypting && own.was_protected && !own.is_starting);
-        let is_done = (has_way_in || is_testing) && (is_protected || is_under_way);
-        // No wait puts off the end of the grace period.
-        own.due_since.get_or_insert(now);
+        let is_under_way = is_testing || (is_encrypting && stored.was_protected && !stored.is_starting);
+        let is_done = (user_can_unlock || is_testing) && (is_protected || is_under_way);
+        // The grace period runs during the waits below, so they do not extend it.
+        stored.due_since.get_or_insert(now);
         if is_done {
-            own.unprotected_since = None;
-            own.restart_pending_since.take_if(|_| !is_testing);
+            stored.unprotected_since = None;
+            stored.restart_pending_since.take_if(|_| !is_testing);
         } else {
             self.check_may_encrypt()?;
-            if let Some(why) = self.why_patient()? {
-                return self.note(why);
+            if let Some(why) = self.why_wait()? {
+                return self.finish_with_note(why);
             }
         }
         match kind {
             _ if is_done && !wants_pin => {
-                (self.own().due_since, self.own().postponed_at) = (None, None);
+                (self.stored_mut().due_since, self.stored_mut().postponed_at) = (None, None);
                 if is_testing { self.wait_for_test() } else { Ok(None) }
             }
             VolumeKind::Os => self.plan_system(wants_pin, is_done),
@@ -104,16 +106,16 @@ impl<C: Cluster> Work<'_, C> {
     }
 
     /// Refuses an encryption after which the computer might not start.
-    fn check_may_encrypt(&self) -> Result<(), Stop> {
+    fn check_may_encrypt(&self) -> Result<(), WorkError> {
         if matches!(self.facts.conversion, Conversion::Encrypted | Conversion::Encrypting) {
             return Ok(());
         }
-        let own = self.stored();
+        let stored = self.stored();
         let why = if let Some(product) = self.round.windows.other_encryption() {
             format!(
                 "{product} is installed, and BitLocker on top of it can make the computer unusable; decrypt with it, and remove it"
             )
-        } else if own.hardware_test == HardwareTest::Failed && !own.is_ordered {
+        } else if stored.hardware_test == HardwareTest::Failed && !stored.is_ordered {
             let cause =
                 cause(self.facts.hardware_test.1).map(|cause| format!(" ({cause})")).unwrap_or_default();
             let drive = self.drive_name();
@@ -126,12 +128,13 @@ impl<C: Cluster> Work<'_, C> {
         Err(NeedsPerson.because(why).into())
     }
 
-    fn plan_system(&mut self, wants_pin: bool, is_done: bool) -> Result<Option<Unlock>, Stop> {
-        let (policies, has_way_in, tpm) = (self.round.policies(), self.has_way_in(), self.check_tpm());
+    fn plan_system(&mut self, wants_pin: bool, is_done: bool) -> Result<Option<Unlock>, WorkError> {
+        let (policies, user_can_unlock, tpm) =
+            (self.round.policies(), self.user_can_unlock(), self.check_tpm());
         let is_plain = self.facts.conversion == Conversion::Decrypted;
         if !wants_pin && self.facts.has(&[Protector::Password]) && !self.opens_by_itself() {
-            if has_way_in {
-                return Ok(self.may_begin().then_some(Unlock::Kept));
+            if user_can_unlock {
+                return Ok(self.may_begin().then_some(Unlock::Existing));
             }
             // An encrypted volume may have been set up so on purpose.
             if tpm.is_err() || !is_plain {
@@ -139,24 +142,27 @@ impl<C: Cluster> Work<'_, C> {
             }
         }
         tpm?;
-        if !has_way_in && !is_plain && self.facts.has(&WITH_KEY_FILE) && !self.facts.has(&[Protector::TpmPin])
+        if !user_can_unlock
+            && !is_plain
+            && self.facts.has(&WITH_KEY_FILE)
+            && !self.facts.has(&[Protector::TpmPin])
         {
             return self.plan_beside_key_file();
         }
-        let needs_pin = wants_pin || (!has_way_in && !policies.allows_tpm());
+        let needs_pin = wants_pin || (!user_can_unlock && !policies.allows_tpm());
         // The TPM alone would bypass a PIN that somebody has set on purpose. So its user types it again, or a new one.
-        let renews_pin = !has_way_in && self.facts.has(&[Protector::TpmPin]) && (needs_pin || !is_plain);
+        let renews_pin = !user_can_unlock && self.facts.has(&[Protector::TpmPin]) && (needs_pin || !is_plain);
         if renews_pin || (needs_pin && policies.allows_pin()) {
             match self.ask(Topic::ChoosePin, Some(policies.pin_rule())) {
                 Reply::Given(pin) => return Ok(Some(Unlock::Pin(pin))),
                 Reply::Awaited if self.may_wait() => return Ok(None),
                 _ if is_done => return Ok(None),
                 // The TPM alone is better than no protection, but would weaken a volume that has some.
-                _ if has_way_in
+                _ if user_can_unlock
                     || (!renews_pin && policies.allows_tpm() && self.facts.protection != Protection::On) => {}
                 _ => return Err(NeedsPerson.because("it waits for its user to choose a PIN").into()),
             }
-        } else if needs_pin && (is_done || !(has_way_in || policies.allows_tpm())) {
+        } else if needs_pin && (is_done || !(user_can_unlock || policies.allows_tpm())) {
             return Err(NeedsPerson
                 .because(
                     "group policy allows no PIN, and the TPM alone will not do; allow a PIN in \"Require additional \
@@ -166,11 +172,12 @@ impl<C: Cluster> Work<'_, C> {
         } else if !self.may_begin() {
             return Ok(None);
         }
-        Ok(Some(if has_way_in { Unlock::Kept } else { Unlock::Tpm }))
+        Ok(Some(if user_can_unlock { Unlock::Existing } else { Unlock::Tpm }))
     }
 
-    /// The TPM alone would bypass a USB key. Only a plain key file may be no more than a saved recovery key.
-    fn plan_beside_key_file(&self) -> Result<Option<Unlock>, Stop> {
+    /// Plans for a volume that starts only with a key file. Adding the TPM alone would bypass a USB key. But a key file
+    /// without the TPM may be just a saved recovery key, so an order can add the TPM in that case.
+    fn plan_beside_key_file(&self) -> Result<Option<Unlock>, WorkError> {
         let drive = self.drive_name();
         let otherwise = match (self.facts.has(&WITH_TPM), self.stored().is_ordered) {
             (true, _) => String::new(),
@@ -186,29 +193,29 @@ impl<C: Cluster> Work<'_, C> {
         Err(NeedsPerson.because(why).into())
     }
 
-    fn plan_data(&mut self) -> Result<Option<Unlock>, Stop> {
+    fn plan_data(&mut self) -> Result<Option<Unlock>, WorkError> {
         let (policies, is_fixed) = (self.round.policies(), self.kind() == VolumeKind::Fixed);
         let lacks_password = is_fixed
             && self.facts.conversion == Conversion::Decrypted
             && policies.requires_password()
             && !self.facts.has(&[Protector::Password]);
-        if self.has_way_in() && !lacks_password {
-            return Ok(self.may_begin().then_some(Unlock::Kept));
+        if self.user_can_unlock() && !lacks_password {
+            return Ok(self.may_begin().then_some(Unlock::Existing));
         }
         if !is_fixed || !policies.allows_auto_unlock() {
             return self.ask_for_password();
         }
-        match (self.round.is_system_protected(), self.is_restoring()) {
+        match (self.round.is_system_protected(), self.needs_unlock_restored()) {
             (true, _) => Ok(self.may_begin().then_some(Unlock::Automatic)),
             // After a new installation the system drive may stay plain for longer than the revealed password lasts.
             (false, true) => self.ask_for_password(),
             (false, false) => {
-                self.note("it waits until the system drive is protected, which is to unlock it")
+                self.finish_with_note("it waits until the system drive is protected, which is to unlock it")
             }
         }
     }
 
-    fn ask_for_password(&mut self) -> Result<Option<Unlock>, Stop> {
+    fn ask_for_password(&mut self) -> Result<Option<Unlock>, WorkError> {
         match self.ask(Topic::ChoosePassword, Some(self.round.policies().password_rule(self.kind()))) {
             Reply::Given(password) => Ok(Some(Unlock::Password(password))),
             Reply::Awaited => Ok(None),
@@ -216,7 +223,7 @@ impl<C: Cluster> Work<'_, C> {
         }
     }
 
-    fn check_tpm(&self) -> Result<(), Stop> {
+    fn check_tpm(&self) -> Result<(), WorkError> {
         let why = match self.round.windows.tpm() {
             TpmState::Ready => return Ok(()),
             TpmState::Absent => "Windows finds no TPM; if the computer has one, turn it on in the firmware",
@@ -227,12 +234,13 @@ impl<C: Cluster> Work<'_, C> {
         Err(NeedsPerson.because(why).into())
     }
 
-    /// Whether the grace period applies. It is for the time that an encryption takes, so a begun one has none.
+    /// Whether the grace period applies. It lets the user choose a time for the encryption, so it ends once the change has
+    /// begun or was ordered.
     fn may_wait(&self) -> bool {
-        let own = self.stored();
+        let stored = self.stored();
         (self.facts.conversion == Conversion::Decrypted || self.may_be_private())
-            && !own.is_starting
-            && !own.is_ordered
+            && !stored.is_starting
+            && !stored.is_ordered
     }
 
     /// Whether it is on a disk that was added later, and was never protected here. Some external disks look built in.
@@ -248,23 +256,24 @@ impl<C: Cluster> Work<'_, C> {
         {
             return false;
         }
-        self.own().is_starting = true;
+        self.stored_mut().is_starting = true;
         true
     }
 
-    /// Returns the user's answer, and leaves the question for the user until [`Work::answered`] withdraws it.
+    /// Returns the user's answer, if there is one. The question stays open until [`VolumeWork::close_question`] withdraws
+    /// it.
     fn ask(&mut self, topic: Topic, rule: Option<SecretRule>) -> Reply {
         let (days_left, now) = (self.days_left(), self.round.windows.now());
-        let mut asked = self.question(topic, rule);
-        (asked.question.may_postpone, asked.question.days_left) =
+        let mut prompt = self.question(topic, rule);
+        (prompt.question.may_postpone, prompt.question.days_left) =
             (days_left != Some(0), days_left.filter(|days| *days > 0));
-        let typed = self.round.answer.and_then(|given| given.typed_for(&asked));
-        let postponed_at = &mut self.own().postponed_at;
+        let typed = self.round.answer.and_then(|pending| pending.typed_for(&prompt));
+        let postponed_at = &mut self.stored_mut().postponed_at;
         let is_postponed = postponed_at.is_some() && elapsed(postponed_at, now) < POSTPONEMENT_MS;
         if !is_postponed {
-            self.round.notes.borrow_mut().questions.push(asked);
+            self.round.notes.borrow_mut().questions.push(prompt);
         }
-        self.own().note = Some(match days_left {
+        self.stored_mut().note = Some(match days_left {
             Some(days @ 1..) => format!("it waits for its user; days left of the grace period: {days}"),
             _ => "it waits for its user".to_owned(),
         });
@@ -275,12 +284,15 @@ impl<C: Cluster> Work<'_, C> {
         }
     }
 
-    /// The days of the grace period, a begun one included. It starts when the volume is first found wanting.
-    /// A disk that may be private waits for its user for ever, and so does one that is protected and only lacks a way in.
+    /// The days that are left of the grace period, rounded up. The period starts when the volume is first found to need a
+    /// change.
+    ///
+    /// `None` means no deadline. A disk that may be private has none, and neither has a protected volume whose user needs a
+    /// new unlock method.
     fn days_left(&mut self) -> Option<u32> {
         let (days, now) = (self.round.policies().grace_days(self.kind()), self.round.windows.now());
-        let days = days.filter(|_| !self.may_be_private() && !self.is_restoring());
-        let gone = elapsed(&mut self.own().due_since, now) / DAY_MS;
+        let days = days.filter(|_| !self.may_be_private() && !self.needs_unlock_restored());
+        let gone = elapsed(&mut self.stored_mut().due_since, now) / DAY_MS;
         Some(u64::from(days?).saturating_sub(gone) as u32)
     }
 }

@@ -1,5 +1,6 @@
-//! What is wanted of a volume. The cluster's policy and MBAM's say what must be encrypted, and the stricter one counts.
-//! A cluster that says what agents may change decides alone. Windows' own BitLocker policy says how, and always wins.
+//! The policies for a volume. The cluster's policy and MBAM's say what must be encrypted, and the stricter one wins. If the
+//! cluster sets `may_change`, MBAM's policy has no say in that. Windows' own BitLocker policy says how to encrypt, and
+//! always wins.
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ pub(super) const READ_VALUES: [(&str, &str); 3] = [
 ];
 /// MBAM's `OSDriveProtector` for the TPM with a PIN.
 const MBAM_PIN: u32 = 4;
-/// Of a way to start in Windows' policy. The third value, 2, allows it.
+/// Values of a startup method in Windows' policy. The third value, 2, allows the method.
 const FORBIDDEN: u32 = 0;
 const REQUIRED: u32 = 1;
 /// BitLocker's numbers for the ciphers that the agent chooses.
@@ -45,7 +46,8 @@ const XTS_AES_256: u32 = 7;
 pub(super) struct Policies<'a> {
     pub windows: &'a dyn Windows,
     pub cluster: &'a Requirements,
-    /// Whatever its value, the rules below are then those of [`MayChange::Everything`]. The [`Limit`] says which are acted on.
+    /// If this is set, the rules below are those of [`MayChange::Everything`], whatever the value. The [`Limit`] decides
+    /// which of them the agent acts on.
     pub may_change: Option<MayChange>,
 }
 
@@ -65,7 +67,7 @@ pub fn mbam_interval(windows: &impl Windows) -> Option<Duration> {
 }
 
 impl Limit {
-    /// By the setting of the `cluster`, or else by the agent's `mode`.
+    /// The limit that the `cluster` has set. Without that setting, the agent's `mode` decides.
     pub fn of(windows: &dyn Windows, mode: Mode, cluster: Option<MayChange>) -> Option<Self> {
         let why = match (cluster, mode) {
             (Some(MayChange::Nothing), _) => {
@@ -105,10 +107,11 @@ pub(super) fn has_mbam_client(windows: &dyn Windows) -> bool {
 }
 
 impl Policies<'_> {
-    /// An exemption does not change the rule: it suspends it.
+    /// Whether this kind of volume must be encrypted. The caller checks for an exemption.
     pub fn rule(self, kind: VolumeKind) -> DriveRule {
-        let is_removable_forbidden = self.of_windows("RDVConfigureBDE") == Some(0)
-            || (self.of_windows("RDVConfigureBDE") == Some(1) && self.of_windows("RDVAllowBDE") == Some(0));
+        let is_removable_forbidden = self.windows_value("RDVConfigureBDE") == Some(0)
+            || (self.windows_value("RDVConfigureBDE") == Some(1)
+                && self.windows_value("RDVAllowBDE") == Some(0));
         match self.mbam_rule(kind) {
             _ if kind == VolumeKind::Removable && is_removable_forbidden => DriveRule::Forbidden,
             DriveRule::NotConfigured if self.is_enforced_by_cluster(kind) => DriveRule::Required,
@@ -119,8 +122,8 @@ impl Policies<'_> {
     /// MBAM's client decrypts a drive whose policy is disabled. The agent only does not encrypt it.
     pub fn mbam_rule(self, kind: VolumeKind) -> DriveRule {
         let value = match kind {
-            VolumeKind::Os => self.of_mbam("ShouldEncryptOSDrive"),
-            VolumeKind::Fixed => self.of_mbam("ShouldEncryptFixedDataDrive"),
+            VolumeKind::Os => self.mbam_value("ShouldEncryptOSDrive"),
+            VolumeKind::Fixed => self.mbam_value("ShouldEncryptFixedDataDrive"),
             VolumeKind::Removable => None,
         };
         match value.filter(|_| self.may_change.is_none()) {
@@ -134,66 +137,68 @@ impl Policies<'_> {
         (self.cluster.enforce || self.may_change.is_some()) && self.cluster.required.of(kind)
     }
 
-    /// The days for which a user may postpone. `None` for ever, as under MBAM without an enforcement policy. A removable
-    /// drive may be private, so it is never encrypted without its user.
+    /// The days for which a user may postpone. `None` means no limit, as under MBAM without an enforcement policy. A
+    /// removable drive may be private, so it is never encrypted without its user's consent.
     pub fn grace_days(self, kind: VolumeKind) -> Option<u32> {
         let (switch, period) = match kind {
             VolumeKind::Os => ("UseOSEnforcePolicy", "OSEnforcePolicyPeriod"),
             VolumeKind::Fixed => ("UseFddEnforcePolicy", "FddEnforcePolicyPeriod"),
             VolumeKind::Removable => return None,
         };
-        let is_enforced = self.mbam_rule(kind) == DriveRule::Required && self.of_mbam(switch) == Some(1);
-        let of_mbam = is_enforced.then(|| self.of_mbam(period).unwrap_or(0));
-        of_mbam.into_iter().chain(self.is_enforced_by_cluster(kind).then_some(self.cluster.grace_days)).min()
+        let is_enforced = self.mbam_rule(kind) == DriveRule::Required && self.mbam_value(switch) == Some(1);
+        let by_mbam = is_enforced.then(|| self.mbam_value(period).unwrap_or(0));
+        by_mbam.into_iter().chain(self.is_enforced_by_cluster(kind).then_some(self.cluster.grace_days)).min()
     }
 
-    /// Whether the cluster or MBAM wants a PIN of a system volume with these protectors. The TPM alone beside a PIN
-    /// starts the computer without it.
+    /// Whether a system volume with these protectors lacks a PIN that the cluster or MBAM requires. A PIN does not count if
+    /// the volume also has the TPM alone, because the computer then starts without the PIN.
     pub fn wants_pin(self, has: impl Fn(&[Protector]) -> bool) -> bool {
         let accepted = &self.cluster.os_protectors;
         let by_cluster = self.is_enforced_by_cluster(VolumeKind::Os)
             && accepted.contains(&Protector::TpmPin)
             && !accepted.contains(&Protector::Tpm);
         let by_mbam = self.mbam_rule(VolumeKind::Os) == DriveRule::Required
-            && self.of_mbam("OSDriveProtector") == Some(MBAM_PIN);
+            && self.mbam_value("OSDriveProtector") == Some(MBAM_PIN);
         let lacks_pin = has(&[Protector::Tpm]) || !has(&super::volume::WITH_PIN);
         lacks_pin && (by_mbam || (by_cluster && (has(&[Protector::Tpm]) || !has(accepted))))
     }
 
     /// Whether Windows allows the TPM alone.
     pub fn allows_tpm(self) -> bool {
-        self.of_windows("UseAdvancedStartup") != Some(1) || self.allows_start("UseTPM")
+        self.windows_value("UseAdvancedStartup") != Some(1) || self.allows_start("UseTPM")
     }
 
     /// Whether Windows allows a PIN. It does not unless its policy for additional authentication is enabled.
     pub fn allows_pin(self) -> bool {
-        self.of_windows("UseAdvancedStartup") == Some(1) && self.allows_start("UseTPMPIN")
+        self.windows_value("UseAdvancedStartup") == Some(1) && self.allows_start("UseTPMPIN")
     }
 
-    /// MBAM's policy always writes this value, because its own dialog takes the place of Windows'.
+    /// MBAM's policy always forbids the change in Windows' dialog, because MBAM has its own dialog. So the ban is ignored
+    /// under that policy.
     pub fn allows_change_of_pin(self) -> bool {
-        self.of_windows("DisallowStandardUserPINReset") != Some(1)
-            || self.of_mbam("ShouldEncryptOSDrive") == Some(1)
+        self.windows_value("DisallowStandardUserPINReset") != Some(1)
+            || self.mbam_value("ShouldEncryptOSDrive") == Some(1)
     }
 
     /// Whether Windows encrypts a fixed drive only if it has a password.
     pub fn requires_password(self) -> bool {
-        self.of_windows("FDVPassphrase") == Some(1) && self.of_windows("FDVEnforcePassphrase") == Some(1)
+        self.windows_value("FDVPassphrase") == Some(1)
+            && self.windows_value("FDVEnforcePassphrase") == Some(1)
     }
 
     pub fn allows_auto_unlock(self) -> bool {
-        self.of_mbam("AutoUnlockFixedDataDrive") != Some(0) && !self.requires_password()
+        self.mbam_value("AutoUnlockFixedDataDrive") != Some(0) && !self.requires_password()
     }
 
     pub fn sends_packages(self) -> bool {
-        self.of_mbam("KeyRecoveryOptions") != Some(0)
+        self.mbam_value("KeyRecoveryOptions") != Some(0)
     }
 
     pub fn pin_rule(self) -> SecretRule {
         SecretRule {
-            shortest: self.of_windows("MinimumPIN").unwrap_or(6).clamp(4, 20),
+            shortest: self.windows_value("MinimumPIN").unwrap_or(6).clamp(4, 20),
             longest: 20,
-            digits_only: self.of_windows("UseEnhancedPin") != Some(1),
+            digits_only: self.windows_value("UseEnhancedPin") != Some(1),
         }
     }
 
@@ -204,7 +209,7 @@ impl Policies<'_> {
             VolumeKind::Removable => "RDVPassphraseLength",
         };
         SecretRule {
-            shortest: self.of_windows(name).unwrap_or(8).clamp(8, 99),
+            shortest: self.windows_value(name).unwrap_or(8).clamp(8, 99),
             longest: 127,
             digits_only: false,
         }
@@ -220,10 +225,11 @@ impl Policies<'_> {
         let names = [name, "EncryptionMethodNoDiffuser", "EncryptionMethod"];
         names
             .into_iter()
-            .find_map(|name| self.of_windows(name).filter(|number| *number != 0)?.to_string().parse().ok())
+            .find_map(|name| self.windows_value(name).filter(|number| *number != 0)?.to_string().parse().ok())
     }
 
-    /// The method for `Encrypt`. Under a policy of Windows it is 0, which follows that policy; any other may be refused.
+    /// The method for `Encrypt`. If Windows' policy names a cipher, this is 0, which selects that cipher. Windows may
+    /// refuse any other value.
     pub fn method(self, kind: VolumeKind) -> u32 {
         match self.cluster.minimum_cipher.of(kind) {
             _ if self.windows_cipher(kind).is_some() => 0,
@@ -239,22 +245,22 @@ impl Policies<'_> {
             VolumeKind::Fixed => "FDVEncryptionType",
             VolumeKind::Removable => "RDVEncryptionType",
         };
-        self.of_windows(name).filter(|number| (1..=2).contains(number)).map(|number| number == 2)
+        self.windows_value(name).filter(|number| (1..=2).contains(number)).map(|number| number == 2)
     }
 
     /// A way to start is allowed unless it is forbidden, or another one is required.
     fn allows_start(self, way: &str) -> bool {
         let mut others =
             ["UseTPM", "UseTPMPIN", "UseTPMKey", "UseTPMKeyPIN"].into_iter().filter(|other| *other != way);
-        self.of_windows(way) != Some(FORBIDDEN)
-            && others.all(|other| self.of_windows(other) != Some(REQUIRED))
+        self.windows_value(way) != Some(FORBIDDEN)
+            && others.all(|other| self.windows_value(other) != Some(REQUIRED))
     }
 
-    fn of_windows(self, name: &str) -> Option<u32> {
+    fn windows_value(self, name: &str) -> Option<u32> {
         self.read(WINDOWS_POLICY, name)
     }
 
-    fn of_mbam(self, name: &str) -> Option<u32> {
+    fn mbam_value(self, name: &str) -> Option<u32> {
         self.read(MBAM_POLICY, name)
     }
 

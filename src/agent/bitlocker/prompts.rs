@@ -1,4 +1,4 @@
-//! Where the rounds leave their question, and the user an answer. The two run on different threads.
+//! Passes questions from the rounds to the user, and answers back. The rounds and the dialog run on different threads.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,34 +15,34 @@ use super::state::elapsed;
 /// How long a user waits for the outcome of an answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(30);
 /// How long an answer waits in memory for a node. After that its user may have forgotten the PIN, and is asked again.
-const ANSWER_KEPT_MS: u64 = 3_600_000;
+const ANSWER_MAX_AGE_MS: u64 = 3_600_000;
 
 /// The open question, and the answer that waits for a round.
 #[derive(Default)]
-pub struct Desk {
-    papers: Mutex<Papers>,
-    bell: Notify,
+pub struct PromptBroker {
+    prompts: Mutex<PromptState>,
+    wakeup: Notify,
 }
 
 #[derive(Default)]
-struct Papers {
-    /// The last question. It outlasts an outage, because its window may be open.
-    asked: Option<Asked>,
+struct PromptState {
+    /// The last question. It is hidden during an outage, but can still be answered, because its window may be open.
+    last: Option<Prompt>,
     is_shown: bool,
-    change_of_pin: Option<Asked>,
-    given: Option<Given>,
-    is_woken: bool,
+    change_of_pin: Option<Prompt>,
+    pending: Option<PendingAnswer>,
+    is_round_requested: bool,
 }
 
-/// A question, with the volume that it is about: another drive may get the letter.
+/// A question, with the id of its volume. The drive letter is not enough: another drive may get it.
 #[derive(Clone)]
-pub(super) struct Asked {
+pub(super) struct Prompt {
     pub volume: Uuid,
     pub question: Question,
 }
 
-/// An answer that fits its question.
-pub(super) struct Given {
+/// An answer that matches an open question, and waits to be applied.
+pub(super) struct PendingAnswer {
     pub volume: Uuid,
     pub topic: Topic,
     pub typed: Option<Typed>,
@@ -50,19 +50,19 @@ pub(super) struct Given {
     outcome: Option<oneshot::Sender<Outcome>>,
 }
 
-impl Questions for Desk {
+impl Questions for PromptBroker {
     fn open(&self) -> Option<Question> {
-        let papers = lock(&self.papers);
-        let asked = papers.asked.as_ref().filter(|_| papers.is_shown && papers.given.is_none());
-        asked.map(|asked| asked.question.clone())
+        let prompts = lock(&self.prompts);
+        let prompt = prompts.last.as_ref().filter(|_| prompts.is_shown && prompts.pending.is_none());
+        prompt.map(|prompt| prompt.question.clone())
     }
 
     fn change_of_pin(&self) -> Option<Question> {
-        lock(&self.papers).change_of_pin.as_ref().map(|asked| asked.question.clone())
+        lock(&self.prompts).change_of_pin.as_ref().map(|prompt| prompt.question.clone())
     }
 
     async fn answer(&self, answer: Answer) -> Outcome {
-        match self.leave(answer) {
+        match self.submit(answer) {
             Ok(outcome) => timeout(ANSWER_WAIT, outcome)
                 .await
                 .map_or(Outcome::Noted, |sent| sent.unwrap_or(Outcome::Failed)),
@@ -71,73 +71,73 @@ impl Questions for Desk {
     }
 }
 
-impl Desk {
+impl PromptBroker {
     /// Starts a round soon.
     pub fn wake(&self) {
-        lock(&self.papers).is_woken = true;
-        self.bell.notify_one();
+        lock(&self.prompts).is_round_requested = true;
+        self.wakeup.notify_one();
     }
 
-    /// Leaves an answer for the service. The dialog's own checks count for nothing here.
-    fn leave(
+    /// Validates an answer, and stores it for the service. The dialog runs as the user, so its checks are not trusted.
+    fn submit(
         &self,
         Answer { topic, drive, typed, .. }: Answer,
     ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
-        let mut papers = lock(&self.papers);
-        let mut asked = papers.asked.iter().chain(&papers.change_of_pin);
-        let asked = asked.find(|asked| asked.question.topic == topic && asked.question.drive == drive);
-        let Asked { volume, question } = asked.cloned().ok_or(Outcome::Failed)?;
+        let mut prompts = lock(&self.prompts);
+        let mut open = prompts.last.iter().chain(&prompts.change_of_pin);
+        let prompt = open.find(|prompt| prompt.question.topic == topic && prompt.question.drive == drive);
+        let Prompt { volume, question } = prompt.cloned().ok_or(Outcome::Failed)?;
         match (&typed, question.rule) {
             (None, _) if !question.may_postpone => return Err(Outcome::Failed),
             (Some(typed), Some(rule)) if !rule.allows(&typed.0) => return Err(Outcome::Unfit),
             _ => {}
         }
         let (sender, receiver) = oneshot::channel();
-        papers.given = Some(Given { volume, topic, typed, at: None, outcome: Some(sender) });
-        papers.is_shown &= topic == Topic::ChangePin;
-        self.bell.notify_one();
+        prompts.pending = Some(PendingAnswer { volume, topic, typed, at: None, outcome: Some(sender) });
+        prompts.is_shown &= topic == Topic::ChangePin;
+        self.wakeup.notify_one();
         Ok(receiver)
     }
 
-    /// Ends when there is an answer, or a round is asked for.
-    pub(super) async fn rung(&self) {
-        self.bell.notified().await;
+    /// Returns when an answer has arrived, or a round was requested.
+    pub(super) async fn notified(&self) {
+        self.wakeup.notified().await;
     }
 
-    /// Whether a round was asked for since the last call, or a user waits for one.
-    pub(super) fn take_call(&self) -> bool {
-        let mut papers = lock(&self.papers);
-        std::mem::take(&mut papers.is_woken)
-            || papers.given.as_ref().is_some_and(|given| given.outcome.is_some())
+    /// Whether a round was requested since the last call, or a user waits for the outcome of an answer.
+    pub(super) fn take_round_request(&self) -> bool {
+        let mut prompts = lock(&self.prompts);
+        std::mem::take(&mut prompts.is_round_requested)
+            || prompts.pending.as_ref().is_some_and(|pending| pending.outcome.is_some())
     }
 
     /// The answer, if it needs no node.
-    pub(super) fn take_local_answer(&self) -> Option<Given> {
-        lock(&self.papers).given.take_if(|given| given.is_local())
+    pub(super) fn take_local_answer(&self) -> Option<PendingAnswer> {
+        lock(&self.prompts).pending.take_if(|pending| pending.is_local())
     }
 
     /// The answer, if it needs a node and is not too old.
-    pub(super) fn take_answer(&self, now: Timestamp) -> Option<Given> {
-        let mut papers = lock(&self.papers);
-        let mut given = papers.given.take_if(|given| !given.is_local())?;
-        (elapsed(&mut given.at, now) < ANSWER_KEPT_MS).then_some(given)
+    pub(super) fn take_answer(&self, now: Timestamp) -> Option<PendingAnswer> {
+        let mut prompts = lock(&self.prompts);
+        let mut pending = prompts.pending.take_if(|pending| !pending.is_local())?;
+        (elapsed(&mut pending.at, now) < ANSWER_MAX_AGE_MS).then_some(pending)
     }
 
-    pub(super) fn publish(&self, question: Option<Asked>, change_of_pin: Option<Asked>) {
-        let mut papers = lock(&self.papers);
-        papers.is_shown = question.is_some();
-        (papers.asked, papers.change_of_pin) = (question.or(papers.asked.take()), change_of_pin);
+    pub(super) fn publish(&self, question: Option<Prompt>, change_of_pin: Option<Prompt>) {
+        let mut prompts = lock(&self.prompts);
+        prompts.is_shown = question.is_some();
+        (prompts.last, prompts.change_of_pin) = (question.or(prompts.last.take()), change_of_pin);
     }
 
-    /// Tells the user what became of an answer. One that an outage has held up waits for the next round.
-    pub(super) fn settle(&self, mut given: Given, outcome: Option<Outcome>, is_away: bool) {
+    /// Sends the outcome of an answer to the user. If an outage has delayed the answer, it is stored for the next round.
+    pub(super) fn finish_answer(&self, mut pending: PendingAnswer, outcome: Option<Outcome>, is_away: bool) {
         let outcome = outcome.unwrap_or(if is_away { Outcome::Noted } else { Outcome::Failed });
-        let (sender, mut papers) = (given.outcome.take(), lock(&self.papers));
+        let (sender, mut prompts) = (pending.outcome.take(), lock(&self.prompts));
         match outcome {
-            Outcome::Noted => drop(papers.given.get_or_insert(given)),
-            Outcome::Done => drop(papers.asked.take_if(|asked| given.is_for(asked))),
-            // Until the next round: a question that cannot be acted on must not come back at once.
-            Outcome::Failed => papers.is_shown &= given.topic == Topic::ChangePin,
+            Outcome::Noted => drop(prompts.pending.get_or_insert(pending)),
+            Outcome::Done => drop(prompts.last.take_if(|prompt| pending.is_for(prompt))),
+            // Hide the question until the next round, or the user would be asked again at once.
+            Outcome::Failed => prompts.is_shown &= pending.topic == Topic::ChangePin,
             Outcome::Unfit | Outcome::Wrong | Outcome::Incomplete => {}
         }
         // The window may have closed.
@@ -145,15 +145,15 @@ impl Desk {
     }
 }
 
-impl Given {
-    /// What was typed, if this accepts that question under its present rule.
-    pub fn typed_for(&self, asked: &Asked) -> Option<Typed> {
-        let fits = |typed: &Typed| asked.question.rule.is_none_or(|rule| rule.allows(&typed.0));
-        self.typed.clone().filter(|typed| self.is_for(asked) && fits(typed))
+impl PendingAnswer {
+    /// The typed text, if this answer is for `prompt` and follows its current rule.
+    pub fn typed_for(&self, prompt: &Prompt) -> Option<Typed> {
+        let fits = |typed: &Typed| prompt.question.rule.is_none_or(|rule| rule.allows(&typed.0));
+        self.typed.clone().filter(|typed| self.is_for(prompt) && fits(typed))
     }
 
-    fn is_for(&self, asked: &Asked) -> bool {
-        (self.volume, self.topic) == (asked.volume, asked.question.topic)
+    fn is_for(&self, prompt: &Prompt) -> bool {
+        (self.volume, self.topic) == (prompt.volume, prompt.question.topic)
     }
 
     fn is_local(&self) -> bool {

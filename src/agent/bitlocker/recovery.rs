@@ -1,13 +1,14 @@
-//! Whether the user gets into a volume without its recovery password, and what follows a recovery.
+//! Whether the user can unlock a volume without its recovery password, and what follows a recovery.
 //!
-//! A protector is no way in by itself. A PIN may be left from an abandoned attempt, the key for automatic unlocking may have
-//! gone with the last installation of Windows, and after a recovery the user may have forgotten everything.
+//! A protector does not prove that the user can unlock the volume. A PIN may be left from an abandoned attempt. The key for
+//! automatic unlocking may be lost with the previous installation of Windows. After a recovery, the user may have forgotten
+//! every secret.
 
 use strongroom_dialog::Topic;
 use strongroom_domain::machines::reported::words::{Conversion, Protection, Protector, TpmState, VolumeKind};
 
 use super::volume::{WITH_PIN, WITH_TPM};
-use super::work::{Stop, Work};
+use super::work::{VolumeWork, WorkError};
 use super::{Cluster, Order};
 use crate::Recovery;
 
@@ -15,13 +16,13 @@ use crate::Recovery;
 pub(super) const SYSTEM_SECRETS: [Protector; 4] =
     [Protector::TpmPin, Protector::TpmStartupKey, Protector::TpmPinStartupKey, Protector::Password];
 
-impl<C: Cluster> Work<'_, C> {
+impl<C: Cluster> VolumeWork<'_, C> {
     /// Whether the volume opens without its recovery password, or would if it were protected. While protection is off, a
     /// secret counts only if it has been in use, or was typed here.
-    pub fn has_way_in(&self) -> bool {
-        let own = self.stored();
+    pub fn user_can_unlock(&self) -> bool {
+        let stored = self.stored();
         let is_trusted = self.facts.protection == Protection::On
-            || (own.recovered_at.is_none() && (own.was_protected || own.is_secret_known));
+            || (stored.recovered_at.is_none() && (stored.was_protected || stored.is_secret_known));
         self.opens_by_itself() || (self.has_secret() && is_trusted)
     }
 
@@ -30,8 +31,8 @@ impl<C: Cluster> Work<'_, C> {
         if self.kind() == VolumeKind::Os { self.facts.has(&[Protector::Tpm]) } else { self.facts.auto_unlock }
     }
 
-    /// Whether it has a protector that a person opens. A key file may be no more than a saved recovery key, so it counts only
-    /// where somebody starts a protected computer with it.
+    /// Whether it has a protector for which a person knows or holds a secret. A key file may be just a saved recovery key,
+    /// so it counts only on a protected system volume.
     pub fn has_secret(&self) -> bool {
         match self.kind() {
             VolumeKind::Os => {
@@ -42,55 +43,59 @@ impl<C: Cluster> Work<'_, C> {
         }
     }
 
-    /// Whether it was recovered, and has opened only with a recovery password since.
-    pub fn is_restoring(&self) -> bool {
-        let lacks_protector = self.stored().recovery.as_ref().is_some_and(|own| !own.is_over);
-        self.facts.protection == Protection::On && !self.has_way_in() && lacks_protector
+    /// Whether the volume is protected, was recovered, and still has no protector for its user.
+    pub fn needs_unlock_restored(&self) -> bool {
+        let lacks_protector = self.stored().recovery.as_ref().is_some_and(|recovery| !recovery.is_over);
+        self.facts.protection == Protection::On && !self.user_can_unlock() && lacks_protector
     }
 
-    /// Follows the last password on the volume that somebody has seen, and seals the TPM again.
-    pub fn follow_recovery(&mut self) -> Result<(), Stop> {
+    /// Starts or continues the recovery for the newest revealed password on the volume, and seals the TPM again.
+    pub fn track_recovery(&mut self) -> Result<(), WorkError> {
         let seen = self.known_passwords().filter(|known| known.seen_at.is_some());
         let last = seen.max_by_key(|known| known.escrowed_at);
         let Some((key_id, seen_at)) = last.and_then(|known| Some((known.id, known.seen_at?))) else {
             return Ok(());
         };
-        let (now, days, own) = (self.round.windows.now(), self.recovery_days(), self.own());
-        let stored = own.recovery.take().filter(|own| own.key_id == key_id);
-        if stored.is_none() {
-            own.recovered_at = Some(now);
+        let (now, days, stored) = (self.round.windows.now(), self.recovery_days(), self.stored_mut());
+        let previous = stored.recovery.take().filter(|recovery| recovery.key_id == key_id);
+        if previous.is_none() {
+            stored.recovered_at = Some(now);
         }
         // The limit runs from now: the computer may have been off since the reveal.
         let new = Recovery { key_id, since: now, is_over: false, is_ending: false };
-        own.recovery.insert(stored.clone().unwrap_or(new)).may_wait(days, now);
+        stored.recovery.insert(previous.clone().unwrap_or(new)).may_wait(days, now);
         self.review_recovery();
-        if self.stored().recovery != stored && self.save().is_err() {
-            // Or a user who fills the disk would keep the password for ever.
-            let since = stored.map_or(seen_at.min(now), |stored| stored.since);
-            self.own().recovery.iter_mut().for_each(|own| (own.since, own.is_ending) = (since, true));
+        if self.stored().recovery != previous && self.save().is_err() {
+            // The start was not saved, so count from the saved start or from the reveal. Otherwise a user who fills the
+            // disk would keep the password for ever.
+            let since = previous.map_or(seen_at.min(now), |previous| previous.since);
+            self.stored_mut()
+                .recovery
+                .iter_mut()
+                .for_each(|recovery| (recovery.since, recovery.is_ending) = (since, true));
         }
-        self.seal_again()
+        self.reseal_tpm()
     }
 
-    /// After a new mainboard or a cleared TPM, the protector is still there, and opens nothing. Turning protection on
-    /// refreshes it, also if that is on already.
-    fn seal_again(&mut self) -> Result<(), Stop> {
+    /// After a new mainboard or a cleared TPM, the protector still exists but no longer opens the volume. Turning
+    /// protection on seals it again, even if protection is on already.
+    fn reseal_tpm(&mut self) -> Result<(), WorkError> {
         let is_due = self.stored().recovered_at.is_some() && self.needs_seal() && self.is_tpm_usable();
         if is_due && !self.receipts.is_empty() {
             self.volume.enable_protectors()?;
             if self.opens_by_itself() {
-                self.own().recovered_at = None;
+                self.stored_mut().recovered_at = None;
             }
         }
         Ok(())
     }
 
-    /// Windows seals a volume that is not protected when its protection begins.
+    /// Only a protected volume needs this. Windows seals any other when its protection begins.
     fn needs_seal(&self) -> bool {
         self.kind() == VolumeKind::Os && self.facts.protection == Protection::On && self.facts.has(&WITH_TPM)
     }
 
-    /// Ends the recovery once its user needs nothing.
+    /// Ends the recovery once the user can unlock the volume without help.
     pub fn review_recovery(&mut self) {
         // While a conversion runs, protection shows as off even without a clear key.
         let has_only_clear_key = self.facts.conversion == Conversion::Encrypted
@@ -98,26 +103,32 @@ impl<C: Cluster> Work<'_, C> {
             && !(self.has_secret() || self.stored().was_protected);
         let is_open = has_only_clear_key || self.facts.conversion == Conversion::Decrypted;
         let has_protector = self.opens_by_itself() || self.has_secret();
-        self.own().recovery.iter_mut().for_each(|own| own.is_over |= is_open || has_protector);
+        self.stored_mut()
+            .recovery
+            .iter_mut()
+            .for_each(|recovery| recovery.is_over |= is_open || has_protector);
         let needs_nothing = is_open || (self.opens_by_itself() && self.is_tpm_usable() && !self.needs_seal());
         // A question stays until it is answered. But nobody can be asked for a new TPM, USB key or smart card.
         let can_ask = self.facts.has(&WITH_PIN) || self.facts.has(&[Protector::Password]);
-        let has_password =
-            self.stored().recovery.as_ref().is_some_and(|own| self.facts.passwords().contains(&own.key_id));
+        let has_password = self
+            .stored()
+            .recovery
+            .as_ref()
+            .is_some_and(|recovery| self.facts.passwords().contains(&recovery.key_id));
         if needs_nothing || (has_protector && !can_ask && !has_password) {
-            self.own().recovered_at = None;
+            self.stored_mut().recovered_at = None;
         }
     }
 
-    /// Whether a revealed password must stay for now, because it may be all that its user has. An administrator at the
-    /// computer knows better.
+    /// Whether a revealed password must stay for now, because its user may have no other way to unlock the volume. An order
+    /// to rotate overrides this.
     pub fn waits_for_user(&self) -> bool {
-        let (own, now) = (self.stored(), self.round.windows.now());
+        let (stored, now) = (self.stored(), self.round.windows.now());
         let has_time = |recovery: &Recovery| {
-            own.replaces.contains(&recovery.key_id) && recovery.time_left_ms(self.recovery_days(), now) > 0
+            stored.replaces.contains(&recovery.key_id) && recovery.time_left_ms(self.recovery_days(), now) > 0
         };
-        own.recovered_at.is_some()
-            && own.recovery.as_ref().is_some_and(has_time)
+        stored.recovered_at.is_some()
+            && stored.recovery.as_ref().is_some_and(has_time)
             && !matches!(self.round.order, Some(Order::Rotate(_)))
     }
 
@@ -139,10 +150,10 @@ impl<C: Cluster> Work<'_, C> {
             let change = self.question(Topic::ChangePin, Some(rule));
             self.round.notes.borrow_mut().change_of_pin = Some(change);
         }
-        // Without the TPM no PIN helps, and "keep my PIN" would end the only way in.
+        // A PIN is useless without the TPM. The answer "keep my PIN" would then remove the only password that the user has.
         if self.stored().recovered_at.is_some() && (topic == Topic::NewPassword || self.is_tpm_usable()) {
-            let asked = self.question(topic, Some(rule));
-            self.round.notes.borrow_mut().questions.insert(0, asked);
+            let prompt = self.question(topic, Some(rule));
+            self.round.notes.borrow_mut().questions.insert(0, prompt);
         }
     }
 

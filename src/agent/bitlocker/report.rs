@@ -1,4 +1,4 @@
-//! What the cluster is told of a Windows computer.
+//! The compliance report of a Windows computer.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ pub(super) fn description<C: Cluster>(round: &Round<'_, C>, state: &AgentState) 
     };
     let is_enforced = VolumeKind::ALL.into_iter().any(is_enforced);
     let system = round.drives.iter().find(|drive| drive.kind == VolumeKind::Os);
-    let stored = system.and_then(|drive| state.volumes.iter().find(|known| known.volume == drive.id));
+    let system_entry = system.and_then(|drive| state.volumes.iter().find(|known| known.volume == drive.id));
     Description {
         facts: round.windows.facts(),
         tpm,
@@ -62,21 +62,21 @@ pub(super) fn description<C: Cluster>(round: &Round<'_, C>, state: &AgentState) 
         },
         volumes: volumes.collect(),
         error_code: round.notes.borrow().codes.first().copied().flatten(),
-        own: AgentReport {
+        agent_report: AgentReport {
             would_do: round.notes.borrow().would_do.clone(),
             secure_boot_binding: system
                 .map(|drive| round.volume(drive).secure_boot_binding())
                 .unwrap_or_default(),
-            hardware_test: stored
+            hardware_test: system_entry
                 .and_then(|known| known.bitlocker.as_ref())
-                .map(|own| own.hardware_test)
+                .map(|stored| stored.hardware_test)
                 .unwrap_or_default(),
             ..AgentReport::default()
         },
     }
 }
 
-/// MBAM's reasons, as far as the cluster cannot work them out.
+/// MBAM's reasons for non-compliance that the cluster cannot derive from the rest of the report.
 fn reasons(
     policies: Policies<'_>,
     kind: VolumeKind,
@@ -91,13 +91,13 @@ fn reasons(
     let is_cipher_weak =
         ciphers.is_some_and(|(named, minimum)| !named.reaches(minimum) && !facts.method.reaches(minimum));
     let is_contradicted = (rule == DriveRule::Forbidden && is_plain) || is_cipher_weak;
-    let is_blind = matches!(tpm, TpmState::Absent | TpmState::Off);
+    let is_tpm_missing = matches!(tpm, TpmState::Absent | TpmState::Off);
     let reasons = [
         (Code::PolicyConflict, policies.is_enforced_by_cluster(kind) && is_contradicted),
         (Code::PolicyConflict, lacks_pin && !policies.allows_pin()),
         (Code::NoTpmPin, lacks_pin),
-        (Code::TpmNotVisible, is_system && is_blind && facts.has(&WITH_TPM)),
-        (Code::MachineWithoutTpm, is_system && is_blind && is_plain && rule == DriveRule::Required),
+        (Code::TpmNotVisible, is_system && is_tpm_missing && facts.has(&WITH_TPM)),
+        (Code::MachineWithoutTpm, is_system && is_tpm_missing && is_plain && rule == DriveRule::Required),
         (Code::Suspended, facts.conversion == Conversion::Encrypted && facts.protection == Protection::Off),
         (Code::AutoUnlockUnsafe, facts.auto_unlock && !is_system_protected),
     ];

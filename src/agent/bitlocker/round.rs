@@ -1,4 +1,4 @@
-//! A round on Windows: it finds the volumes, takes an order, and hands each volume to its work.
+//! A round on Windows: it finds the volumes, accepts an order, and works on each volume.
 
 use std::cell::RefCell;
 
@@ -7,19 +7,19 @@ use strongroom_domain::machines::reported::words::{Conversion, Protection, Volum
 use strongroom_domain::values::ids::{MachineId, VolumeId};
 use uuid::Uuid;
 
-use super::codes::Refusal;
+use super::codes::CallError;
 use super::policy::{Limit, Policies};
-use super::prompts::{Asked, Given};
+use super::prompts::{PendingAnswer, Prompt};
 use super::volume::Volume;
-use super::work::{Stop, Work};
-use super::{BitLockerVolume, Cluster, Desk, Drive, Setup, Windows};
+use super::work::{VolumeWork, WorkError};
+use super::{BitLockerVolume, Cluster, Drive, PromptBroker, Setup, Windows};
 use crate::AgentErrorKind::{Away, Invalid};
 use crate::report::Description;
 use crate::round::Driver;
 use crate::state::StateDir;
 use crate::{AgentError, AgentState, ManagedVolume, RoundOutcome, Uplink};
 
-/// What an administrator tells the agent, with a drive as they typed it. The service finishes what an outage prevents.
+/// An administrator's order, with the drive as it was typed. If an outage delays the order, the service finishes it.
 #[derive(Debug, Clone)]
 pub enum Order {
     /// Encrypt the drive or resume its protection now, whatever the policy says.
@@ -32,7 +32,7 @@ pub enum Order {
     RemoveOtherKeys(String),
 }
 
-/// What a round works with. No other agent works on the same state while this exists.
+/// The context of one round. It holds the lock on the state, so no other agent runs meanwhile.
 pub(super) struct Round<'a, C> {
     pub setup: &'a Setup,
     pub windows: &'a dyn Windows,
@@ -40,30 +40,30 @@ pub(super) struct Round<'a, C> {
     pub dir: StateDir,
     /// The system volume comes first: the others are unlocked by it.
     pub drives: Vec<Drive>,
-    /// What a node has said. Without it nothing is changed.
-    pub told: Result<Told, AgentError>,
-    /// What the cluster allows, as it has last said.
+    /// The cluster's answer at the start of this round. After an error, the round changes nothing.
+    pub instructions: Result<ClusterInstructions, AgentError>,
+    /// The last `may_change` that the cluster has sent.
     may_change: Option<MayChange>,
     /// `None` if the agent may change everything.
     pub limit: Option<Limit>,
     /// No report of this agent has listed the passwords of a volume yet.
-    pub is_first: bool,
+    pub is_unreported: bool,
     pub order: Option<Order>,
-    pub answer: Option<&'a Given>,
+    pub answer: Option<&'a PendingAnswer>,
     pub notes: RefCell<Notes>,
 }
 
 /// What the cluster says at the start of a round.
-pub(super) struct Told {
+pub(super) struct ClusterInstructions {
     pub machine: MachineId,
     pub requirements: Requirements,
 }
 
-/// What the work on the volumes leaves for the report and the user.
+/// What the round collects for the report and for the user.
 #[derive(Default)]
 pub(super) struct Notes {
-    pub questions: Vec<Asked>,
-    pub change_of_pin: Option<Asked>,
+    pub questions: Vec<Prompt>,
+    pub change_of_pin: Option<Prompt>,
     /// What became of the answer, if a volume has acted on it.
     pub outcome: Option<strongroom_dialog::Outcome>,
     /// For each problem, BitLocker's code if it has one.
@@ -81,28 +81,28 @@ pub async fn round(
     windows: &impl Windows,
     order: Option<Order>,
 ) -> Result<RoundOutcome, AgentError> {
-    connected(setup, windows, &Desk::default(), order).await
+    connect_and_run(setup, windows, &PromptBroker::default(), order).await
 }
 
-pub(super) async fn connected(
+pub(super) async fn connect_and_run(
     setup: &Setup,
     windows: &impl Windows,
-    desk: &Desk,
+    broker: &PromptBroker,
     order: Option<Order>,
 ) -> Result<RoundOutcome, AgentError> {
     let members = AgentState::read(setup.agent.settings.state_dir())?.members;
-    Box::pin(round_with(setup, windows, &Uplink::with_members(&setup.agent, &members), desk, order)).await
+    Box::pin(round_with(setup, windows, &Uplink::with_members(&setup.agent, &members), broker, order)).await
 }
 
-/// Runs one round. It acts on the answer that waits at the `desk`, and leaves its questions there.
+/// Runs one round. It applies the answer that waits in the `broker`, and publishes its questions there.
 pub async fn round_with(
     setup: &Setup,
     windows: &impl Windows,
     cluster: &impl Cluster,
-    desk: &Desk,
+    broker: &PromptBroker,
     order: Option<Order>,
 ) -> Result<RoundOutcome, AgentError> {
-    super::service::answer_without_cluster(setup, windows, desk).await;
+    super::service::answer_without_cluster(setup, windows, broker).await;
     let dir = StateDir::lock(setup.agent.settings.state_dir()).await?;
     let mut state = AgentState::read(&dir.path)?;
     let (mut notes, mut problems) = (Notes::default(), Vec::new());
@@ -111,8 +111,8 @@ pub async fn round_with(
         problems.push(refusal.into());
         Vec::new()
     });
-    let mut places =
-        if problems.is_empty() { take_in(&mut state, &drives, &mut problems) } else { Vec::new() };
+    let mut indices =
+        if problems.is_empty() { register_drives(&mut state, &drives, &mut problems) } else { Vec::new() };
     if let Some(order) = &order {
         if let Some(problem) = problems.first() {
             return Err(problem.clone());
@@ -125,21 +125,22 @@ pub async fn round_with(
             state.may_change = Box::pin(cluster.requirements()).await.map_err(|_| refusal)?.may_change;
             check(state.may_change)?;
         }
-        take_order(&mut state, &mut places, order)?;
+        take_order(&mut state, &mut indices, order)?;
         dir.save(&state)?;
         if matches!(order, Order::CancelEncryption(_)) {
-            return Ok(RoundOutcome { volumes: vec![state.volumes[places[0]].clone()], problems });
+            return Ok(RoundOutcome { volumes: vec![state.volumes[indices[0]].clone()], problems });
         }
     }
-    let (answer, told) = (desk.take_answer(windows.now()), Box::pin(ask(cluster)).await);
-    if let Ok(told) = &told {
-        state.may_change = told.requirements.may_change;
+    let (answer, instructions) =
+        (broker.take_answer(windows.now()), Box::pin(fetch_instructions(cluster)).await);
+    if let Ok(instructions) = &instructions {
+        state.may_change = instructions.requirements.may_change;
     }
     let limit = Limit::of(windows, setup.mode, state.may_change);
     if let Some(limit) = limit {
-        // An order from before the limit must not come to life months later.
-        for own in state.volumes.iter_mut().filter_map(|known| known.bitlocker.as_mut()) {
-            own.is_starting &= !std::mem::take(&mut own.is_ordered);
+        // Drop older orders. They must not take effect months later, when the limit is lifted.
+        for stored in state.volumes.iter_mut().filter_map(|known| known.bitlocker.as_mut()) {
+            stored.is_starting &= !std::mem::take(&mut stored.is_ordered);
         }
         if let Some(Err(refusal)) = order.as_ref().map(|order| limit.check(order)) {
             state.volumes.iter_mut().for_each(|known| known.must_rotate &= !limit.forbids_all());
@@ -151,40 +152,41 @@ pub async fn round_with(
         windows,
         cluster,
         dir,
-        told,
+        instructions,
         may_change: state.may_change,
         limit,
         drives,
-        is_first: state
+        is_unreported: state
             .volumes
             .iter()
-            .all(|known| known.bitlocker.as_ref().is_none_or(|own| !own.is_reported)),
+            .all(|known| known.bitlocker.as_ref().is_none_or(|stored| !stored.is_reported)),
         order,
         answer: answer.as_ref(),
         notes: RefCell::new(notes),
     };
     round.report_new_disk(&state).await;
-    let outcome = crate::round::run(&round, cluster, &round.dir, &mut state, &places, problems).await;
-    // A user is asked only if the cluster has taken everything in this round, the report included.
+    let outcome = crate::round::run(&round, cluster, &round.dir, &mut state, &indices, problems).await;
+    // A user is asked only if the cluster was reachable during the whole round, the report included.
     let is_away = outcome.problems.iter().any(|problem| problem.kind == Away);
-    let has_answered = round.told.is_ok() && !is_away;
+    let has_answered = round.instructions.is_ok() && !is_away;
     let notes = round.notes.into_inner();
-    desk.publish(notes.questions.into_iter().next().filter(|_| has_answered), notes.change_of_pin);
-    answer.into_iter().for_each(|answer| desk.settle(answer, notes.outcome, is_away));
+    broker.publish(notes.questions.into_iter().next().filter(|_| has_answered), notes.change_of_pin);
+    answer.into_iter().for_each(|answer| broker.finish_answer(answer, notes.outcome, is_away));
     Ok(outcome)
 }
 
-async fn ask(cluster: &impl Cluster) -> Result<Told, AgentError> {
-    Ok(Told { machine: cluster.machine().await?, requirements: cluster.requirements().await? })
+async fn fetch_instructions(cluster: &impl Cluster) -> Result<ClusterInstructions, AgentError> {
+    Ok(ClusterInstructions { machine: cluster.machine().await?, requirements: cluster.requirements().await? })
 }
 
 impl<C: Cluster> Round<'_, C> {
-    /// Only a report without a password tells the cluster that the disk is new, and so ends the rights of the last user.
+    /// Reports a new system disk before it gets a password. Only such a report tells the cluster that the disk is new, and
+    /// so ends the previous user's access.
     async fn report_new_disk(&self, state: &AgentState) {
         let system = self.drives.iter().find(|drive| drive.kind == VolumeKind::Os);
         let is_new = |drive| self.volume(drive).passwords().is_ok_and(|passwords| passwords.is_empty());
-        if self.is_first && self.told.is_ok() && system.is_some_and(is_new) {
-            // The round's own calls fail too if this one has.
+        if self.is_unreported && self.instructions.is_ok() && system.is_some_and(is_new) {
+            // The error is ignored: the later calls of the round fail too, and report it.
             let _ = Box::pin(crate::report::send(self, self.cluster, state, &[])).await;
         }
     }
@@ -198,7 +200,11 @@ impl<C: Cluster> Round<'_, C> {
         static UNKNOWN: std::sync::LazyLock<Requirements> = std::sync::LazyLock::new(Requirements::default);
         Policies {
             windows: self.windows,
-            cluster: &self.told.as_ref().map_or(&*UNKNOWN, |told| &told.requirements).released,
+            cluster: &self
+                .instructions
+                .as_ref()
+                .map_or(&*UNKNOWN, |instructions| &instructions.requirements)
+                .released,
             may_change: self.may_change,
         }
     }
@@ -212,11 +218,11 @@ impl<C: Cluster> Round<'_, C> {
 impl<C: Cluster> Driver for Round<'_, C> {
     async fn work_on(&self, state: &mut AgentState, index: usize) -> Result<(), AgentError> {
         let drive = self.drives.iter().find(|drive| drive.id == state.volumes[index].volume);
-        let work = Work::new(self, state, index, drive.expect("its place came from the drives"));
+        let work = VolumeWork::new(self, state, index, drive.expect("its place came from the drives"));
         let (code, error) = match Box::pin(work.run()).await {
             Ok(()) => return Ok(()),
-            Err(Stop::Call(refusal)) => (Some(refusal.code()), refusal.into()),
-            Err(Stop::Agent(error)) => (None, error),
+            Err(WorkError::Call(refusal)) => (Some(refusal.code()), refusal.into()),
+            Err(WorkError::Agent(error)) => (None, error),
         };
         self.notes.borrow_mut().codes.push(code);
         Err(error)
@@ -227,16 +233,17 @@ impl<C: Cluster> Driver for Round<'_, C> {
     }
 
     fn note_report(&self, state: &mut AgentState) {
-        for own in state.volumes.iter_mut().filter_map(|known| known.bitlocker.as_mut()) {
-            own.is_reported |= own.conversion != Conversion::Unknown;
+        for stored in state.volumes.iter_mut().filter_map(|known| known.bitlocker.as_mut()) {
+            stored.is_reported |= stored.conversion != Conversion::Unknown;
         }
     }
 }
 
-/// The drives that count. An unencrypted volume without a letter belongs to the computer's maker.
-pub(super) fn drives(windows: &dyn Windows) -> Result<Vec<Drive>, Refusal> {
+/// The drives that the agent manages. It skips virtual ones, and unencrypted volumes without a letter, which belong to the
+/// computer's maker.
+pub(super) fn drives(windows: &dyn Windows) -> Result<Vec<Drive>, CallError> {
     let mut drives =
-        windows.drives().map_err(|fault| Refusal { method: "Win32_EncryptableVolume", fault })?;
+        windows.drives().map_err(|fault| CallError { method: "Win32_EncryptableVolume", fault })?;
     let is_plain = |drive: &Drive| {
         Volume { windows, drive }.facts().is_ok_and(|facts| facts.conversion == Conversion::Decrypted)
     };
@@ -245,22 +252,23 @@ pub(super) fn drives(windows: &dyn Windows) -> Result<Vec<Drive>, Refusal> {
     Ok(drives)
 }
 
-/// Takes the drives into the state, and returns their places.
-fn take_in(state: &mut AgentState, drives: &[Drive], problems: &mut Vec<AgentError>) -> Vec<usize> {
+/// Adds new drives to the state, marks missing ones as absent, and returns the indices of the present ones.
+fn register_drives(state: &mut AgentState, drives: &[Drive], problems: &mut Vec<AgentError>) -> Vec<usize> {
     for known in &mut state.volumes {
         known.is_absent = known.bitlocker.is_none() || drives.iter().all(|drive| drive.id != known.volume);
         // The password is read from the volume again when that is back.
         known.next.take_if(|_| known.is_absent);
     }
     let is_late = !state.volumes.is_empty();
-    // Most USB drives that were ever plugged in leave nothing to remember.
+    // Forget absent drives that are not this computer's, such as most USB drives.
     state.volumes.retain(|known| !known.is_absent || is_own(known));
     for drive in drives {
         let device = drive.letter.clone().unwrap_or_else(|| name_of(drive).to_string()).into();
         let bitlocker = Some(BitLockerVolume::new(name_of(drive), is_late));
         let new = ManagedVolume { volume: drive.id, device, bitlocker, ..ManagedVolume::default() };
         match state.volumes.iter_mut().find(|known| known.volume == drive.id) {
-            // Windows was copied from it to another disk, with this state. It must not count as a second system volume.
+            // This was the system volume, until Windows and this state were copied to another disk. It must not count as a
+            // second system volume.
             Some(known) if drive.kind != VolumeKind::Os && known.id().data_guid().is_none() => *known = new,
             Some(known) => known.device = new.device,
             None => problems.extend(state.add(new).err()),
@@ -273,7 +281,7 @@ fn take_in(state: &mut AgentState, drives: &[Drive], problems: &mut Vec<AgentErr
 }
 
 fn is_own(known: &ManagedVolume) -> bool {
-    known.bitlocker.as_ref().is_some_and(|own| own.is_own)
+    known.bitlocker.as_ref().is_some_and(|stored| stored.is_own)
 }
 
 /// The system volume is named by its letter. Other letters move, and the cluster would take a bare GUID for a name from
@@ -290,13 +298,13 @@ pub(super) fn data_name(guid: Uuid, built_in: bool) -> VolumeId {
     format!("{prefix}{guid}").try_into().expect("short, and printable")
 }
 
-/// Notes the order in the state, and leaves the places that it is for.
-fn take_order(state: &mut AgentState, places: &mut Vec<usize>, order: &Order) -> Result<(), AgentError> {
+/// Stores the order in the state. If it names a drive, `indices` is reduced to that drive.
+fn take_order(state: &mut AgentState, indices: &mut Vec<usize>, order: &Order) -> Result<(), AgentError> {
     let typed = match order {
         Order::Rotate(None) => {
             let has_key =
                 |index: &&usize| state.volumes[**index].key.is_some() && is_own(&state.volumes[**index]);
-            let with_keys: Vec<usize> = places.iter().filter(has_key).copied().collect();
+            let with_keys: Vec<usize> = indices.iter().filter(has_key).copied().collect();
             with_keys.into_iter().for_each(|index| state.volumes[index].must_rotate = true);
             return Ok(());
         }
@@ -308,24 +316,24 @@ fn take_order(state: &mut AgentState, places: &mut Vec<usize>, order: &Order) ->
     let name = |index: usize| state.volumes[index].device.display().to_string();
     let wanted = typed.trim().trim_end_matches('/').parse::<VolumeId>().ok();
     let is_meant = |index: &usize| {
-        wanted.iter().any(|wanted| name(*index).parse().is_ok_and(|own| wanted.is_same(&own)))
+        wanted.iter().any(|wanted| name(*index).parse().is_ok_and(|name| wanted.is_same(&name)))
     };
-    let Some(index) = places.iter().copied().find(is_meant) else {
-        let known = Vec::from_iter(places.iter().copied().map(name)).join(", ");
+    let Some(index) = indices.iter().copied().find(is_meant) else {
+        let known = Vec::from_iter(indices.iter().copied().map(name)).join(", ");
         return Err(Invalid.because(format!("drive: one of {known}; the agent leaves virtual disks alone")));
     };
-    *places = vec![index];
+    *indices = vec![index];
     let volume = &mut state.volumes[index];
-    let own = volume.bitlocker.as_mut().expect("it was taken in as one");
+    let stored = volume.bitlocker.as_mut().expect("it was taken in as one");
     match order {
-        Order::CancelEncryption(_) if !own.is_ordered => {
+        Order::CancelEncryption(_) if !stored.is_ordered => {
             return Err(Invalid.because(format!("no order to encrypt {} waits", volume.device.display())));
         }
-        Order::CancelEncryption(_) => (own.is_ordered, own.is_starting) = (false, false),
-        Order::Encrypt(_) => (own.is_ordered, own.is_starting) = (true, true),
+        Order::CancelEncryption(_) => (stored.is_ordered, stored.is_starting) = (false, false),
+        Order::Encrypt(_) => (stored.is_ordered, stored.is_starting) = (true, true),
         Order::Rotate(_) => volume.must_rotate = true,
-        // An officer may have moved them to this machine meanwhile.
-        Order::RemoveOtherKeys(_) => own.refused_at = None,
+        // Send the refused passwords again: an officer may have moved them to this machine meanwhile.
+        Order::RemoveOtherKeys(_) => stored.refused_at = None,
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Tries the calls of the agent, and prints each with its code: all on a scratch volume, and those that read on the real ones.
+//! Tries the agent's calls, and prints each with its result code. All calls run on a scratch volume. Only calls that read
+//! run on the real volumes.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,9 +15,9 @@ use super::{Drive, Fault, MachineFacts, Outputs, Value, Windows};
 use crate::AgentError;
 use crate::AgentErrorKind::{Failed, Invalid};
 
-/// The pause between two looks at the encryption, and their most: two minutes.
-const LOOK: Duration = Duration::from_millis(500);
-const LOOKS_MAX: u32 = 240;
+/// The self-test polls the encryption at this interval, for two minutes in all.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLLS_MAX: u32 = 240;
 
 /// Prints what the agent reads of this computer and of each real drive. It changes nothing, and prints no secret.
 pub fn print_drives(windows: &impl Windows, print: impl Fn(&str)) {
@@ -59,7 +60,7 @@ pub fn print_drives(windows: &impl Windows, print: impl Fn(&str)) {
 /// Encrypts the empty virtual `drive`, rotates its password, and unlocks it with the new one. No secret is printed.
 ///
 /// # Errors
-/// The first call that failed, or what Windows did against its documentation.
+/// The first call that failed, or a result that contradicts Windows' documentation.
 pub fn self_test(windows: &impl Windows, drive: &Drive, print: impl Fn(&str)) -> Result<(), AgentError> {
     let volume = Volume { windows: &Printing { windows, print }, drive };
     let facts = volume.facts()?;
@@ -68,7 +69,7 @@ pub fn self_test(windows: &impl Windows, drive: &Drive, print: impl Fn(&str)) ->
             Invalid.because("the self-test takes only a virtual disk that BitLocker has never touched")
         );
     }
-    // The agent goes on without this too.
+    // The agent ignores a failure of this call too.
     let _ = volume.prepare();
     let old = volume.add_password()?;
     let old_password = volume.password(old)?;
@@ -86,11 +87,11 @@ pub fn self_test(windows: &impl Windows, drive: &Drive, print: impl Fn(&str)) ->
     )?;
     volume.enable_protectors()?;
     let silent = Volume { windows, drive };
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..POLLS_MAX {
         if silent.protection()? == Protection::On {
             break;
         }
-        sleep(LOOK);
+        sleep(POLL_INTERVAL);
     }
     let facts = volume.facts()?;
     check(facts.protection == Protection::On, "the volume is not protected after two minutes")?;

@@ -1,4 +1,4 @@
-//! What the state file holds of a BitLocker volume, beside what every volume has.
+//! The part of the state file that only a BitLocker volume has.
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::latest::HardwareTest;
@@ -7,7 +7,7 @@ use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
 use crate::Recovery;
 
-/// A BitLocker volume in the agent's care. Times are by the clock of the device.
+/// A BitLocker volume that the agent manages. Times are by the clock of the device.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BitLockerVolume {
     /// Its id in escrow.
@@ -24,9 +24,9 @@ pub struct BitLockerVolume {
     pub(super) is_reported: bool,
     /// It belongs to this computer: it has unlocked automatically here, or the agent has given it a password.
     pub(super) is_own: bool,
-    /// The agent is adding a password. After a crash, one that nobody knows is therefore its own.
+    /// The agent is adding a password. So after a crash, an unknown password is the agent's own.
     pub(super) is_getting_password: bool,
-    /// A change has begun or was agreed to, so nothing is waited for.
+    /// A change has begun, or the user has agreed to it. The agent no longer waits for the grace period.
     pub(super) is_starting: bool,
     /// Protection has been on. If it is off now, somebody has suspended it.
     pub(super) was_protected: bool,
@@ -39,18 +39,19 @@ pub struct BitLockerVolume {
     /// Windows forgets a failed test at the next restart.
     #[serde(default)]
     pub(super) hardware_test: HardwareTest,
-    /// When the agent learnt that a person saw its password, while its user may still lack the usual way in.
+    /// When the agent learned that its password was revealed. It is cleared once the user can unlock the volume as usual.
     pub(super) recovered_at: Option<Timestamp>,
-    /// The limit of the password that was last revealed. It is over once the volume has a protector for its user.
+    /// The deadline of the most recently revealed password. Its `is_over` is set once the volume has a protector for its
+    /// user.
     #[serde(default)]
     pub(super) recovery: Option<Recovery>,
     /// The start of the grace period.
     pub(super) due_since: Option<Timestamp>,
     /// When its user last postponed, or Windows refused the answer.
     pub(super) postponed_at: Option<Timestamp>,
-    /// Since when it is in a state that an administrator may have wanted for a while.
+    /// When the agent first found it unprotected. An administrator may have intended that, so the agent waits for a while.
     pub(super) unprotected_since: Option<Timestamp>,
-    /// Since when its protection waits for a restart.
+    /// When its protection began to wait for a restart.
     pub(super) restart_pending_since: Option<Timestamp>,
     /// When the cluster last refused its other keys.
     pub(super) refused_at: Option<Timestamp>,
@@ -58,7 +59,7 @@ pub struct BitLockerVolume {
     pub(super) replaces: Vec<KeyId>,
     /// The passwords whose key packages need not be sent again.
     pub(super) packaged: Vec<KeyId>,
-    /// The password that the directories have.
+    /// The password that was last backed up to Active Directory or Entra.
     pub(super) backed_up: Option<KeyId>,
 }
 
@@ -92,8 +93,8 @@ impl BitLockerVolume {
     }
 }
 
-/// The milliseconds from `since` until `now`, beginning now if nothing has begun. A start in the future is moved to the
-/// present, so that a clock which was once far ahead puts nothing off for years.
+/// The milliseconds from `since` until `now`. If `since` is unset or in the future, it is set to `now`. So a clock that was
+/// once far ahead delays nothing for years.
 pub(super) fn elapsed(since: &mut Option<Timestamp>, now: Timestamp) -> u64 {
     now.0 - since.insert(since.map_or(now, |since| since.min(now))).0
 }

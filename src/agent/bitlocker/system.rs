@@ -1,5 +1,5 @@
-//! Windows, as far as the rules need it. Methods of BitLocker are called by name, so that a fake can check names and
-//! types as WMI does, and the part that needs a real Windows stays small.
+//! The interface through which the rules use Windows. Methods of BitLocker are called by name. So a fake can check names
+//! and types as WMI does, and the part that needs a real Windows stays small.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +30,8 @@ pub trait Windows {
     /// The name of another product that encrypts disks, if its driver is installed.
     fn other_encryption(&self) -> Option<String>;
 
-    /// A value that changes when a volume comes, goes or is unlocked. It is read every minute, so it must not use WMI, whose
-    /// every connection may be audited.
+    /// A value that changes when a volume is added, removed or unlocked. It is read every minute, so it must not use WMI:
+    /// Windows may audit every connection to that.
     fn volumes_seen(&self) -> Vec<String>;
 
     /// The computer, and the user at its console.
@@ -77,6 +77,6 @@ pub enum Value {
 /// The output parameters of a method, by name. Those that are null are left out.
 pub type Outputs = BTreeMap<String, Value>;
 
-/// The HRESULT of a failure: of BitLocker, or of WMI on the way to it.
+/// The HRESULT of a failure in BitLocker or WMI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fault(pub u32);

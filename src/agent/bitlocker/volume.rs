@@ -7,7 +7,7 @@ use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::secret::Secret;
 use uuid::Uuid;
 
-use super::codes::{NOT_ACTIVATED, Refusal};
+use super::codes::{CallError, NOT_ACTIVATED};
 use super::{DirectoryBackup, Drive, Fault, Outputs, Value, Windows};
 
 /// The parameter that names a protector.
@@ -29,16 +29,16 @@ pub(super) struct Volume<'a> {
 /// What Windows says of a volume at one moment.
 #[derive(Debug, Clone)]
 pub(super) struct Facts {
-    /// Unknown while it is locked, and then so is all but the protectors.
+    /// Unknown while the volume is locked. All other fields except the protectors are then unknown too.
     pub protection: Protection,
     pub conversion: Conversion,
     pub percent: Option<u8>,
     pub method: Cipher,
     pub protectors: Vec<(KeyId, Protector)>,
-    /// How many of them are certificates of data recovery agents, or may be. No user has those.
+    /// How many protectors are, or may be, certificates of data recovery agents. A user cannot unlock with those.
     pub recovery_agents: usize,
     pub auto_unlock: bool,
-    /// Of a plain system volume, with the code of a failure.
+    /// The state of the hardware test, and its error code. It is read only for an unencrypted system volume.
     pub hardware_test: (HardwareTest, u32),
 }
 
@@ -56,7 +56,7 @@ impl Facts {
 
     /// The first protector of one of these types.
     pub fn find(&self, types: &[Protector]) -> Option<KeyId> {
-        self.protectors.iter().find(|(_, own)| types.contains(own)).map(|(id, _)| *id)
+        self.protectors.iter().find(|(_, kind)| types.contains(kind)).map(|(id, _)| *id)
     }
 
     pub fn has(&self, types: &[Protector]) -> bool {
@@ -64,10 +64,11 @@ impl Facts {
     }
 
     pub fn has_smart_card(&self) -> bool {
-        self.protectors.iter().filter(|(_, own)| *own == Protector::PublicKey).count() > self.recovery_agents
+        self.protectors.iter().filter(|(_, kind)| *kind == Protector::PublicKey).count()
+            > self.recovery_agents
     }
 
-    /// Whether nobody has given it a protector. Windows adds those of recovery agents by group policy.
+    /// Whether it has no protectors except those of data recovery agents, which Windows adds by group policy.
     pub fn is_bare(&self) -> bool {
         self.protectors.len() == self.recovery_agents
     }
@@ -76,7 +77,7 @@ impl Facts {
     pub fn passwords(&self) -> Vec<KeyId> {
         self.protectors
             .iter()
-            .filter(|(_, own)| *own == Protector::RecoveryPassword)
+            .filter(|(_, kind)| *kind == Protector::RecoveryPassword)
             .map(|(id, _)| *id)
             .collect()
     }
@@ -89,13 +90,13 @@ pub(super) const WITH_TPM: [Protector; 4] =
     [Protector::Tpm, Protector::TpmPin, Protector::TpmStartupKey, Protector::TpmPinStartupKey];
 
 impl Volume<'_> {
-    pub fn facts(self) -> Result<Facts, Refusal> {
+    pub fn facts(self) -> Result<Facts, CallError> {
         let protection = self.protection()?;
         if protection == Protection::Unknown {
             return Ok(Facts { protectors: self.protectors().unwrap_or_default(), ..Facts::UNKNOWN });
         }
         let status = self.call("GetConversionStatus", &[("PrecisionFactor", Value::Number(0))])?;
-        let conversion = status.word("ConversionStatus").unwrap_or(Conversion::Unknown);
+        let conversion = status.parsed("ConversionStatus").unwrap_or(Conversion::Unknown);
         // No failure of these calls may keep a password out of escrow.
         let is_system = self.drive.kind == VolumeKind::Os;
         let auto_unlock = (!is_system).then(|| self.call("IsAutoUnlockEnabled", &[]).ok()).flatten();
@@ -104,7 +105,8 @@ impl Volume<'_> {
         let protectors = self.protectors()?;
         let is_agent =
             |(id, kind): &&(KeyId, Protector)| *kind == Protector::PublicKey && !self.is_smart_card(*id);
-        let method = self.call("GetEncryptionMethod", &[]).and_then(|answer| answer.word("EncryptionMethod"));
+        let method =
+            self.call("GetEncryptionMethod", &[]).and_then(|answer| answer.parsed("EncryptionMethod"));
         Ok(Facts {
             protection,
             conversion,
@@ -118,25 +120,25 @@ impl Volume<'_> {
         })
     }
 
-    pub fn protection(self) -> Result<Protection, Refusal> {
-        self.call("GetProtectionStatus", &[])?.word("ProtectionStatus")
+    pub fn protection(self) -> Result<Protection, CallError> {
+        self.call("GetProtectionStatus", &[])?.parsed("ProtectionStatus")
     }
 
     /// The ids of the recovery passwords, in one call.
-    pub fn passwords(self) -> Result<Vec<KeyId>, Refusal> {
+    pub fn passwords(self) -> Result<Vec<KeyId>, CallError> {
         self.ids(NUMERICAL_PASSWORD)
     }
 
-    pub fn password(self, id: KeyId) -> Result<Secret, Refusal> {
-        let answer = self.call("GetKeyProtectorNumericalPassword", &[named(id)])?;
+    pub fn password(self, id: KeyId) -> Result<Secret, CallError> {
+        let answer = self.call("GetKeyProtectorNumericalPassword", &[id_parameter(id)])?;
         Ok(Secret::new(answer.text("NumericalPassword")?.as_bytes().to_vec()))
     }
 
-    pub fn package(self, id: KeyId) -> Result<Secret, Refusal> {
-        let answer = self.call("GetKeyPackage", &[named(id)])?;
+    pub fn package(self, id: KeyId) -> Result<Secret, CallError> {
+        let answer = self.call("GetKeyPackage", &[id_parameter(id)])?;
         match answer.outputs.get("KeyPackage") {
             Some(Value::Bytes(bytes)) if !bytes.is_empty() => Ok(Secret::new(bytes.clone())),
-            _ => Err(answer.bad()),
+            _ => Err(answer.malformed()),
         }
     }
 
@@ -155,8 +157,9 @@ impl Volume<'_> {
         }
     }
 
-    /// Asks for encryption in software: that of a drive cannot be checked. It fails on a volume that is prepared already.
-    pub fn prepare(self) -> Result<(), Refusal> {
+    /// Prepares the volume for software encryption, because a drive's hardware encryption cannot be checked. This fails if
+    /// the volume is prepared already.
+    pub fn prepare(self) -> Result<(), CallError> {
         let inputs = [
             ("DiscoveryVolumeType", Value::Text("<default>".to_owned())),
             ("ForceEncryptionType", Value::Number(1)),
@@ -164,7 +167,7 @@ impl Volume<'_> {
         self.call("PrepareVolume", &inputs).map(drop)
     }
 
-    pub fn add_password(self) -> Result<KeyId, Refusal> {
+    pub fn add_password(self) -> Result<KeyId, CallError> {
         self.call(
             "ProtectKeyWithNumericalPassword",
             &[("FriendlyName", Value::Text("Strongroom".to_owned()))],
@@ -172,47 +175,50 @@ impl Volume<'_> {
         .id()
     }
 
-    pub fn add_tpm(self) -> Result<KeyId, Refusal> {
+    pub fn add_tpm(self) -> Result<KeyId, CallError> {
         self.call("ProtectKeyWithTPM", &[])?.id()
     }
 
-    pub fn add_pin(self, pin: &Typed) -> Result<KeyId, Refusal> {
+    pub fn add_pin(self, pin: &Typed) -> Result<KeyId, CallError> {
         self.call("ProtectKeyWithTPMAndPIN", &[("PIN", Value::Text(pin.0.clone()))])?.id()
     }
 
-    pub fn change_pin(self, id: KeyId, pin: &Typed) -> Result<(), Refusal> {
-        self.call("ChangePIN", &[named(id), ("NewPIN", Value::Text(pin.0.clone()))]).map(drop)
+    pub fn change_pin(self, id: KeyId, pin: &Typed) -> Result<(), CallError> {
+        self.call("ChangePIN", &[id_parameter(id), ("NewPIN", Value::Text(pin.0.clone()))]).map(drop)
     }
 
-    pub fn add_passphrase(self, passphrase: &Typed) -> Result<KeyId, Refusal> {
+    pub fn add_passphrase(self, passphrase: &Typed) -> Result<KeyId, CallError> {
         self.call("ProtectKeyWithPassphrase", &[("Passphrase", Value::Text(passphrase.0.clone()))])?.id()
     }
 
-    pub fn change_passphrase(self, id: KeyId, passphrase: &Typed) -> Result<(), Refusal> {
-        self.call("ChangePassphrase", &[named(id), ("NewPassphrase", Value::Text(passphrase.0.clone()))])
-            .map(drop)
+    pub fn change_passphrase(self, id: KeyId, passphrase: &Typed) -> Result<(), CallError> {
+        self.call(
+            "ChangePassphrase",
+            &[id_parameter(id), ("NewPassphrase", Value::Text(passphrase.0.clone()))],
+        )
+        .map(drop)
     }
 
-    pub fn add_external_key(self) -> Result<KeyId, Refusal> {
+    pub fn add_external_key(self) -> Result<KeyId, CallError> {
         self.call("ProtectKeyWithExternalKey", &[])?.id()
     }
 
-    pub fn enable_auto_unlock(self, key: KeyId) -> Result<(), Refusal> {
-        self.call("EnableAutoUnlock", &[named(key)]).map(drop)
+    pub fn enable_auto_unlock(self, key: KeyId) -> Result<(), CallError> {
+        self.call("EnableAutoUnlock", &[id_parameter(key)]).map(drop)
     }
 
-    pub fn disable_auto_unlock(self) -> Result<(), Refusal> {
+    pub fn disable_auto_unlock(self) -> Result<(), CallError> {
         self.call("DisableAutoUnlock", &[]).map(drop)
     }
 
-    pub fn delete(self, id: KeyId) -> Result<(), Refusal> {
-        self.call("DeleteKeyProtector", &[named(id)]).map(drop)
+    pub fn delete(self, id: KeyId) -> Result<(), CallError> {
+        self.call("DeleteKeyProtector", &[id_parameter(id)]).map(drop)
     }
 
     /// Starts or resumes the encryption, and stops a decryption. The method 0 is that of the volume or of group policy.
     ///
     /// With `after_test`, it starts only if the computer opens the volume at the next restart. Otherwise it cancels such a test.
-    pub fn encrypt(self, method: u32, used_space_only: bool, after_test: bool) -> Result<(), Refusal> {
+    pub fn encrypt(self, method: u32, used_space_only: bool, after_test: bool) -> Result<(), CallError> {
         let inputs = [
             ("EncryptionMethod", Value::Number(method)),
             ("EncryptionFlags", Value::Number(used_space_only.into())),
@@ -221,30 +227,30 @@ impl Volume<'_> {
     }
 
     /// Removes the clear key, if there is one.
-    pub fn enable_protectors(self) -> Result<(), Refusal> {
+    pub fn enable_protectors(self) -> Result<(), CallError> {
         self.call("EnableKeyProtectors", &[]).map(drop)
     }
 
-    pub fn back_up(self, id: KeyId, to: DirectoryBackup) -> Result<(), Refusal> {
+    pub fn back_up(self, id: KeyId, to: DirectoryBackup) -> Result<(), CallError> {
         if to.active_directory {
-            self.call("BackupRecoveryInformationToActiveDirectory", &[named(id)])?;
+            self.call("BackupRecoveryInformationToActiveDirectory", &[id_parameter(id)])?;
         }
         if to.entra {
-            self.call("BackupRecoveryInformationToCloudDomain", &[named(id)])?;
+            self.call("BackupRecoveryInformationToCloudDomain", &[id_parameter(id)])?;
         }
         Ok(())
     }
 
-    pub fn lock(self) -> Result<(), Refusal> {
+    pub fn lock(self) -> Result<(), CallError> {
         self.call("Lock", &[("ForceDismount", Value::Flag(true))]).map(drop)
     }
 
-    pub fn unlock(self, password: &Secret) -> Result<(), Refusal> {
+    pub fn unlock(self, password: &Secret) -> Result<(), CallError> {
         let password = Value::Text(password.expose_text().unwrap_or_default().to_owned());
         self.call("UnlockWithNumericalPassword", &[("NumericalPassword", password)]).map(drop)
     }
 
-    fn hardware_test(self) -> Result<(HardwareTest, u32), Refusal> {
+    fn hardware_test(self) -> Result<(HardwareTest, u32), CallError> {
         let answer = self.call("GetHardwareTestStatus", &[])?;
         let status = match answer.number("TestStatus")? {
             1 => HardwareTest::Failed,
@@ -256,32 +262,32 @@ impl Volume<'_> {
 
     fn is_smart_card(self, id: KeyId) -> bool {
         let kind = self
-            .call("GetKeyProtectorCertificate", &[named(id)])
+            .call("GetKeyProtectorCertificate", &[id_parameter(id)])
             .and_then(|answer| answer.number("CertType"));
         kind.is_ok_and(|kind| kind == USERS_CERTIFICATE)
     }
 
-    fn protectors(self) -> Result<Vec<(KeyId, Protector)>, Refusal> {
+    fn protectors(self) -> Result<Vec<(KeyId, Protector)>, CallError> {
         let with_type = |id| {
-            let answer = self.call("GetKeyProtectorType", &[named(id)])?;
-            Ok((id, answer.word("KeyProtectorType").unwrap_or(Protector::Other)))
+            let answer = self.call("GetKeyProtectorType", &[id_parameter(id)])?;
+            Ok((id, answer.parsed("KeyProtectorType").unwrap_or(Protector::Other)))
         };
         self.ids(0)?.into_iter().map(with_type).collect()
     }
 
-    fn ids(self, of_type: u32) -> Result<Vec<KeyId>, Refusal> {
+    fn ids(self, of_type: u32) -> Result<Vec<KeyId>, CallError> {
         let answer = self.call("GetKeyProtectors", &[("KeyProtectorType", Value::Number(of_type))]);
         let Some(answer) = unless_inactive(answer)? else { return Ok(Vec::new()) };
         match answer.outputs.get(ID) {
             Some(Value::Texts(ids)) => ids.iter().map(|id| answer.parse_id(id)).collect(),
             None => Ok(Vec::new()),
-            Some(_) => Err(answer.bad()),
+            Some(_) => Err(answer.malformed()),
         }
     }
 
-    fn call(self, method: &'static str, inputs: &[(&str, Value)]) -> Result<Answer, Refusal> {
+    fn call(self, method: &'static str, inputs: &[(&str, Value)]) -> Result<Answer, CallError> {
         let outputs =
-            self.windows.call(self.drive, method, inputs).map_err(|fault| Refusal { method, fault })?;
+            self.windows.call(self.drive, method, inputs).map_err(|fault| CallError { method, fault })?;
         Ok(Answer { method, outputs })
     }
 }
@@ -292,40 +298,44 @@ struct Answer {
 }
 
 impl Answer {
-    fn number(&self, name: &str) -> Result<u32, Refusal> {
-        if let Some(Value::Number(number)) = self.outputs.get(name) { Ok(*number) } else { Err(self.bad()) }
+    fn number(&self, name: &str) -> Result<u32, CallError> {
+        if let Some(Value::Number(number)) = self.outputs.get(name) {
+            Ok(*number)
+        } else {
+            Err(self.malformed())
+        }
     }
 
-    fn text(&self, name: &str) -> Result<&str, Refusal> {
-        if let Some(Value::Text(text)) = self.outputs.get(name) { Ok(text) } else { Err(self.bad()) }
+    fn text(&self, name: &str) -> Result<&str, CallError> {
+        if let Some(Value::Text(text)) = self.outputs.get(name) { Ok(text) } else { Err(self.malformed()) }
     }
 
-    /// The words of compliance can be read from the numbers that Windows has for them.
-    fn word<T: std::str::FromStr>(&self, name: &str) -> Result<T, Refusal> {
-        self.number(name)?.to_string().parse().map_err(|_| self.bad())
+    /// Reads a number as a value of the compliance report. Those types parse Windows' numbers.
+    fn parsed<T: std::str::FromStr>(&self, name: &str) -> Result<T, CallError> {
+        self.number(name)?.to_string().parse().map_err(|_| self.malformed())
     }
 
-    fn id(&self) -> Result<KeyId, Refusal> {
+    fn id(&self) -> Result<KeyId, CallError> {
         self.parse_id(self.text(ID)?)
     }
 
-    fn parse_id(&self, text: &str) -> Result<KeyId, Refusal> {
-        Uuid::try_parse(text).map(KeyId).map_err(|_| self.bad())
+    fn parse_id(&self, text: &str) -> Result<KeyId, CallError> {
+        Uuid::try_parse(text).map(KeyId).map_err(|_| self.malformed())
     }
 
-    fn bad(&self) -> Refusal {
-        Refusal { method: self.method, fault: BAD_ANSWER }
+    fn malformed(&self) -> CallError {
+        CallError { method: self.method, fault: BAD_ANSWER }
     }
 }
 
-fn named(id: KeyId) -> (&'static str, Value) {
+fn id_parameter(id: KeyId) -> (&'static str, Value) {
     (ID, Value::Text(format!("{:X}", id.0.braced())))
 }
 
 /// `None` for a volume on which BitLocker was never turned on.
-fn unless_inactive(answer: Result<Answer, Refusal>) -> Result<Option<Answer>, Refusal> {
+fn unless_inactive(answer: Result<Answer, CallError>) -> Result<Option<Answer>, CallError> {
     match answer {
-        Err(refusal) if refusal.code() == NOT_ACTIVATED => Ok(None),
+        Err(error) if error.code() == NOT_ACTIVATED => Ok(None),
         answer => answer.map(Some),
     }
 }

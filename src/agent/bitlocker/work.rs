@@ -5,17 +5,17 @@ use strongroom_domain::latest::HardwareTest;
 use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_protocol::signed::receipt::Receipt;
 
-use super::codes::Refusal;
+use super::codes::CallError;
 use super::policy::Limit;
-use super::prompts::Asked;
-use super::round::{Round, Told};
+use super::prompts::Prompt;
+use super::round::{ClusterInstructions, Round};
 use super::volume::{Facts, Volume};
 use super::{BitLockerVolume, Cluster, Drive, KnownKey, Order};
 use crate::AgentErrorKind::NeedsPerson;
 use crate::{AgentError, AgentState, ManagedVolume};
 
 /// The work on one volume of the state.
-pub(super) struct Work<'a, C> {
+pub(super) struct VolumeWork<'a, C> {
     pub round: &'a Round<'a, C>,
     pub state: &'a mut AgentState,
     index: usize,
@@ -26,35 +26,36 @@ pub(super) struct Work<'a, C> {
     pub known: Vec<KnownKey>,
     /// The receipts of this round, for passwords that are on the volume.
     pub receipts: Vec<Receipt>,
-    /// No earlier round has found a password of it in escrow and reported that.
-    pub is_first: bool,
+    /// The volume is new to the agent: it had no escrowed password before this round, or the agent has not reported any
+    /// yet.
+    pub is_new: bool,
     /// The state file said that it belongs to this computer when the work began.
     pub was_own: bool,
 }
 
 /// Why the work on a volume has ended early.
 #[derive(Debug)]
-pub(super) enum Stop {
-    Call(Refusal),
+pub(super) enum WorkError {
+    Call(CallError),
     Agent(AgentError),
 }
 
-impl From<Refusal> for Stop {
-    fn from(refusal: Refusal) -> Self {
-        Self::Call(refusal)
+impl From<CallError> for WorkError {
+    fn from(error: CallError) -> Self {
+        Self::Call(error)
     }
 }
 
-impl From<AgentError> for Stop {
+impl From<AgentError> for WorkError {
     fn from(error: AgentError) -> Self {
         Self::Agent(error)
     }
 }
 
-impl<'a, C: Cluster> Work<'a, C> {
+impl<'a, C: Cluster> VolumeWork<'a, C> {
     pub fn new(round: &'a Round<'a, C>, state: &'a mut AgentState, index: usize, drive: &'a Drive) -> Self {
-        let is_first = round.is_first || state.volumes[index].proved_at.is_none();
-        let was_own = state.volumes[index].bitlocker.as_ref().is_some_and(|own| own.is_own);
+        let is_new = round.is_unreported || state.volumes[index].proved_at.is_none();
+        let was_own = state.volumes[index].bitlocker.as_ref().is_some_and(|stored| stored.is_own);
         Self {
             round,
             state,
@@ -63,14 +64,14 @@ impl<'a, C: Cluster> Work<'a, C> {
             facts: Facts::UNKNOWN,
             known: Vec::new(),
             receipts: Vec::new(),
-            is_first,
+            is_new,
             was_own,
         }
     }
 
-    pub async fn run(mut self) -> Result<(), Stop> {
-        self.own().note = None;
-        self.read()?;
+    pub async fn run(mut self) -> Result<(), WorkError> {
+        self.stored_mut().note = None;
+        self.refresh()?;
         if self.facts.conversion == Conversion::Unknown {
             return self.leave_locked();
         }
@@ -81,89 +82,97 @@ impl<'a, C: Cluster> Work<'a, C> {
         worked
     }
 
-    async fn work(&mut self) -> Result<(), Stop> {
-        if self.round.told.is_ok() {
+    async fn work(&mut self) -> Result<(), WorkError> {
+        if self.round.instructions.is_ok() {
             self.ask_for_known_keys().await?;
             self.check_is_still_own()?;
         }
         if let Some(why) = self.why_foreign() {
             // Not even escrowed: that is for the agent of the other system, which a key under this machine would hinder.
-            return self.note(why);
+            return self.finish_with_note(why);
         }
-        self.told()?;
+        self.instructions()?;
         self.choose_name();
         self.escrow_all().await?;
         let (limit, visiting) = (self.round.limit, self.why_visiting());
         if limit.is_some() && visiting.is_none() {
-            self.say_what_is_left();
+            self.note_withheld_changes();
         }
         if let Some(why) = limit.filter(|limit| limit.forbids_all()).map(|limit| limit.why).or(visiting) {
             self.confirm().await?;
             self.entry().must_rotate = false;
-            return self.note(why);
+            return self.finish_with_note(why);
         }
         self.note_need_of_rotation();
         // A failure of one of these must not hold up the others.
-        let sealed = self.follow_recovery();
+        let sealed = self.track_recovery();
         let plan = self.plan(limit.is_none());
         let needs_password = self.needs_password() || matches!(plan, Ok(Some(_)));
         let waited = self.waits_for_user();
-        let mut kept = if needs_password { self.keep_password().await } else { Ok(()) };
+        let mut ensured = if needs_password { self.ensure_password().await } else { Ok(()) };
         let protected = match plan {
             Ok(Some(unlock)) if !self.receipts.is_empty() => self.protect(unlock),
             plan => plan.map(drop),
         };
         if self.waits_for_user() {
-            self.own().note = Some("the revealed password stays until its user can do without it".to_owned());
-        } else if waited && kept.is_ok() {
-            kept = self.keep_password().await;
+            self.stored_mut().note =
+                Some("the revealed password stays until its user can do without it".to_owned());
+        } else if waited && ensured.is_ok() {
+            ensured = self.ensure_password().await;
         }
-        kept.and(protected).and(sealed)
+        ensured.and(protected).and(sealed)
     }
 
-    /// Windows encrypts a new computer with a clear key, and no protector. With only a recovery password, it would ask for
-    /// that at every start once somebody resumes protection. So it gets one together with its way in.
+    /// Whether the volume needs a recovery password even if the agent does not protect it now.
+    ///
+    /// Windows encrypts a new computer with a clear key and no protector. If such a volume had only a recovery password, it
+    /// would ask for that at every start once somebody resumed protection. So it gets the password together with its unlock
+    /// method.
     fn needs_password(&mut self) -> bool {
         self.facts.conversion != Conversion::Decrypted && (!self.facts.is_bare() || self.entry().must_rotate)
     }
 
-    /// Notes what the agent would do without its limit. It plans as usual, and then forgets all that the plan has noted.
-    fn say_what_is_left(&mut self) {
-        let (before, asked) = (self.entry().clone(), self.round.notes.borrow().questions.len());
-        let mut deeds = Vec::new();
+    /// Notes, for the report, what the agent would do without its limit. It plans as usual, and then undoes the plan's
+    /// changes to the state.
+    fn note_withheld_changes(&mut self) {
+        let (before, earlier) = (self.entry().clone(), self.round.notes.borrow().questions.len());
+        let mut steps = Vec::new();
         if self.round.limit.is_some_and(Limit::forbids_all) {
             if self.receipts.is_empty() && self.needs_password() {
-                deeds.push("add a recovery password".to_owned());
+                steps.push("add a recovery password".to_owned());
             } else if self.has_seen_password() {
-                deeds.push("replace the revealed recovery password".to_owned());
+                steps.push("replace the revealed recovery password".to_owned());
             }
         }
-        self.own().postponed_at = None;
+        self.stored_mut().postponed_at = None;
         let plan = self.plan(true);
-        let question = self.round.notes.borrow_mut().questions.drain(asked..).next();
-        deeds.extend(question.map(|asked| match asked.question.topic {
+        let question = self.round.notes.borrow_mut().questions.drain(earlier..).next();
+        steps.extend(question.map(|prompt| match prompt.question.topic {
             Topic::ChoosePin => "ask its user to choose a PIN".to_owned(),
             Topic::ChoosePassword => "ask its user to choose a password".to_owned(),
             _ => "ask its user to begin the encryption".to_owned(),
         }));
-        deeds.extend(match plan {
-            Ok(Some(unlock)) => Some(unlock.deed(self.facts.protection == Protection::On)),
-            Ok(None) => {
-                self.own().note.take().filter(|_| deeds.is_empty()).map(|why| format!("wait, because {why}"))
-            }
-            Err(Stop::Agent(error)) => Some(format!("stop, because {error}")),
-            Err(Stop::Call(_)) => None,
+        steps.extend(match plan {
+            Ok(Some(unlock)) => Some(unlock.describe(self.facts.protection == Protection::On)),
+            Ok(None) => self
+                .stored_mut()
+                .note
+                .take()
+                .filter(|_| steps.is_empty())
+                .map(|why| format!("wait, because {why}")),
+            Err(WorkError::Agent(error)) => Some(format!("stop, because {error}")),
+            Err(WorkError::Call(_)) => None,
         });
         *self.entry() = before;
         let drive = self.drive_name();
-        self.round.notes.borrow_mut().would_do.extend(deeds.iter().map(|deed| format!("{drive} {deed}")));
+        self.round.notes.borrow_mut().would_do.extend(steps.iter().map(|step| format!("{drive} {step}")));
     }
 
-    /// Asks Windows about the volume, and forgets what no longer holds.
-    pub fn read(&mut self) -> Result<(), Stop> {
+    /// Reads the volume from Windows again, and drops the state that no longer applies.
+    pub fn refresh(&mut self) -> Result<(), WorkError> {
         self.facts = self.volume.facts()?;
         let (Facts { protection, conversion, .. }, passwords) = (self.facts.clone(), self.facts.passwords());
-        (self.own().protection, self.own().conversion) = (protection, conversion);
+        (self.stored_mut().protection, self.stored_mut().conversion) = (protection, conversion);
         if conversion == Conversion::Unknown {
             return Ok(());
         }
@@ -175,40 +184,41 @@ impl<'a, C: Cluster> Work<'a, C> {
         if conversion == Conversion::Decrypted && passwords.is_empty() {
             (entry.key, entry.proved_at, entry.must_rotate) = (None, None, false);
         }
-        self.follow_hardware_test();
+        self.track_hardware_test();
         self.review_recovery();
         let (is_in_order, has_secret) =
-            (protection == Protection::On && self.has_way_in(), self.has_secret());
-        let own = self.own();
-        own.is_secret_known &= has_secret;
-        own.unprotected_since.take_if(|_| is_in_order);
-        own.restart_pending_since.take_if(|_| protection == Protection::On);
-        own.replaces.retain(|id| passwords.contains(id));
-        own.packaged.retain(|id| passwords.contains(id));
-        own.was_protected =
-            conversion != Conversion::Decrypted && (own.was_protected || protection == Protection::On);
+            (protection == Protection::On && self.user_can_unlock(), self.has_secret());
+        let stored = self.stored_mut();
+        stored.is_secret_known &= has_secret;
+        stored.unprotected_since.take_if(|_| is_in_order);
+        stored.restart_pending_since.take_if(|_| protection == Protection::On);
+        stored.replaces.retain(|id| passwords.contains(id));
+        stored.packaged.retain(|id| passwords.contains(id));
+        stored.was_protected =
+            conversion != Conversion::Decrypted && (stored.was_protected || protection == Protection::On);
         Ok(())
     }
 
     /// An order for a locked drive is withdrawn: it may be the wrong drive.
-    fn leave_locked(&mut self) -> Result<(), Stop> {
+    fn leave_locked(&mut self) -> Result<(), WorkError> {
         match self.round.order {
-            Some(Order::Rotate(None)) | None => self.note("it is locked"),
+            Some(Order::Rotate(None)) | None => self.finish_with_note("it is locked"),
             Some(_) => {
-                let is_own = self.own().is_own;
+                let is_own = self.stored_mut().is_own;
                 self.entry().must_rotate &= is_own;
-                (self.own().is_ordered, self.own().is_starting) = (false, false);
+                (self.stored_mut().is_ordered, self.stored_mut().is_starting) = (false, false);
                 Err(NeedsPerson.because("the drive is locked; unlock it, and give the order again").into())
             }
         }
     }
 
-    /// Windows removes all protectors after a failed test. That still tells of it after further restarts.
-    fn follow_hardware_test(&mut self) {
+    /// Windows forgets a failed test at the next restart. But it removes all protectors after the failure, so the agent can
+    /// still detect it.
+    fn track_hardware_test(&mut self) {
         let (is_plain, is_bare) = (self.facts.conversion == Conversion::Decrypted, self.facts.is_bare());
         let (status, proves_secret) = (self.facts.hardware_test.0, !self.opens_by_itself());
-        let own = self.own();
-        own.hardware_test = match (status, own.hardware_test) {
+        let stored = self.stored_mut();
+        stored.hardware_test = match (status, stored.hardware_test) {
             _ if !is_plain => HardwareTest::None,
             (HardwareTest::None, HardwareTest::Pending) if is_bare => HardwareTest::Failed,
             (HardwareTest::None, HardwareTest::Failed) => HardwareTest::Failed,
@@ -216,38 +226,41 @@ impl<'a, C: Cluster> Work<'a, C> {
         };
         if status == HardwareTest::Pending {
             // An order is good for one test.
-            (own.is_ordered, own.is_starting) = (false, own.is_starting || own.is_ordered);
-            own.is_secret_known |= proves_secret;
+            (stored.is_ordered, stored.is_starting) = (false, stored.is_starting || stored.is_ordered);
+            stored.is_secret_known |= proves_secret;
         }
     }
 
     /// A question that may be postponed for ever.
-    pub fn question(&mut self, topic: Topic, rule: Option<SecretRule>) -> Asked {
+    pub fn question(&mut self, topic: Topic, rule: Option<SecretRule>) -> Prompt {
         // During an outage the last receipt still has the name of the cluster.
         let receipt = self.entry().key.as_ref().and_then(|key| key.receipt.as_ref());
         let cluster = receipt.map(|receipt| receipt.cluster_name.to_string()).unwrap_or_default();
         let named = Some(self.round.policies().cluster.organisation.clone()).filter(|name| !name.is_empty());
         let (organisation, drive) = (named.unwrap_or(cluster), self.entry().device.display().to_string());
         let question = Question { organisation, topic, drive, may_postpone: true, days_left: None, rule };
-        Asked { volume: self.volume.drive.id, question }
+        Prompt { volume: self.volume.drive.id, question }
     }
 
-    /// Ends the work without a problem, and says why.
-    pub fn note<T: Default>(&mut self, why: impl ToString) -> Result<T, Stop> {
-        self.own().note = Some(why.to_string());
+    /// Ends a step without an error, and stores the reason for `agent status`.
+    pub fn finish_with_note<T: Default>(&mut self, why: impl ToString) -> Result<T, WorkError> {
+        self.stored_mut().note = Some(why.to_string());
         Ok(T::default())
     }
 
-    pub fn told(&self) -> Result<&'a Told, AgentError> {
-        self.round.told.as_ref().map_err(Clone::clone)
+    pub fn instructions(&self) -> Result<&'a ClusterInstructions, AgentError> {
+        self.round.instructions.as_ref().map_err(Clone::clone)
     }
 
     pub fn save(&self) -> Result<(), AgentError> {
         self.round.dir.save(self.state)
     }
 
-    /// Stores the state before a change. Without it, the round after a crash could not tell a new data volume from a visiting
-    /// one. Other changes go on after a failure, so a user who fills the disk does not keep a revealed password valid.
+    /// Saves the state before a change.
+    ///
+    /// A failure stops the change only on a data volume that was not yet known as this computer's: the round after a crash
+    /// would take it for a visiting one. Other changes go on, so that a user cannot keep a revealed password valid by
+    /// filling the disk.
     pub fn save_progress(&self) -> Result<(), AgentError> {
         let goes_on = self.kind() == VolumeKind::Os || self.was_own || self.has_seen_password();
         self.save().or_else(|error| if goes_on { Ok(()) } else { Err(error) })
@@ -265,7 +278,7 @@ impl<'a, C: Cluster> Work<'a, C> {
         self.state.volumes[self.index].bitlocker.as_ref().expect("it was taken in as one")
     }
 
-    pub fn own(&mut self) -> &mut BitLockerVolume {
+    pub fn stored_mut(&mut self) -> &mut BitLockerVolume {
         self.entry().bitlocker.as_mut().expect("it was taken in as one")
     }
 }

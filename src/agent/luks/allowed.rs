@@ -10,7 +10,7 @@ use crate::state::{AgentKey, AgentState, ManagedVolume};
 use crate::{AgentError, now};
 
 impl AgentState {
-    /// Refuses a change that needs more than the cluster allows. Only an encryption needs everything.
+    /// Refuses a change that the cluster does not allow. Only an encryption needs [`MayChange::Everything`].
     pub(super) fn check_allows(&self, needed: MayChange) -> Result<(), AgentError> {
         match self.may_change {
             Some(allowed) if allowed < needed => Err(Denied.because(format!(
@@ -32,13 +32,13 @@ impl AgentState {
     pub(super) fn would_do(&self, rotate_days: Option<u64>) -> Vec<String> {
         let mut lines = Vec::new();
         for volume in self.volumes.iter().filter(|volume| !volume.is_absent) {
-            let is_held = volume.encrypt.is_none() && !self.allows(MayChange::Passwords);
+            let is_blocked = volume.encrypt.is_none() && !self.allows(MayChange::Passwords);
             let has_key = volume.key.is_some();
             let changes = [
                 (volume.awaits_encryption() && !self.allows(MayChange::Everything), "encrypt, as ordered"),
-                (is_held && !has_key, "escrow a recovery key, and add it"),
-                (is_held && has_key && volume.is_due(rotate_days), "replace the recovery key"),
-                (is_held && volume.luks.tpm_refuses, "offer to enrol the TPM again"),
+                (is_blocked && !has_key, "escrow a recovery key, and add it"),
+                (is_blocked && has_key && volume.needs_rotation(rotate_days), "replace the recovery key"),
+                (is_blocked && volume.luks.tpm_refuses, "offer to enrol the TPM again"),
             ];
             let line = |change| reportable(&format!("{}: {change}", volume.device.display()), TEXT_MAX_BYTES);
             lines.extend(changes.into_iter().filter(|(waits, _)| *waits).map(|(_, change)| line(change)));
@@ -49,7 +49,7 @@ impl AgentState {
 
 impl ManagedVolume {
     /// Whether it needs a new recovery key.
-    pub(super) fn is_due(&self, rotate_days: Option<u64>) -> bool {
+    pub(super) fn needs_rotation(&self, rotate_days: Option<u64>) -> bool {
         // In both directions: a key that was made under a clock far ahead must not last for years.
         let is_old = |key: &AgentKey, days| now().0.abs_diff(key.made_at.0) >= days * DAY_MS;
         self.must_rotate

@@ -1,5 +1,5 @@
-//! A command puts the questions of its round to the person who gave it. It holds no lock meanwhile. The service asks
-//! nobody this way: it has its [desk](super::prompts).
+//! A command asks the person who ran it, and holds no lock while it waits. The service asks through its
+//! [broker](super::prompts) instead.
 
 use std::process::Stdio;
 
@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT_SECONDS: u64 = 300;
 /// Whether the agent may ask a person for a passphrase.
 #[derive(Debug, Clone, Default)]
 pub enum Asking {
-    /// Nobody is there.
+    /// Never: nobody is present.
     #[default]
     Never,
     /// Once for each new key, through the password agents of systemd.
@@ -35,7 +35,7 @@ pub enum Asking {
 }
 
 impl Agent {
-    /// Asks the questions that a round on `order` has left in `outcome`, and runs it again after each answer.
+    /// Asks the questions that the round has left in `outcome`, and repeats the round after each answer.
     pub(super) async fn follow_up(
         &self,
         order: Order<'_>,
@@ -57,15 +57,15 @@ impl Agent {
                 }
                 _ => continue,
             };
-            if let Some(asking) = Box::pin(self.converse(volume, topic, on_terminal)).await? {
+            if let Some(asking) = Box::pin(self.ask_person(volume, topic, on_terminal)).await? {
                 outcome = Box::pin(self.work(order, asking)).await?;
             }
         }
         Ok(outcome)
     }
 
-    /// Returns what the next round is given; `None` if nothing came of the question.
-    async fn converse(
+    /// Asks one question. Returns the input for the next round, or `None` if there was no usable answer.
+    async fn ask_person(
         &self,
         volume: &ManagedVolume,
         topic: Topic,
@@ -120,7 +120,7 @@ impl Agent {
     }
 }
 
-/// Why the volume has its question.
+/// The reason for the volume's question, in words for its user.
 pub(super) fn reason(volume: &ManagedVolume) -> String {
     let need = match (volume.luks.question, &volume.encrypt, &volume.next) {
         (Some(Topic::EnrolTpm | Topic::EnrolTpmWithPin), ..) if volume.luks.tpm_refuses => {

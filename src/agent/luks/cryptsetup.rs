@@ -36,8 +36,8 @@ pub(super) enum Unlocker {
 /// Whether a `cryptsetup` is installed that can do all that the agent asks: 2.6 or later. Escrow and rotation need
 /// only 2.4.
 pub async fn has_cryptsetup() -> bool {
-    let said = stdout(program::command("cryptsetup").arg("--version")).await.unwrap_or_default();
-    String::from_utf8_lossy(&said)
+    let output = stdout(program::command("cryptsetup").arg("--version")).await.unwrap_or_default();
+    String::from_utf8_lossy(&output)
         .split([' ', '.'])
         .filter_map(|number| number.parse::<u32>().ok())
         .ge([2, 6])
@@ -74,8 +74,8 @@ impl Cryptsetup<'_> {
             .success())
     }
 
-    /// Adds `key`: one of ours in the given slot, or else a user's, with a slow hash that works where their
-    /// passphrase does.
+    /// Adds `key`. With `ours`, it is a key of the agent, and goes into that slot. Otherwise it is a user's key and gets a
+    /// slow hash. That is PBKDF2 if a passphrase has it, so that GRUB accepts the new key too.
     pub async fn add_key(
         &self,
         by: &Unlocker,
@@ -105,7 +105,7 @@ impl Cryptsetup<'_> {
         stdout(command.arg(slot.to_string())).await.map(drop)
     }
 
-    /// Writes the token of one of our keys, in the place of any other for that key.
+    /// Writes the token of one of the agent's keys, and removes any other token for that key.
     pub async fn put_token(&self, token: LuksToken) -> Result<(), AgentError> {
         let header = self.header().await?;
         let known = Vec::from_iter(header.tokens.iter().filter(|(_, known)| known.key_id == token.key_id));
@@ -169,8 +169,8 @@ impl Cryptsetup<'_> {
         checked(run_within(Duration::MAX, &mut command).await?, &command).map(drop)
     }
 
-    /// A program that may change the header. With the lock as its input, one that outlives a killed agent keeps the
-    /// next agent waiting.
+    /// A command for a program that may change the header. Its standard input is the lock file. So if it outlives a killed
+    /// agent, the next agent waits for it.
     pub fn locked(&self, program: &str) -> Result<Command, AgentError> {
         let mut command = program::command(program);
         command.stdin(self.dir.lock.try_clone().map_err(at(&self.dir.path))?).current_dir(&self.dir.path);

@@ -17,7 +17,7 @@ pub(super) struct CrypttabLine {
     pub key_file: PathBuf,
     /// It names no key and no program that gives one.
     pub asks_person: bool,
-    /// systemd tries the tokens of the volume, which it does not beside a named key.
+    /// systemd tries the volume's tokens. It does not if the line names a key and no TPM.
     pub tries_tokens: bool,
 }
 

@@ -16,7 +16,7 @@ pub(super) struct UsedVolume {
     pub uuid: Option<String>,
     pub kind: VolumeKind,
     pub is_luks: bool,
-    /// The UUID and a mount point of each file system in it that has no part on a plain disk.
+    /// The UUID and a mount point of each file system inside it. One that also spans an unencrypted disk is left out.
     pub inside: Vec<(String, PathBuf)>,
 }
 
@@ -39,7 +39,7 @@ impl UsedVolume {
     }
 }
 
-/// A device with those that are made from it, or the whole output.
+/// A device and the devices on top of it, or the whole output of `lsblk`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct BlockDevice {
@@ -112,7 +112,7 @@ impl BlockDevice {
         own.chain(self.children.iter().flat_map(Self::file_systems)).collect()
     }
 
-    /// The UUIDs of all that is not inside LUKS.
+    /// The UUIDs of the devices outside of LUKS.
     fn plain_uuids(&self) -> Vec<&str> {
         let children = self.children.iter().filter(|child| !child.is_luks());
         self.uuid.as_deref().into_iter().chain(children.flat_map(Self::plain_uuids)).collect()

@@ -19,7 +19,7 @@ use crate::error::{AgentError, at};
 pub(super) const MAGIC: &[u8] = b"LUKS\xba\xbe";
 /// The place of the UUID in the binary header.
 const UUID_BYTES: std::ops::Range<usize> = 168..204;
-/// The most that LUKS2 has.
+/// The most key slots of a LUKS2 header.
 const SLOTS_MAX: u8 = 32;
 /// The type of the token of the agent's own key.
 const OWN_KEY_TOKEN: &str = "strongroom-agent";
@@ -69,7 +69,7 @@ impl LuksToken {
         Self { kind, keyslots, key_id: Some(key_id), ..Self::default() }
     }
 
-    pub fn is_of_own_key(&self) -> bool {
+    pub fn is_for_own_key(&self) -> bool {
         self.kind == OWN_KEY_TOKEN
     }
 
@@ -92,9 +92,9 @@ pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
     }
 }
 
-/// The rounds of PBKDF2 for one of our keys. 256 random bits need no slow hash, so the number is free to mark
-/// the slot as that of this key. A token cannot do that alone: it is written after the slot, and it stays when
-/// a user changes the slot to a passphrase of their own.
+/// The PBKDF2 iterations for one of the agent's keys. A key of 256 random bits needs no slow hash, so the agent uses this
+/// number to mark the key's slot. A token alone is no reliable mark: it is written after the slot, and it stays when a user
+/// changes the slot to a passphrase.
 pub(super) fn iterations_of(key_id: KeyId) -> u64 {
     1_001 + key_id.0.as_u64_pair().1 % 16_384
 }
@@ -110,13 +110,14 @@ impl LuksHeader {
         self.keyslots.keys().copied().filter(move |slot| self.is_slot_of(*slot, key_id))
     }
 
-    /// The keys of agents that are still in the slot that their token names: own keys, or else recovery keys.
+    /// The keys that any agent has made, if they are still in the slot that their token names. With `own` these are the
+    /// agents' own keys, and otherwise the recovery keys.
     pub fn agent_keys(&self, own: bool) -> impl Iterator<Item = (KeyId, u8)> {
         let key = |token: &LuksToken| {
             let id = token.key_id?;
             Some((id, token.slots().find(|slot| self.is_slot_of(*slot, id))?))
         };
-        self.tokens.values().filter(move |token| token.is_of_own_key() == own).filter_map(key)
+        self.tokens.values().filter(move |token| token.is_for_own_key() == own).filter_map(key)
     }
 
     /// Whether `slot` needs SHA-512. For LUKS2, `grub-install` gives GRUB only SHA-256.
@@ -134,7 +135,7 @@ impl LuksHeader {
         (0..slots).filter(|slot| !self.keyslots.contains_key(slot))
     }
 
-    /// Why the agent must not change the keys now, if it must not.
+    /// Fails if the agent must not change the keys now.
     pub fn check_may_change(&self) -> Result<(), AgentError> {
         if self.has_token("ubuntu-fde") {
             return Err(Failed.because("snapd manages the keys of this volume, so the agent leaves it alone"));
@@ -146,10 +147,10 @@ impl LuksHeader {
     }
 
     /// Whether all data are encrypted. `cipher_null` stores them as they are.
-    pub fn hides_all_data(&self) -> bool {
-        let hides =
+    pub fn encrypts_all_data(&self) -> bool {
+        let encrypts =
             |segment: &Value| segment["encryption"].as_str().is_some_and(|name| !name.contains("null"));
-        self.segments.values().all(hides)
+        self.segments.values().all(encrypts)
     }
 
     /// Whether the volume is being encrypted, decrypted or re-encrypted.
@@ -204,7 +205,7 @@ impl LuksHeader {
         }
     }
 
-    /// The kind of each slot that can start the machine. That of the agent's own key cannot.
+    /// The kind of each slot that can start the machine. The slot of the agent's own key is left out.
     pub fn protectors(&self) -> impl Iterator<Item = (u8, Protector)> {
         let protector = |slot: u8| {
             // A slot that a user has changed to a passphrase keeps its token.

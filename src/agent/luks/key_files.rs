@@ -64,13 +64,13 @@ impl KeyFiles {
         private_file::write(&self.path(id), key.expose(), 0o600, true).map_err(at(&self.0))
     }
 
-    /// The file of a recovery key, unless a restart has taken it.
+    /// The file of a recovery key, unless a restart has erased it.
     pub fn find(&self, id: KeyId) -> Option<KeyFile> {
         Some(self.path(id)).filter(|path| path.exists()).map(KeyFile::from)
     }
 
     pub fn forget(&self, id: KeyId) {
-        // It may be gone already, and the next restart takes it anyway.
+        // It may be gone already, and the next restart erases it anyway.
         let _ = fs::remove_file(self.path(id));
     }
 
@@ -88,8 +88,8 @@ impl KeyFiles {
         let _ = fs::remove_file(self.passphrase(volume));
     }
 
-    /// Notes or forgets the order to replace the key of `volume`, even if its user knows no other. It outlasts an outage,
-    /// but not a restart: a user may have needed that key for it.
+    /// Sets or clears the order to replace the key of `volume` even if its user knows no other. The order survives an
+    /// outage. It does not survive a restart, because the user may have needed that key to start the machine.
     pub fn set_urgent(&self, volume: Uuid, is_urgent: bool) -> Result<(), AgentError> {
         match (is_urgent, self.is_urgent(volume)) {
             (true, false) => fs::write(self.urgency(volume), ""),

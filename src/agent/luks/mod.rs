@@ -2,7 +2,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `service`, `desk` | rounds for ever, and the questions for the user at the screen |
+//! | `service`, `prompts` | rounds for ever, and the questions for the user at the screen |
 //! | `asking` | the questions of a command |
 //! | `round` | finds the volumes |
 //! | `allowed` | what the cluster lets the agent change |
@@ -64,9 +64,10 @@ impl Agent {
         self.carry_out(Order::default(), asking).await
     }
 
-    /// Replaces the key of `device`, or else of every volume. What is left undone is left to the service.
+    /// Replaces the key of `device`, or else of every volume. The service finishes whatever this call cannot.
     ///
-    /// A recovery that waits for its user is ended on the terminal. Without one, the revealed key goes at once.
+    /// If a recovery waits for its user, this asks for the answer on the terminal. Without a terminal, it removes the
+    /// revealed key at once.
     pub async fn rotate(&self, device: Option<&Path>, asking: Asking) -> Result<RoundOutcome, AgentError> {
         let is_urgent = !matches!(asking, Asking::Terminal);
         self.carry_out(Order { device, rotates: true, is_urgent, ..Order::default() }, asking).await
@@ -85,20 +86,21 @@ impl Agent {
         let order = Order { device, ..Order::default() };
         let (round, mut state) = AgentRound::begin(self, order, Asking::Answered(key)).await?;
         state.check_allows(MayChange::Passwords)?;
-        let (places, mut problems) = round.take_in(&mut state)?;
-        for index in &places {
+        let (indices, mut problems) = round.register_volumes(&mut state)?;
+        for index in &indices {
             let problem = Box::pin(VolumeWork::new(&round, &mut state, *index).take_over()).await.err();
             let device = state.volumes[*index].device.display();
             problems.extend(problem.map(|error| error.kind.because(format!("{device}: {error}"))));
         }
         round.dir.save(&state)?;
         Ok(RoundOutcome {
-            volumes: places.iter().map(|index| state.volumes[*index].clone()).collect(),
+            volumes: indices.iter().map(|index| state.volumes[*index].clone()).collect(),
             problems,
         })
     }
 
-    /// Takes the present hardware for that of this machine, as after a repair. A lost slot of the TPM is given up.
+    /// Accepts the current hardware as this machine's, as after a repair. It also abandons unfinished enrolments of the
+    /// TPM.
     pub async fn accept_hardware(&self) -> Result<(), AgentError> {
         let (round, mut state) = AgentRound::begin(self, Order::default(), Asking::Never).await?;
         (state.hardware, state.is_on_other_hardware) = (report::hardware(), false);
@@ -146,25 +148,26 @@ impl Agent {
     /// One round, which asks nobody.
     async fn work(&self, order: Order<'_>, asking: Asking) -> Result<RoundOutcome, AgentError> {
         let (round, mut state) = AgentRound::begin(self, order, asking).await?;
-        let (places, problems) = round.take_in(&mut state)?;
+        let (indices, problems) = round.register_volumes(&mut state)?;
         if order.rotates || order.removes_other_keys {
-            round.check_order(&mut state, &places, MayChange::Passwords).await?;
+            round.check_order(&mut state, &indices, MayChange::Passwords).await?;
         }
-        for index in places.iter().filter(|_| order.rotates) {
+        for index in indices.iter().filter(|_| order.rotates) {
             if !state.allows(MayChange::Passwords) && !round.is_encrypting(&state.volumes[*index]) {
                 continue;
             }
             let volume = &mut state.volumes[*index];
             volume.must_rotate = true;
             volume.luks.cannot_enrol_tpm &= volume.luks.recovery.is_some();
-            // A restart in the encryption takes the new passphrase, and the revealed key is then all that its user has.
+            // A restart during the encryption erases the new passphrase. The revealed key is then the only one that its
+            // user has.
             let has_lost_key =
                 volume.encrypt.is_some() && volume.new_key_file.as_ref().is_some_and(|path| !path.exists());
             if order.is_urgent && !has_lost_key {
                 round.keys.set_urgent(volume.volume, true)?;
             }
         }
-        Ok(round.work(&mut state, &places, problems).await)
+        Ok(round.work(&mut state, &indices, problems).await)
     }
 
     async fn take_answer(
@@ -208,7 +211,7 @@ impl Agent {
         }
         let outcome = round.work(&mut state, &[index], Vec::new()).await;
         let volume = &state.volumes[index];
-        // After any other refusal nobody expects the device to be encrypted days later.
+        // Only an outage keeps the order. After any other failure, nobody expects the device to be encrypted days later.
         if volume.encrypt.is_some()
             && !volume.has_reached(KeyStep::Prepared)
             && outcome.problems.iter().all(|problem| problem.kind != AgentErrorKind::Away)

@@ -1,9 +1,9 @@
 //! The folder of the agent's own keys, inside the encrypted volume. Only root on the running machine can read it, and
 //! root can read the data anyway.
 //!
-//! A backup must not take a key outside. So a key is an extended attribute of an empty file, which most programs
-//! do not copy, and the folder has the marks by which others skip it. For those that take it all the same, the key is
-//! sealed to the TPM, if there is one.
+//! A backup must not copy a key out of the volume. So each key is an extended attribute of an empty file, which most
+//! programs do not copy. The folder also has the marks that tell backup programs to skip it. In case one copies it anyway,
+//! the key is sealed to the TPM, if there is one.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -27,7 +27,7 @@ use crate::error::{AgentError, at};
 const ATTRIBUTE: &str = "user.strongroom-key";
 /// The most that ext4 stores in an attribute. A sealed key has about a quarter of it.
 const ATTRIBUTE_MAX_BYTES: usize = 4096;
-/// The start of an attribute whose rest is a credential of `systemd-creds`.
+/// The prefix of a sealed key. A credential of `systemd-creds` follows it.
 const SEALED: &[u8] = b"sealed ";
 /// The first file is that of the Cache Directory Tagging Specification, which fixes its text.
 const BACKUP_MARKS: [(&str, &str); 2] =
@@ -40,11 +40,11 @@ pub(super) struct OwnKeys {
 }
 
 impl OwnKeys {
-    /// The folder for the keys of `volume`: beside the state if `shelter` holds that, or else at the top of one of its
-    /// file systems. `None` if it has no place that is writable, and safe from other users.
-    pub async fn in_shelter(shelter: &UsedVolume, state_dir: &Path, volume: Uuid) -> Option<Self> {
+    /// Finds the folder for the keys of `volume`. It is beside the state if that is inside `container`, and otherwise at
+    /// the top of one of the container's file systems. `None` if no such place is writable and safe from other users.
+    pub async fn find_in(container: &UsedVolume, state_dir: &Path, volume: Uuid) -> Option<Self> {
         let mut mounts =
-            Vec::from_iter(shelter.inside.iter().map(|(_, mount)| mount).filter(|at| at.is_absolute()));
+            Vec::from_iter(container.inside.iter().map(|(_, mount)| mount).filter(|at| at.is_absolute()));
         mounts.sort();
         let at_mounts = mounts.into_iter().map(|mount| mount.join(".strongroom-own-keys"));
         let mut found = Vec::new();
@@ -57,7 +57,7 @@ impl OwnKeys {
                 && rustix::fs::getxattr(parent, ATTRIBUTE, &mut [0_u8; 0][..])
                     != Err(rustix::io::Errno::NOTSUP)
                 && (!exists || is_ours(&folder, 0o077))
-                && shelter.holds(if exists { &folder } else { parent }).await == Some(true)
+                && container.holds(if exists { &folder } else { parent }).await == Some(true)
             {
                 found.push(Self { folder, volume });
             }
@@ -77,8 +77,8 @@ impl OwnKeys {
 
     /// Replaces the stored `key` by a sealed one, unless that is done.
     ///
-    /// An update of the firmware must not take it just when a recovery needs it. But systemd 252 cannot open what is
-    /// bound to no register, so it is bound to one that no ordinary start extends.
+    /// The key must survive a firmware update, because a recovery needs it just then. But systemd 252 cannot unseal a
+    /// credential that is bound to no register. So it is bound to one that no ordinary start extends.
     pub async fn seal(&self, id: KeyId, key: &KeyFile, keys: &KeyFiles) -> Result<(), AgentError> {
         if self.attribute(id).is_some_and(|value| value.expose().starts_with(SEALED)) {
             return Ok(());

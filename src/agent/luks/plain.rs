@@ -19,12 +19,13 @@ const MIB: u64 = 1024 * 1024;
 pub(super) const SECTOR_BYTES: usize = 512;
 /// The size of a LUKS2 header with its key slots.
 pub(super) const HEADER_BYTES: u64 = 16 * MIB;
-/// The space that encryption needs at the end: for the shift of all data, and for the first data meanwhile.
+/// The space that encryption needs at the end of the device. Half is for shifting all data behind the header, and half for
+/// a temporary copy of the first data.
 pub(super) const RESERVED_BYTES: u64 = 2 * HEADER_BYTES;
 /// The exit code of `blkid` if it recognises nothing.
 const NOTHING_FOUND: i32 = 2;
 
-/// What tells one device from another. An order may wait for days, and device names move at a restart.
+/// Identifies a device by its content. An order may wait for days, and device names can change at a restart.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PlainContent {
     bytes: u64,
@@ -144,7 +145,8 @@ pub(super) fn is_in_use(device: &Path) -> Result<bool, AgentError> {
     }
 }
 
-/// Compares names: a look at the files themselves would hang on a dead network mount.
+/// Whether a process has the file open. This compares paths, because reading the files' metadata would hang on a dead
+/// network mount.
 fn is_open_file(path: &Path) -> bool {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
     let mut open = entries(Path::new("/proc")).flat_map(|process| entries(&process.path().join("fd")));
@@ -158,7 +160,8 @@ fn is_end_free(device: &Path) -> Result<bool, AgentError> {
     Ok(end.strip_prefix(&zeros[..]).is_some_and(|copy| is_mix_of(copy, &zeros, &head)))
 }
 
-/// Whether `device` begins with a part of `header` over its first data, whose copy at the end has `digest`.
+/// Whether `header` was only partly written over the first data of `device`. The copy of that data at the end must have
+/// `digest`.
 pub(super) fn has_torn_header(device: &Path, header: &[u8], digest: &str) -> Result<bool, AgentError> {
     let (head, copy) =
         (read_part(device, 0, HEADER_BYTES).map_err(at(device))?, read_end(device, HEADER_BYTES)?);

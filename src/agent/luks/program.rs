@@ -55,6 +55,11 @@ pub(super) fn checked(output: Output, command: &Command) -> Result<Vec<u8>, Agen
     }
     let (name, action) =
         (command.as_std().get_program(), command.as_std().get_args().next().unwrap_or_default());
-    let said = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
-    Err(Failed.because(format!("{} {} failed ({}): {said}", name.display(), action.display(), output.status)))
+    let stderr = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    Err(Failed.because(format!(
+        "{} {} failed ({}): {stderr}",
+        name.display(),
+        action.display(),
+        output.status
+    )))
 }

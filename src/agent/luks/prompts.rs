@@ -1,4 +1,4 @@
-//! The questions of the service, as the user at the screen meets them.
+//! Passes the service's questions to the user at the screen, and the answers back.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -13,40 +13,41 @@ use tokio::time::timeout;
 use super::volume::rule_of;
 use crate::state::{AgentState, ManagedVolume};
 
-/// A question is not shown during an outage. Nodes are asked no more often than this whether there is one.
-const CONTACT_LASTS: Duration = Duration::from_secs(60);
+/// Questions are hidden during an outage. The service checks for an outage at most this often.
+const CONTACT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a user who signs in waits for a node.
-const VISIT_WAIT: Duration = Duration::from_millis(2_500);
-/// The calls that can wait for the service.
-const CALLS_MAX: usize = 4;
+const CONTACT_WAIT: Duration = Duration::from_millis(2_500);
+/// The most requests that can wait for the service.
+const REQUESTS_MAX: usize = 4;
 
-/// What a user wants of the service.
-pub(super) enum Call {
-    /// Somebody is at the screen, and the service is to find out whether a node answers. It drops the sender then.
-    Visit(oneshot::Sender<()>),
+/// A user's request to the service.
+pub(super) enum UserRequest {
+    /// A user is at the screen, so the service must check whether a node answers. It drops the sender when it has finished.
+    CheckContact(oneshot::Sender<()>),
     Answer(Answer, oneshot::Sender<Outcome>),
 }
 
-pub(super) struct Desk {
-    papers: Mutex<Papers>,
-    calls: mpsc::Sender<Call>,
+pub(super) struct PromptBroker {
+    prompts: Mutex<PromptState>,
+    requests: mpsc::Sender<UserRequest>,
 }
 
 #[derive(Default)]
-struct Papers {
+struct PromptState {
     open: Option<Question>,
     on_demand: Option<Question>,
     /// When the service last asked the nodes, and whether one answered.
     contact: Option<(Instant, bool)>,
 }
 
-impl Desk {
-    pub fn new() -> (Self, mpsc::Receiver<Call>) {
-        let (calls, receiver) = mpsc::channel(CALLS_MAX);
-        (Self { papers: Mutex::default(), calls }, receiver)
+impl PromptBroker {
+    pub fn new() -> (Self, mpsc::Receiver<UserRequest>) {
+        let (requests, receiver) = mpsc::channel(REQUESTS_MAX);
+        (Self { prompts: Mutex::default(), requests }, receiver)
     }
 
-    /// Takes the questions from the state. A recovery comes first, because it has a limit, and then the system.
+    /// Publishes the questions of the state. A recovery comes first, because it has a deadline. The system volume comes
+    /// next.
     pub fn publish(&self, state: &AgentState, recovery_days: u64) {
         let question = |volume: &ManagedVolume, topic| Question {
             organisation: state.organisation.clone(),
@@ -66,49 +67,50 @@ impl Desk {
             (volume.luks.recovery.as_ref().is_none_or(|recovery| recovery.is_over), !volume.luks.is_system)
         });
         let on_demand = volumes.iter().find(|volume| volume.key.is_some());
-        let mut papers = lock(&self.papers);
-        papers.open = volumes.iter().find_map(|volume| Some(question(volume, volume.luks.question?)));
-        papers.on_demand = on_demand.map(|volume| question(volume, Topic::NewPassphrase));
+        let mut prompts = lock(&self.prompts);
+        prompts.open = volumes.iter().find_map(|volume| Some(question(volume, volume.luks.question?)));
+        prompts.on_demand = on_demand.map(|volume| question(volume, Topic::NewPassphrase));
     }
 
     pub fn note_contact(&self, has_answered: bool) {
-        lock(&self.papers).contact = Some((Instant::now(), has_answered));
+        lock(&self.prompts).contact = Some((Instant::now(), has_answered));
     }
 
-    /// Whether a visitor should hear what the nodes say now: before the first round, and while a question is open.
+    /// Whether the service must contact a node before it shows a question: before the first round, and if a question is
+    /// open and the last contact is old.
     pub fn needs_contact(&self) -> bool {
-        let papers = lock(&self.papers);
-        papers.contact.is_none_or(|(at, _)| papers.open.is_some() && at.elapsed() >= CONTACT_LASTS)
+        let prompts = lock(&self.prompts);
+        prompts.contact.is_none_or(|(at, _)| prompts.open.is_some() && at.elapsed() >= CONTACT_CHECK_INTERVAL)
     }
 }
 
-impl Questions for Desk {
+impl Questions for PromptBroker {
     async fn prepare(&self) {
-        let (visit, done) = oneshot::channel();
-        if self.needs_contact() && self.calls.try_send(Call::Visit(visit)).is_ok() {
-            let _ = timeout(VISIT_WAIT, done).await;
+        let (sender, done) = oneshot::channel();
+        if self.needs_contact() && self.requests.try_send(UserRequest::CheckContact(sender)).is_ok() {
+            let _ = timeout(CONTACT_WAIT, done).await;
         }
     }
 
     fn open(&self) -> Option<Question> {
-        let papers = lock(&self.papers);
+        let prompts = lock(&self.prompts);
         // A slow node is no outage, and the answer needs none.
-        papers.open.clone().filter(|_| papers.contact.is_none_or(|(_, has_answered)| has_answered))
+        prompts.open.clone().filter(|_| prompts.contact.is_none_or(|(_, has_answered)| has_answered))
     }
 
     fn change_of_pin(&self) -> Option<Question> {
-        // A user who comes with an answer is not bothered, and needs no node.
-        let papers = lock(&self.papers);
-        papers
+        // A user who asks on their own also gets a question that an outage hides. The answer needs no node.
+        let prompts = lock(&self.prompts);
+        prompts
             .open
             .clone()
             .filter(|open| open.topic != Topic::NewPassphrase)
-            .or_else(|| papers.on_demand.clone())
+            .or_else(|| prompts.on_demand.clone())
     }
 
     async fn answer(&self, answer: Answer) -> Outcome {
         let (sender, outcome) = oneshot::channel();
-        let _ = self.calls.send(Call::Answer(answer, sender)).await;
+        let _ = self.requests.send(UserRequest::Answer(answer, sender)).await;
         outcome.await.unwrap_or(Outcome::Failed)
     }
 }
@@ -123,11 +125,11 @@ mod tests {
         state.volumes.push(ManagedVolume::default());
         state.volumes[0].luks.question = Some(Topic::NewPassphrase);
         // Nobody serves the calls.
-        let (desk, _calls) = Desk::new();
-        desk.publish(&state, 3);
-        desk.prepare().await;
-        assert!(desk.open().is_some());
-        desk.note_contact(false);
-        assert!(desk.open().is_none());
+        let (broker, _requests) = PromptBroker::new();
+        broker.publish(&state, 3);
+        broker.prepare().await;
+        assert!(broker.open().is_some());
+        broker.note_contact(false);
+        assert!(broker.open().is_none());
     }
 }

@@ -32,7 +32,7 @@ impl Uplink<'_> {
 }
 
 impl AgentRound<'_> {
-    /// Describes the volumes in `used` and those in the agent's care.
+    /// Describes the volumes in `used`, and those that the agent manages.
     pub(super) async fn description(&self, state: &AgentState, mut used: Vec<UsedVolume>) -> Description {
         let present = || state.volumes.iter().filter(|volume| !volume.is_absent);
         for ManagedVolume { device, .. } in present() {
@@ -67,7 +67,10 @@ impl AgentRound<'_> {
                 users: self.users.clone(),
             },
             tpm: TpmState::Unknown,
-            own: AgentReport { would_do: state.would_do(self.settings.rotate_days), ..Default::default() },
+            agent_report: AgentReport {
+                would_do: state.would_do(self.settings.rotate_days),
+                ..Default::default()
+            },
             // The agent has no rules of its own, and submits to those of the cluster.
             policy: DevicePolicy {
                 enforcement: Enforcement::Enforced,

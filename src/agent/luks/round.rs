@@ -1,4 +1,4 @@
-//! What a round on Linux works with, and how it finds its volumes.
+//! The context of a round on Linux, and how it finds its volumes.
 
 use std::path::{Path, PathBuf};
 
@@ -36,7 +36,7 @@ pub(super) struct Order<'a> {
     pub removes_other_keys: bool,
 }
 
-/// What a round works with. No other agent works on the same state while this exists.
+/// The context of one round. It holds the lock on the state, so no other agent runs meanwhile.
 pub(super) struct AgentRound<'a> {
     pub settings: &'a AgentSettings,
     pub asking: Asking,
@@ -89,11 +89,14 @@ impl<'a> AgentRound<'a> {
         self.used.iter().flatten()
     }
 
-    /// Takes the ordered volume into the state, or else the configured ones, or else the built-in ones. Returns the
-    /// places of those to work on, and the problems.
-    pub fn take_in(&self, state: &mut AgentState) -> Result<(Vec<usize>, Vec<AgentError>), AgentError> {
+    /// Adds volumes to the state: the one that the order names, or else the configured ones, or else the built-in ones.
+    /// Returns the indices of the volumes to work on, and the problems.
+    pub fn register_volumes(
+        &self,
+        state: &mut AgentState,
+    ) -> Result<(Vec<usize>, Vec<AgentError>), AgentError> {
         if let Some(device) = self.order.device {
-            return Ok((vec![take_in(state, device)?], Vec::new()));
+            return Ok((vec![register_volume(state, device)?], Vec::new()));
         }
         let mut problems = Vec::from_iter(self.used.clone().err());
         let mut devices: Vec<&PathBuf> = self.settings.devices.iter().collect();
@@ -104,30 +107,31 @@ impl<'a> AgentRound<'a> {
                     .map(|used| &used.device),
             );
         }
-        problems.extend(devices.into_iter().filter_map(|device| take_in(state, device).err()));
+        problems.extend(devices.into_iter().filter_map(|device| register_volume(state, device).err()));
         Ok(((0..state.volumes.len()).filter(|index| !state.volumes[*index].is_absent).collect(), problems))
     }
 
-    /// Works on the volumes at these places of the state, and reports on all.
+    /// Works on the volumes at these indices of the state, and reports on all.
     pub async fn work(
         &self,
         state: &mut AgentState,
-        places: &[usize],
+        indices: &[usize],
         problems: Vec<AgentError>,
     ) -> RoundOutcome {
         // An encryption goes on without waiting for a node.
-        if !places.iter().any(|index| self.is_encrypting(&state.volumes[*index])) {
+        if !indices.iter().any(|index| self.is_encrypting(&state.volumes[*index])) {
             self.learn_requirements(state).await;
         }
-        crate::round::run(self, &self.uplink, &self.dir, state, places, problems).await
+        crate::round::run(self, &self.uplink, &self.dir, state, indices, problems).await
     }
 
-    /// Takes the cluster's requirements into the state. Without an answer, the last ones hold. Older nodes lack the call.
+    /// Copies the cluster's requirements into the state. If the call fails, the stored ones still apply.
     pub async fn learn_requirements(&self, state: &mut AgentState) {
         let ask = async || Box::pin(self.uplink.requirements()).await;
         if let Ok(Requirements { released, may_change }) = self.requirements.get_or_init(ask).await.clone() {
             (state.organisation, state.help_contact) = (released.organisation, released.help_contact);
-            // Without the setting, released scripts encrypt an exempt machine.
+            // An exemption applies only if `may_change` is set. Without it, released scripts must still be able to encrypt
+            // an exempt machine.
             (state.may_change, state.luks.is_exempt) =
                 (may_change, released.is_exempt && may_change.is_some());
         }
@@ -137,26 +141,28 @@ impl<'a> AgentRound<'a> {
         matches!(self.requirements.get(), Some(Ok(_)))
     }
 
-    /// Fails if the question for the requirements has failed in this round. A refusal would never pass, so it does not count.
-    pub fn check_was_answered(&self) -> Result<(), AgentError> {
+    /// Fails if the call for the requirements has failed in this round. A denial is ignored, because it would block the
+    /// agent for ever.
+    pub fn check_requirements_call(&self) -> Result<(), AgentError> {
         match self.requirements.get() {
             Some(Err(error)) if error.kind != Denied => Err(error.clone()),
             _ => Ok(()),
         }
     }
 
-    /// Refuses an order for the volumes at these places that the cluster does not allow, unless it finishes an encryption.
+    /// Refuses an order that the cluster does not allow. It is always allowed if one of these volumes is in the middle of
+    /// its encryption.
     pub async fn check_order(
         &self,
         state: &mut AgentState,
-        places: &[usize],
+        indices: &[usize],
         needed: MayChange,
     ) -> Result<(), AgentError> {
-        if places.iter().any(|index| self.is_encrypting(&state.volumes[*index])) {
+        if indices.iter().any(|index| self.is_encrypting(&state.volumes[*index])) {
             return Ok(());
         }
         self.learn_requirements(state).await;
-        // The refusal holds through an outage. It stands even if it cannot be stored.
+        // Store the limit, so that it applies during an outage too. The order is refused even if that fails.
         state.check_allows(needed).inspect_err(|_| drop(self.dir.save(state)))
     }
 
@@ -167,11 +173,11 @@ impl<'a> AgentRound<'a> {
                 || volume_on(&volume.device) == Ok(Some(volume.volume)))
     }
 
-    /// Stores the order to encrypt `device`, unless it is encrypted. Returns its place in the state.
+    /// Stores the order to encrypt `device`, unless it is encrypted. Returns its index in the state.
     pub async fn order_encryption(&self, state: &mut AgentState, device: &Path) -> Result<usize, AgentError> {
         check_is_device(device)?;
         if volume_on(device)?.is_some() {
-            return take_in(state, device);
+            return register_volume(state, device);
         }
         // Links that name the file system vanish when the header replaces it. Others outlast a restart.
         let vanishes = device.starts_with("/dev/disk/by-uuid") || device.starts_with("/dev/disk/by-label");
@@ -229,8 +235,8 @@ impl Driver for AgentRound<'_> {
     }
 }
 
-/// The place in the state of the volume on `device`. A new one is added.
-fn take_in(state: &mut AgentState, device: &Path) -> Result<usize, AgentError> {
+/// Returns the index of the volume on `device`. A new volume is added to the state first.
+fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, AgentError> {
     check_is_device(device)?;
     let (name, device) = (device.display(), std::path::absolute(device).map_err(at(device))?);
     let Some(volume) = volume_on(&device)? else {

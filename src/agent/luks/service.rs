@@ -1,4 +1,4 @@
-//! The service: rounds for ever, and between them the calls of the user at the screen.
+//! The service: it runs rounds for ever, and between them handles the requests of the user at the screen.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -12,14 +12,14 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::Asking;
-use super::prompts::{Call, Desk};
+use super::prompts::{PromptBroker, UserRequest};
 use super::round::Order;
 use crate::state::{AgentState, StateDir};
 use crate::{Agent, AgentError, Uplink, random_up_to};
 
 struct Service<'a> {
     agent: &'a Agent,
-    desk: Arc<Desk>,
+    broker: Arc<PromptBroker>,
     /// The pause until the next round; `None` before the first.
     pause: Option<Duration>,
     /// The rounds in a row that had a problem.
@@ -29,14 +29,14 @@ struct Service<'a> {
 impl Agent {
     /// Runs rounds for ever, after a random delay. It never waits for a person.
     pub async fn serve(&self) -> Infallible {
-        let (desk, calls) = Desk::new();
-        let service = Service { agent: self, desk: Arc::new(desk), pause: None, failures: 0 };
-        let (desk, socket) = (service.desk.clone(), self.socket());
+        let (broker, requests) = PromptBroker::new();
+        let service = Service { agent: self, broker: Arc::new(broker), pause: None, failures: 0 };
+        let (broker, socket) = (service.broker.clone(), self.socket());
         let listen = async {
-            let Err(error) = strongroom_dialog::serve(desk, &socket).await;
+            let Err(error) = strongroom_dialog::serve(broker, &socket).await;
             tracing::warn!("no question will reach a user: {}: {error}", socket.display());
         };
-        tokio::join!(Box::pin(service.run(calls)), listen).0
+        tokio::join!(Box::pin(service.run(requests)), listen).0
     }
 
     /// Where the service listens for the user. That is beside its runtime directory, which is private.
@@ -47,38 +47,38 @@ impl Agent {
 }
 
 impl Service<'_> {
-    async fn run(mut self, mut calls: mpsc::Receiver<Call>) -> Infallible {
+    async fn run(mut self, mut requests: mpsc::Receiver<UserRequest>) -> Infallible {
         self.publish();
         loop {
             let pause = self.pause.unwrap_or_else(|| random_up_to(self.agent.settings.start_delay));
             let agent = self.agent;
             let mut due = pin!(timeout(pause, agent.state_written()));
             loop {
-                let call = tokio::select! {
+                let request = tokio::select! {
                     _ = &mut due => None,
-                    Some(call) = calls.recv() => Some(call),
+                    Some(request) = requests.recv() => Some(request),
                 };
-                if self.attend(call).await {
+                if self.handle(request).await {
                     break;
                 }
             }
         }
     }
 
-    /// Serves a call, or else runs the round that is due. Returns whether a round has run.
-    async fn attend(&mut self, call: Option<Call>) -> bool {
-        match call {
-            Some(Call::Visit(_waiting)) if self.pause.is_some() => {
-                if self.desk.needs_contact() {
-                    self.desk.note_contact(Box::pin(self.ask_a_node()).await.is_ok());
+    /// Handles a request, or else runs the round that is due. Returns whether a round has run.
+    async fn handle(&mut self, request: Option<UserRequest>) -> bool {
+        match request {
+            Some(UserRequest::CheckContact(_waiting)) if self.pause.is_some() => {
+                if self.broker.needs_contact() {
+                    self.broker.note_contact(Box::pin(self.ask_a_node()).await.is_ok());
                 }
                 return false;
             }
             // A user who signs in after a recovery does not wait for the random delay.
-            Some(Call::Visit(_waiting)) => self.round(Asking::Once).await,
+            Some(UserRequest::CheckContact(_waiting)) => self.round(Asking::Once).await,
             None => self.round(Asking::Once).await,
-            Some(Call::Answer(answer, sender)) => {
-                let (outcome, has_run) = Box::pin(self.take(answer)).await;
+            Some(UserRequest::Answer(answer, sender)) => {
+                let (outcome, has_run) = Box::pin(self.handle_answer(answer)).await;
                 // The window may have closed.
                 let _ = sender.send(outcome);
                 return has_run;
@@ -88,7 +88,7 @@ impl Service<'_> {
     }
 
     /// Returns the outcome, and whether a round has run.
-    async fn take(&mut self, Answer { topic, drive, proof, typed }: Answer) -> (Outcome, bool) {
+    async fn handle_answer(&mut self, Answer { topic, drive, proof, typed }: Answer) -> (Outcome, bool) {
         let secret = |typed: Typed| Secret::from(typed.0.clone());
         let find = |state: AgentState| {
             let mut volumes = state.volumes.into_iter();
@@ -100,7 +100,7 @@ impl Service<'_> {
             return (Outcome::Failed, false);
         };
         let mut outcome = self.agent.take_answer(volume.volume, topic, &proof, new.as_ref()).await;
-        // Unasked, the user may have the recovery key of any volume.
+        // If the agent has not asked, the user may have typed the recovery key of any volume.
         if volume.luks.question != Some(topic) {
             let all = self.state().map(|state| state.volumes).unwrap_or_default();
             for other in all
@@ -135,7 +135,7 @@ impl Service<'_> {
         let before = reported_at(self);
         let outcome = Box::pin(self.agent.work(Order::default(), asking)).await;
         let problems = outcome.map_or_else(|error| vec![error], |outcome| outcome.problems);
-        self.desk.note_contact(reported_at(self) != before);
+        self.broker.note_contact(reported_at(self) != before);
         self.publish();
         let pause = *self.pause.insert(self.agent.pause_after(&problems, &mut self.failures));
         for problem in problems {
@@ -143,14 +143,14 @@ impl Service<'_> {
         }
     }
 
-    /// Under the lock, because a connection may renew the certificate.
+    /// Checks that a node answers. This holds the lock, because a connection may renew the certificate.
     async fn ask_a_node(&self) -> Result<(), AgentError> {
         let dir = StateDir::lock(self.agent.settings.state_dir()).await?;
         Uplink::with_members(self.agent, &AgentState::read(&dir.path)?.members).pending_keys().await.map(drop)
     }
 
     fn publish(&self) {
-        self.state().inspect(|state| self.desk.publish(state, self.agent.settings.recovery_days));
+        self.state().inspect(|state| self.broker.publish(state, self.agent.settings.recovery_days));
     }
 
     /// `None` if it cannot be read, which each round reports.

@@ -21,7 +21,7 @@ pub struct LuksVolume {
     pub own_key: Option<KeyId>,
     /// What a person must answer.
     pub question: Option<Topic>,
-    /// The reveal of its key.
+    /// The recovery that began when its key was revealed.
     pub recovery: Option<Recovery>,
     /// It has a slot of the TPM, which no longer opens.
     pub tpm_refuses: bool,
@@ -37,7 +37,7 @@ pub struct LuksVolume {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LuksNotes {
-    /// The cluster last said that the machine has an exemption, and a value of `may_change`.
+    /// The cluster last said that the machine is exempt, and it has `may_change` set.
     pub is_exempt: bool,
     /// By volume, the slot and the digest of a forgotten passphrase, while it is being replaced.
     pub forgotten: BTreeMap<Uuid, (u8, String)>,
@@ -45,7 +45,7 @@ pub(crate) struct LuksNotes {
     pub enrolments: BTreeMap<Uuid, Enrolment>,
 }
 
-/// What is needed to finish an enrolment of the TPM after a crash.
+/// The data that is needed to finish an enrolment of the TPM after a crash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Enrolment {
     pub registers: Vec<u64>,
@@ -90,7 +90,7 @@ impl AgentState {
     }
 
     /// The line for the boot prompt. A script reads it from JSON, so it needs no escapes.
-    pub(super) fn whom_to_call(&self) -> Option<String> {
+    pub(super) fn help_line(&self) -> Option<String> {
         const MAX_BYTES: usize = 200;
         let parts = [&self.organisation, &self.help_contact].map(|part| part.replace(['"', '\\'], " "));
         let contact = crate::report::reportable(&parts[1], MAX_BYTES);
@@ -147,7 +147,7 @@ mod tests {
         let line = |organisation: &str, contact: &str| {
             let mut state = empty();
             (state.organisation, state.help_contact) = (organisation.into(), contact.into());
-            state.whom_to_call()
+            state.help_line()
         };
         assert_eq!(line("", ""), None);
         assert_eq!(line("\"Acme\"\\", "call\n4357").unwrap(), "Acme, call 4357");

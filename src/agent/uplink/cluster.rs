@@ -30,8 +30,12 @@ pub trait Cluster {
     /// The keys of this machine that are to be replaced, and those of `named` that the cluster has for it.
     async fn known_keys(&self, named: &[KeyId]) -> Result<Vec<KnownKey>, AgentError>;
 
-    /// Sends the compliance document, and what the agent says of its `own` work.
-    async fn submit(&self, document: &ComplianceDocument, own: &AgentReport) -> Result<(), AgentError>;
+    /// Sends the compliance document, and the agent's report on its own work.
+    async fn submit(
+        &self,
+        document: &ComplianceDocument,
+        agent_report: &AgentReport,
+    ) -> Result<(), AgentError>;
 
     /// The addresses of the members. `None` during an outage, and if the nodes are too old to tell.
     async fn members(&self) -> Option<Vec<String>>;
@@ -51,7 +55,7 @@ pub struct KnownKey {
     pub escrowed_at: Timestamp,
     /// When a person saw it, if it is to be replaced for that.
     pub seen_at: Option<Timestamp>,
-    /// The cluster takes another key for the one in use.
+    /// The cluster considers another key to be in use.
     pub is_retired: bool,
 }
 
@@ -61,8 +65,8 @@ impl Cluster for Uplink<'_> {
     }
 
     async fn requirements(&self) -> Result<Requirements, AgentError> {
-        let (route, machine) = (&self.caller().await?.0, self.machine().await?);
-        // A node that lags or is older must not lift what the driver has stored.
+        let (route, machine) = (&self.connection().await?.0, self.machine().await?);
+        // Send the stored limit, so that a lagging or older node cannot lift it.
         let known = AgentState::read(self.agent.settings.state_dir())?.may_change;
         route
             .call(|client| client.agent_requirements(&machine, known))
@@ -71,7 +75,7 @@ impl Cluster for Uplink<'_> {
     }
 
     async fn deposit(&self, deposit: &Deposit) -> Result<Result<Receipt, String>, AgentError> {
-        let (route, tls) = self.caller().await?;
+        let (route, tls) = self.connection().await?;
         match route.call(|client| client.escrow(deposit)).await {
             Ok(receipt) => check_receipt(&receipt, deposit, tls).map(|()| Ok(receipt)),
             Err(refusal @ ClientError::Conflict(_)) => Ok(Err(refusal.to_string())),
@@ -84,7 +88,7 @@ impl Cluster for Uplink<'_> {
     }
 
     async fn known_keys(&self, named: &[KeyId]) -> Result<Vec<KnownKey>, AgentError> {
-        let (route, machine) = (&self.caller().await?.0, self.machine().await?);
+        let (route, machine) = (&self.connection().await?.0, self.machine().await?);
         let answer = route.call(|client| client.key_states(&machine, named)).await;
         let known = |key: RotationKey| {
             Ok(KnownKey {
@@ -98,11 +102,15 @@ impl Cluster for Uplink<'_> {
         answer.map_err(|error| self.failed(error))?.keys.into_iter().map(known).collect()
     }
 
-    async fn submit(&self, document: &ComplianceDocument, own: &AgentReport) -> Result<(), AgentError> {
-        let (route, _) = self.caller().await?;
+    async fn submit(
+        &self,
+        document: &ComplianceDocument,
+        agent_report: &AgentReport,
+    ) -> Result<(), AgentError> {
+        let (route, _) = self.connection().await?;
         let (whole, report) = (document.to_json(), document.report.to_json());
-        let answer = match route.call(|client| client.put_agent_report(&whole, Some(own))).await {
-            // A node before 0.2.0 knows only the fields of the report. Nor may any other addition cost the report.
+        let answer = match route.call(|client| client.put_agent_report(&whole, Some(agent_report))).await {
+            // A node before 0.2.0 rejects the added fields. Whatever a node rejects, send the plain report instead of none.
             Err(ClientError::Invalid { .. }) => route.call(|client| client.put_compliance(&report)).await,
             answer => answer,
         };
@@ -110,7 +118,7 @@ impl Cluster for Uplink<'_> {
     }
 
     async fn members(&self) -> Option<Vec<String>> {
-        let (route, _) = self.caller().await.ok()?;
+        let (route, _) = self.connection().await.ok()?;
         // A node that answered at first and failed later may be cut off, and know only former members.
         let first = self.directory.get().cloned().flatten().filter(|_| !self.nodes.is_diverted());
         let mut members = first.unwrap_or_default().endpoints;

@@ -24,7 +24,7 @@ const ENROLMENT_KEY_MAX_BYTES: u64 = 192 * 1024;
 /// The age at which a certificate is renewed. A renewal costs the cluster no write, and brings its current CAs.
 const RENEWAL_AGE: Duration = Duration::from_secs(24 * 3_600);
 
-/// What shows the cluster that a device may enrol.
+/// The proof that a device may enrol.
 pub(crate) enum Proof {
     Key(Box<EnrolmentKey>),
     /// The credentials of its computer certificate.

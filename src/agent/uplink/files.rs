@@ -13,7 +13,7 @@ const COMPUTER_CERTIFICATE_FILE: &str = "computer.crt";
 /// The private key of that certificate.
 const COMPUTER_KEY_FILE: &str = "computer.key";
 
-/// The system holds no key.
+/// On Linux the key is always a file, so this returns `None`.
 pub fn held_key(_profile: &Path) -> Result<Option<HeldKey>, AgentError> {
     Ok(None)
 }

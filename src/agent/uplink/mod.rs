@@ -36,7 +36,7 @@ use super::windows::credentials;
 pub struct Uplink<'a> {
     agent: &'a Agent,
     nodes: Nodes<'a>,
-    caller: OnceCell<Result<(Route, Tls), AgentError>>,
+    connection: OnceCell<Result<(Route, Tls), AgentError>>,
     /// The answer to the first call of the round. It is empty if the call was refused, and `None` if no node answered.
     directory: OnceLock<Option<Directory>>,
     /// Why the enrolment key was refused. That says more than the later refusals of the old certificate.
@@ -52,7 +52,7 @@ pub enum KeyStanding {
     Good,
     /// A person has seen it.
     Seen,
-    /// The cluster has lost it, or takes a newer key for the one in use.
+    /// The cluster has lost it, or considers a newer key to be in use.
     Stale,
 }
 
@@ -67,7 +67,7 @@ impl<'a> Uplink<'a> {
         Self {
             agent,
             nodes: Nodes::new(agent, members),
-            caller: OnceCell::new(),
+            connection: OnceCell::new(),
             directory: OnceLock::new(),
             refused_enrolment: OnceLock::new(),
             outage: OnceLock::new(),
@@ -76,7 +76,7 @@ impl<'a> Uplink<'a> {
 
     /// The name in the device's certificate.
     pub async fn machine(&self) -> Result<MachineId, AgentError> {
-        Ok(self.caller().await?.1.identity().name.parse()?)
+        Ok(self.connection().await?.1.identity().name.parse()?)
     }
 
     /// Escrows a key as pending. The receipt is verified, and names this key and volume.
@@ -107,7 +107,7 @@ impl<'a> Uplink<'a> {
 
     /// Tells the cluster that the device uses this key, and none of its older ones.
     pub async fn confirm(&self, key_id: KeyId) -> Result<KeyStanding, AgentError> {
-        let (route, machine) = (&self.caller().await?.0, self.machine().await?);
+        let (route, machine) = (&self.connection().await?.0, self.machine().await?);
         let confirm = || route.call(|client| client.confirm_key(&machine, key_id));
         let mut answer = confirm().await;
         if matches!(answer, Err(ClientError::NotFound(_) | ClientError::Conflict(_))) {
@@ -125,16 +125,16 @@ impl<'a> Uplink<'a> {
 
     /// The keys of this machine that the cluster has, and that wait to be confirmed or replaced.
     pub async fn pending_keys(&self) -> Result<Vec<KeyId>, AgentError> {
-        let (route, machine) = (&self.caller().await?.0, self.machine().await?);
+        let (route, machine) = (&self.connection().await?.0, self.machine().await?);
         route.client().compare_clusters().await;
         let answer = route.call(|client| client.rotation(&machine, 0)).await;
         answer.map_err(|error| self.failed(error))?.keys.iter().map(|key| Ok(key.key_id.parse()?)).collect()
     }
 
-    async fn caller(&self) -> Result<&(Route, Tls), AgentError> {
-        let caller =
-            self.caller.get_or_init(|| Box::pin(self.connect())).await.as_ref().map_err(Clone::clone)?;
-        self.outage.get().cloned().map_or(Ok(caller), Err)
+    async fn connection(&self) -> Result<&(Route, Tls), AgentError> {
+        let connection =
+            self.connection.get_or_init(|| Box::pin(self.connect())).await.as_ref().map_err(Clone::clone)?;
+        self.outage.get().cloned().map_or(Ok(connection), Err)
     }
 
     async fn connect(&self) -> Result<(Route, Tls), AgentError> {
@@ -181,8 +181,8 @@ impl<'a> Uplink<'a> {
             )));
         }
         let route = self.nodes.route(&tls)?;
-        // Not in every round, which would cost a connection to each node. Later rounds begin at a random endpoint, and so
-        // come to the successor too. A client with a zone compares by itself.
+        // Compare only in the first round, because it costs a connection to each node. Later rounds begin at a random
+        // endpoint, and so also reach a cluster that has replaced this one. A client with a zone compares by itself.
         if is_first_round {
             route.client().compare_clusters().await;
         }

@@ -53,7 +53,7 @@ impl Origin {
             let TlsPaths { cert, key, .. } = TlsPaths::profile(profile);
             [cert, key, profile.join(STATE_FILE)].iter().try_for_each(|file| super::remove_file(file))?;
         }
-        // Last, so that a crash does not leave the old key under the new record.
+        // Write the record last, so that a crash does not leave the old key under the new record.
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other);
         text.and_then(|text| private_file::write(&path, &text, 0o644, true)).map_err(at(&path))?;
         Ok(is_copy)

@@ -117,8 +117,8 @@ pub fn user_names(
     [sid, upn].into_iter().filter_map(|name| name?.parse().ok()).chain([account]).collect()
 }
 
-/// The places of the `certificates` (DER) with which `host` can enrol at `now` (Unix seconds), the newest first. A host
-/// without a domain takes one of any domain.
+/// The indices of the `certificates` (DER) with which `host` can enrol at `now` (Unix seconds), the newest first. A host
+/// without a domain accepts a certificate of any domain.
 pub fn computer_certificates(
     certificates: &[&[u8]],
     host: &MachineId,

@@ -2,7 +2,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `system` | calls Windows; the others call nothing of it, and are tested on every system |
+//! | `system` | calls Windows; the other modules do not, and are tested on every system |
 //! | `settings` | reads the values of the registry |
 //! | `facts` | interprets disks, drivers, names and certificates |
 //! | `copies` | notices a profile that came with an image |

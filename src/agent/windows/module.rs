@@ -99,7 +99,7 @@ impl Module {
 }
 
 impl ModuleConfig {
-    /// That of the module which the program in `profile` has taken over; an empty one if there was none.
+    /// The configuration of the module that the program in `profile` has replaced. It is empty if there was no module.
     pub fn inherited(profile: &Path) -> Result<Self, AgentError> {
         read(&profile.join(INHERITED_FILE))
     }

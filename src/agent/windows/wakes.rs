@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 /// The shortest time between two such rounds.
 const WAKE_GAP: Duration = Duration::from_secs(10 * 60);
 
-/// A wish that comes too early is granted when the gap is over, together with all others until then.
+/// Limits the rate of such rounds. Requests that come too early are combined into one round at the end of the gap.
 #[derive(Debug, Default)]
-pub struct Wakes {
+pub struct WakeLimiter {
     next_allowed: Option<Instant>,
     is_wanted: bool,
 }
 
-impl Wakes {
-    /// Notes a wish for a round.
+impl WakeLimiter {
+    /// Requests a round.
     pub fn want(&mut self) {
         self.is_wanted = true;
     }
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_user_who_unlocks_all_the_time_starts_one_round_in_each_gap() {
-        let (mut wakes, start) = (Wakes::default(), Instant::now());
+        let (mut wakes, start) = (WakeLimiter::default(), Instant::now());
         let mut rounds = Vec::new();
         for minute in 0..60 {
             if minute < 15 {

@@ -1,4 +1,4 @@
-//! The service's side of the connections: who is served, and how much of the service a user can occupy.
+//! The service's side of the connections: who is served, and the limits on a user's connections.
 
 use std::io;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ async fn converse(
     let answer = within(timeout, exchange).await?;
 
     let _turn = turn.lock().await;
-    // No timeout, and no matter if the caller hangs up: a change to a drive is not abandoned halfway.
+    // This has no timeout, and continues if the caller hangs up: a change to a drive must not be abandoned halfway.
     let outcome = questions.answer(answer).await;
     let reply = async {
         protocol::send(&mut stream, &outcome).await?;

@@ -18,7 +18,7 @@ use crate::page::Page;
 use crate::protocol::within;
 use crate::texts::{self, linux};
 
-/// Then the window closes: its question may be out of date, and a proof must not stay in memory.
+/// A window closes after this time: its question may be out of date, and a proof must not stay in memory.
 const WINDOW_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// A shorter wait gets no window.
 const QUIET_WAIT: Duration = Duration::from_secs(1);

@@ -34,7 +34,7 @@ impl VolumeWork<'_> {
             let key = self.recovery_key().await?;
             self.cryptsetup.finish_encryption(&key).await?;
         }
-        // Stored with the next step. Until then a crash leads here again.
+        // This is saved with the next step. After a crash before that, this function runs again.
         self.volume_mut().encrypt = None;
         Ok(())
     }
@@ -72,7 +72,7 @@ impl VolumeWork<'_> {
             fs::remove_file(&draft).map_err(at(&draft))?;
         }
         self.check_device().await?;
-        self.check_way_in()?;
+        self.check_user_gets_key()?;
         let not_started = |error: AgentError| {
             error.kind.because(format!("encryption does not start without an escrowed key: {error}"))
         };
@@ -85,9 +85,9 @@ impl VolumeWork<'_> {
         self.cryptsetup.start_encryption(volume, &key, (self.next().id, FIRST_SLOT)).await
     }
 
-    /// Refuses to begin if the user would have no key afterwards. Released scripts give none, so a key is demanded only
-    /// where the cluster has the setting `may_change`.
-    fn check_way_in(&self) -> Result<(), AgentError> {
+    /// Refuses to begin if the user would have no key afterwards. Released scripts pass no key, so one is required only if
+    /// the cluster has `may_change` set.
+    fn check_user_gets_key(&self) -> Result<(), AgentError> {
         match &self.volume().new_key_file {
             Some(path) if !fs::metadata(path).is_ok_and(|file| file.len() > 0) => Err(Invalid.because(
                 "its new key file is gone, or a restart has taken its new passphrase; give the order again, or cancel it",
@@ -111,8 +111,8 @@ impl VolumeWork<'_> {
         content.check_has_space(&device)
     }
 
-    /// Copies the header again if `cryptsetup` was killed while it did that. Starting anew would be fatal: the
-    /// half header would be taken for the first data, and overwrite their only copy.
+    /// Copies the header again if `cryptsetup` was killed while it copied it. Starting from the beginning would destroy
+    /// data: the half-written header would be taken for the first data, and overwrite their only copy.
     fn complete_header(&self) -> Result<(), AgentError> {
         let (device, draft) = (&self.cryptsetup.device, self.cryptsetup.draft_header(self.volume().volume));
         if !draft.exists() {

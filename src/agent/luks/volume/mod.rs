@@ -1,8 +1,8 @@
 //! The work on one volume: prove its key, and replace the key if that is due. Taking over is a replacement with
 //! no key before it.
 //!
-//! Each [step](KeyStep) is stored when it is finished, and can be repeated. A key reaches the volume only with a
-//! receipt of this round, and an older one leaves it only while the new one is proved.
+//! Each [step](KeyStep) is stored when it is finished, and can be repeated. A key is added only after this round has
+//! escrowed it. An older key is removed only while the new one is proved to open the volume.
 
 mod encrypt;
 mod other_keys;
@@ -69,24 +69,25 @@ impl<'a> VolumeWork<'a> {
         self.luks().is_system = self.is_system();
         self.test_tpm().await?;
         if !self.state.allows(MayChange::Passwords) {
-            return Box::pin(self.watch()).await;
+            return Box::pin(self.work_without_changes()).await;
         }
         let enrolled = self.finish_enrolment(None).await;
-        // None of these must hold up the key in escrow. The own key comes first, so that an answer outlasts an outage.
+        // A failure of these steps must not delay the escrow. The own key comes first, so that the user's answer is not
+        // lost in an outage.
         let added = self.add_new_key_file().await;
-        let mut kept = Box::pin(self.keep_own_key()).await;
+        let mut own_key_ensured = Box::pin(self.ensure_own_key()).await;
         let old = self.volume().key.as_ref().map(|key| key.id);
         Box::pin(self.replace_key_if_due()).await?;
         if old != self.volume().key.as_ref().map(|key| key.id) {
-            kept = Box::pin(self.keep_own_key()).await;
+            own_key_ensured = Box::pin(self.ensure_own_key()).await;
         }
         if self.round.order.removes_other_keys {
             self.remove_other_keys().await?;
         }
         // The contact for the boot prompt may have changed.
-        let named = self.name_slot(self.volume().key.as_ref().filter(|key| key.opens)).await;
-        added.and(kept).and(named).and(enrolled)?;
-        // The command of a script has done its work. The service's next round tells of the TPM.
+        let token_written = self.write_token(self.volume().key.as_ref().filter(|key| key.opens)).await;
+        added.and(own_key_ensured).and(token_written).and(enrolled)?;
+        // A script's command succeeds even if the TPM refuses. The service reports that in its next round.
         let Order { device, rotates, .. } = self.round.order;
         let is_script = (rotates || device.is_some()) && !matches!(self.round.asking, Asking::Terminal);
         match self.volume().luks {
@@ -100,10 +101,10 @@ impl<'a> VolumeWork<'a> {
         }
     }
 
-    /// The round of an agent that may change nothing. It finishes only what would leave the volume without a way in
-    /// for its user, or without a confirmed key.
-    async fn watch(&mut self) -> Result<(), AgentError> {
-        // The user cannot answer now, and so still gets the last hours of a recovery afterwards.
+    /// The round of an agent that may change nothing. It finishes a change only if the volume would otherwise have no key
+    /// for its user, or no confirmed key.
+    async fn work_without_changes(&mut self) -> Result<(), AgentError> {
+        // The user cannot answer now. So the last hours of a recovery begin again when changes are allowed.
         self.luks().recovery.iter_mut().for_each(|recovery| recovery.is_ending = false);
         let header = self.cryptsetup.header().await?;
         // The slot of an encryption has no token yet.
@@ -125,7 +126,7 @@ impl<'a> VolumeWork<'a> {
     async fn ask_about_key(&mut self) -> Result<(), AgentError> {
         let in_use = self.volume().key.as_ref().filter(|key| key.opens && self.volume().next.is_none());
         match in_use.map(|key| key.id) {
-            Some(key_id) => self.volume_mut().must_rotate |= self.is_unfit(key_id).await?,
+            Some(key_id) => self.volume_mut().must_rotate |= self.confirm_and_check_rotation(key_id).await?,
             None => self.look_for_recovery().await?,
         }
         Ok(())
@@ -137,7 +138,7 @@ impl<'a> VolumeWork<'a> {
         if self.volume().next.is_some() {
             self.replace_key().await?;
         }
-        if self.volume().is_due(self.round.settings.rotate_days) {
+        if self.volume().needs_rotation(self.round.settings.rotate_days) {
             self.replace_key().await?;
         }
         Ok(())
@@ -145,8 +146,8 @@ impl<'a> VolumeWork<'a> {
 
     /// Finds out which keys in escrow open the volume, and which keys of other machines it has.
     ///
-    /// After a restart the agent has no key, and the cluster never gives one to a device. But a slot that is the
-    /// same to the byte as when its key opened it still opens with that key.
+    /// After a restart the agent has no key, and the cluster never gives one to a device. But if a slot has not changed by
+    /// a byte since its key opened it, that key still opens it.
     async fn prove(&mut self) -> Result<(), AgentError> {
         let header = self.cryptsetup.header().await?;
         let volume = &mut self.state.volumes[self.index];
@@ -170,7 +171,7 @@ impl<'a> VolumeWork<'a> {
     }
 
     /// Confirms a key, and returns whether the cluster wants another.
-    async fn is_unfit(&mut self, key_id: KeyId) -> Result<bool, AgentError> {
+    async fn confirm_and_check_rotation(&mut self, key_id: KeyId) -> Result<bool, AgentError> {
         let standing = self.round.uplink.confirm(key_id).await?;
         match standing {
             KeyStanding::Good => {}
@@ -182,8 +183,8 @@ impl<'a> VolumeWork<'a> {
         Ok(standing != KeyStanding::Good)
     }
 
-    /// Gives up a next key that a restart took before it was tested, or whose slot has changed since. Its slot
-    /// is removed once another key is proved.
+    /// Drops the next key if a restart erased it before its test, or if its slot has changed since. The slot is removed
+    /// once another key is proved.
     async fn drop_unusable_next(&mut self) -> Result<(), AgentError> {
         let Some(next) = &self.volume().next else { return Ok(()) };
         let is_usable = next.opens || (next.digest.is_none() && self.round.keys.find(next.id).is_some());
@@ -194,7 +195,7 @@ impl<'a> VolumeWork<'a> {
         if is_usable && !is_lost {
             return Ok(());
         }
-        self.name_slot(Some(next)).await?;
+        self.write_token(Some(next)).await?;
         self.round.keys.forget(next.id);
         let volume = self.volume_mut();
         (volume.next, volume.must_rotate) = (None, true);
@@ -209,19 +210,20 @@ impl<'a> VolumeWork<'a> {
             self.add_key(&header).await?;
         }
         if !self.volume().has_reached(KeyStep::Tested) {
-            self.name_slot(Some(self.next())).await?;
+            self.write_token(Some(self.next())).await?;
             self.finish(KeyStep::Added)?;
             self.test_key().await?;
             self.finish(KeyStep::Tested)?;
         }
         self.remove_older_keys().await?;
         self.finish(KeyStep::Cleared)?;
-        self.volume_mut().must_rotate = self.is_unfit(self.next().id).await?;
+        self.volume_mut().must_rotate = self.confirm_and_check_rotation(self.next().id).await?;
         self.finish(KeyStep::Confirmed)
     }
 
     async fn add_key(&mut self, header: &LuksHeader) -> Result<(), AgentError> {
-        // Both come before the escrow: a key that cannot reach the volume would only mislead the help desk.
+        // Find the slot and the unlocker before the escrow. A key that cannot be added to the volume would only mislead the
+        // help desk.
         let slot = header.free_slots().next().ok_or_else(|| Failed.because("all key slots are taken"))?;
         let unlocker = self.unlocker().await?;
         let key = self.escrow_next(slot).await?;
@@ -251,21 +253,21 @@ impl<'a> VolumeWork<'a> {
         let next = self.next_mut();
         (next.receipt, next.slot) = (Some(receipt), Some(slot));
         self.finish(KeyStep::Escrowed)?;
-        // A new agent cannot tell whether the cluster allows its first change.
+        // Without the requirements, a new agent cannot tell whether the cluster allows its first change.
         if self.volume().key.is_none() && self.state.may_change.is_none() {
-            self.round.check_was_answered()?;
+            self.round.check_requirements_call()?;
         }
         Ok(file)
     }
 
     /// Gives the slot of `key` its token, if there is such a slot.
-    async fn name_slot(&self, key: Option<&AgentKey>) -> Result<(), AgentError> {
+    async fn write_token(&self, key: Option<&AgentKey>) -> Result<(), AgentError> {
         let Some((key, slot)) = key.and_then(|key| Some((key, key.slot?))) else { return Ok(()) };
         let header = self.cryptsetup.header().await?;
         if !header.is_slot_of(slot, key.id) || header.is_converting() {
             return Ok(());
         }
-        let token = LuksToken::recovery(slot, key.id, key.owner(), self.state.whom_to_call());
+        let token = LuksToken::recovery(slot, key.id, key.owner(), self.state.help_line());
         self.cryptsetup.put_token(token).await
     }
 
@@ -293,8 +295,8 @@ impl<'a> VolumeWork<'a> {
         }
     }
 
-    /// Removes every other key that the agent of this machine ever put on the volume. Their tokens tell them, so
-    /// this includes keys that came back with an old header, or that a lost state file knew.
+    /// Removes every other key that this machine's agent has ever added to the volume. It finds them by their tokens. So
+    /// this includes keys that came back with an old header, and keys of a lost state file.
     async fn remove_older_keys(&mut self) -> Result<(), AgentError> {
         let (header, owner, new) = (self.cryptsetup.header().await?, self.next().owner(), self.next().id);
         let old = self.volume().key.as_ref().map(|old| (old.id, old.slot));
@@ -327,7 +329,7 @@ impl<'a> VolumeWork<'a> {
         self.next_mut().step = step;
         tracing::info!(device = %self.cryptsetup.device.display(), key_id = %self.next().id, ?step, "step finished");
         if step == KeyStep::Confirmed {
-            // The order holds if this key is revealed too, as after an interrupted encryption.
+            // The order to rotate at once stays if the new key is revealed too, as after an interrupted encryption.
             if !self.volume().must_rotate {
                 self.round.keys.set_urgent(self.volume().volume, false)?;
             }
@@ -348,14 +350,14 @@ impl<'a> VolumeWork<'a> {
         self.round.dir.save(self.state)
     }
 
-    /// For work on an answer, which must take effect also if the disk is full.
+    /// Saves the state, and only logs a failure. A user's answer must take effect even if the disk is full.
     fn try_to_save(&self) {
         if let Err(error) = self.save() {
             tracing::warn!("the state was not stored, so a question may come again: {error}");
         }
     }
 
-    /// Notes that the way in which the volume is protected or unlocked has changed.
+    /// Notes that the agent has changed how the volume is protected or unlocked.
     fn note_change(&mut self) {
         self.state.changed_at = Some(now());
     }

@@ -37,8 +37,8 @@ impl VolumeWork<'_> {
             }
         }
         self.prove().await?;
-        // The own keys of those machines go too.
-        Box::pin(self.keep_own_key()).await
+        // This also removes the own keys of those machines' agents.
+        Box::pin(self.ensure_own_key()).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! The agent's own key, with which a rotation needs nobody. It is never escrowed.
+//! The agent's own key, which lets it rotate without a person. It is never escrowed.
 //!
 //! A volume has one for each machine that uses it. It is replaced with each recovery key, so a copy of the machine does
 //! not keep it for long. No step needs a node, and each can be repeated.
@@ -35,16 +35,17 @@ impl VolumeWork<'_> {
             ));
         }
         self.unlocker().await?;
-        self.keep_own_key().await?;
+        self.ensure_own_key().await?;
         if self.volume().luks.own_key.is_none() && !self.is_opened_by_crypttab() {
             return Err(Failed.because("the agent needs two free key slots"));
         }
         Ok(())
     }
 
-    /// Sees to it that the volume has one own key, if that is possible without a person.
-    pub(super) async fn keep_own_key(&mut self) -> Result<(), AgentError> {
-        // Unasked, the agent makes its first change only after the cluster has had its say.
+    /// Ensures that the volume has exactly one own key, if that is possible without a person.
+    pub(super) async fn ensure_own_key(&mut self) -> Result<(), AgentError> {
+        // Unless a person has given it a key, the agent makes its first change only after it has read the cluster's
+        // requirements.
         let may_begin = self.volume().key.is_some()
             || self.round.has_requirements()
             || matches!(self.round.asking, Asking::Answered(_));
@@ -58,15 +59,17 @@ impl VolumeWork<'_> {
             return Ok(());
         };
         let known = self.volume().luks.own_key;
-        let (id, slot, key) = match self.opening_own_key(&header, &folder, known).await? {
+        let (id, slot, key) = match self.find_working_own_key(&header, &folder, known).await? {
             Some(own) => own,
             None => {
                 self.luks().own_key = None;
-                // The last free slot is for the next recovery key, unless an older own key gives one back.
-                let goes = |id| folder.ids().contains(&id) || !may_be_shared(&header, self.volume());
-                let has_room =
-                    header.free_slots().count() > 1 || header.agent_keys(true).any(|(id, _)| goes(id));
-                let slot = header.free_slots().next().filter(|_| has_room);
+                // The last free slot is reserved for the next recovery key. It may be used if removing an older own key
+                // will free another.
+                let will_be_removed =
+                    |id| folder.ids().contains(&id) || !may_be_shared(&header, self.volume());
+                let has_spare_slot = header.free_slots().count() > 1
+                    || header.agent_keys(true).any(|(id, _)| will_be_removed(id));
+                let slot = header.free_slots().next().filter(|_| has_spare_slot);
                 let (Some(slot), Some(unlocker)) = (slot, self.silent_unlocker(&header).await?) else {
                     return Ok(());
                 };
@@ -77,7 +80,8 @@ impl VolumeWork<'_> {
         };
         self.cryptsetup.put_token(LuksToken::own_key(slot, id)).await?;
         kill_switch("own-key-named");
-        // An image, a file or a stick moves on to machines with other TPMs.
+        // Seal only on a built-in disk of a machine that has escrowed a key. An image, a file or a stick moves on to
+        // machines with other TPMs.
         let is_built_in =
             self.used().is_some_and(|used| used.kind != VolumeKind::Removable && !used.device.is_file());
         if is_built_in
@@ -92,7 +96,7 @@ impl VolumeWork<'_> {
     /// Any own key that opens the volume. After a crash, the state may not name it.
     pub(super) async fn any_own_key(&self, header: &LuksHeader) -> Result<Option<KeyFile>, AgentError> {
         let Some(folder) = self.own_keys(header).await else { return Ok(None) };
-        Ok(self.opening_own_key(header, &folder, folder.ids()).await?.map(|(_, _, key)| key))
+        Ok(self.find_working_own_key(header, &folder, folder.ids()).await?.map(|(_, _, key)| key))
     }
 
     async fn add_own_key(
@@ -115,13 +119,14 @@ impl VolumeWork<'_> {
             let removed = folder.remove(id);
             result.and(removed)?;
         }
-        let added = self.opening_own_key(&header, folder, [id]).await?;
+        let added = self.find_working_own_key(&header, folder, [id]).await?;
         let added = added.ok_or_else(|| Failed.because("the agent's own key does not open the volume"))?;
         tracing::info!(device = %self.cryptsetup.device.display(), slot, "added the agent's own key");
         Ok(added)
     }
 
-    /// A slot goes before its token and its file, either of which tells it.
+    /// Removes all own keys except `kept`. A slot is removed before its token and its file, because only those identify it
+    /// after a crash.
     async fn remove_own_keys_but(
         &self,
         kept: KeyId,
@@ -130,14 +135,14 @@ impl VolumeWork<'_> {
     ) -> Result<(), AgentError> {
         for id in folder.ids().into_iter().filter(|id| *id != kept) {
             let header = self.cryptsetup.header().await?;
-            if let Some((_, slot, _)) = self.opening_own_key(&header, folder, [id]).await? {
+            if let Some((_, slot, _)) = self.find_working_own_key(&header, folder, [id]).await? {
                 self.cryptsetup.remove_slot(slot, Some(key)).await?;
                 kill_switch("own-key-removed");
             }
             folder.remove(id)?;
         }
         let header = self.cryptsetup.header().await?;
-        for (number, token) in header.tokens.iter().filter(|(_, token)| token.is_of_own_key()) {
+        for (number, token) in header.tokens.iter().filter(|(_, token)| token.is_for_own_key()) {
             let Some(id) = token.key_id.filter(|id| *id != kept) else { continue };
             let slots = Vec::from_iter(token.slots().filter(|slot| header.is_slot_of(*slot, id)));
             // Its file is lost, or in a place that only the other machine sees.
@@ -153,7 +158,7 @@ impl VolumeWork<'_> {
     }
 
     /// The first of these keys that opens a slot with its mark.
-    async fn opening_own_key(
+    async fn find_working_own_key(
         &self,
         header: &LuksHeader,
         folder: &OwnKeys,
@@ -171,15 +176,17 @@ impl VolumeWork<'_> {
         Ok(None)
     }
 
-    /// `None` if the volume has no place for the key, or no need of one.
+    /// The folder of the volume's own keys. `None` if the volume has no place for them, or needs none.
     ///
     /// Swap has no place. Its key must not be on another volume: after a hibernation, swap holds the keys of all.
     async fn own_keys(&self, header: &LuksHeader) -> Option<OwnKeys> {
-        let shelter = self.used().filter(|_| header.hides_all_data() && !self.is_opened_by_crypttab())?;
-        OwnKeys::in_shelter(shelter, &self.round.dir.path, self.volume().volume).await
+        let container =
+            self.used().filter(|_| header.encrypts_all_data() && !self.is_opened_by_crypttab())?;
+        OwnKeys::find_in(container, &self.round.dir.path, self.volume().volume).await
     }
 
-    /// The data volume of a server has its key file for good, and gets no folder among its data.
+    /// Whether this is a data volume with a key file in crypttab, as on a server. It needs no own key, so no folder is
+    /// added to its data.
     fn is_opened_by_crypttab(&self) -> bool {
         !self.is_system() && !self.crypttab_key_files().is_empty()
     }

@@ -17,8 +17,8 @@ use crate::luks::key_files::KeyFile;
 use crate::uplink::Cluster as _;
 use crate::{Recovery, now};
 
-/// What the new secret of this topic must look like, if it has one. A passphrase must withstand guessing by a thief,
-/// and the TPM limits the guesses of a PIN.
+/// The rule for the new secret of this topic, if it has one. A passphrase must withstand guessing by a thief. A PIN may be
+/// shorter, because the TPM limits the guesses.
 pub(in crate::luks) fn rule_of(topic: Topic) -> Option<SecretRule> {
     let shortest = match topic {
         Topic::NewPassphrase => 12,
@@ -39,7 +39,8 @@ impl VolumeWork<'_> {
         }
     }
 
-    /// Asks whether an older key on the volume was revealed: in the middle of its replacement, or while the state was lost.
+    /// Asks the cluster whether an older key on the volume was revealed. That may have happened during its replacement, or
+    /// while the state was lost.
     pub(super) async fn look_for_recovery(&mut self) -> Result<(), AgentError> {
         let (header, next) =
             (self.cryptsetup.header().await?, self.volume().next.as_ref().map(|next| next.id));
@@ -88,15 +89,15 @@ impl VolumeWork<'_> {
 
     /// Acts on the answer to a question, without a node. `proof` is what opens the volume now.
     ///
-    /// Unasked, the holder of a recovery key can still set a passphrase. No passphrase is tried then, so that nobody
-    /// can use the service to guess one.
+    /// Even without an open question, the holder of a recovery key can set a passphrase. A passphrase is not accepted as
+    /// proof then, so that nobody can use the service to guess one.
     pub async fn take_answer(
         &mut self,
         topic: Topic,
         proof: &Secret,
         new: Option<&Secret>,
     ) -> Result<Outcome, AgentError> {
-        let outcome = Box::pin(self.act_on(topic, proof, new)).await;
+        let outcome = Box::pin(self.apply_answer(topic, proof, new)).await;
         if let Err(error) = &outcome {
             // For the help desk, in the next report.
             self.luks().answer_problem = Some(error.to_string());
@@ -105,7 +106,7 @@ impl VolumeWork<'_> {
         outcome
     }
 
-    async fn act_on(
+    async fn apply_answer(
         &mut self,
         topic: Topic,
         proof: &Secret,
@@ -130,7 +131,7 @@ impl VolumeWork<'_> {
         } else {
             self.state.check_allows(MayChange::Passwords)?;
             header.check_may_change()?;
-            // Who knows a passphrase needs no new secret, unless the slot of the PIN is lost.
+            // A user who knows a passphrase needs no new secret, unless the slot of the PIN is lost.
             let needs_new =
                 is_recovery_key || (topic == Topic::EnrolTpmWithPin && self.volume().luks.tpm_refuses);
             let new = match (rule_of(topic).filter(|_| needs_new), new) {
@@ -154,18 +155,19 @@ impl VolumeWork<'_> {
                 _ => {}
             }
             kill_switch("answer-applied");
-            // Whether the TPM alone starts the machine, the next round finds out.
+            // The next round finds out whether the TPM alone starts the machine.
             self.note_answer(is_recovery_key, !is_recovery_key || new.is_some());
         }
         self.luks().close_question();
         self.try_to_save();
         kill_switch("answer-stored");
-        // Before any node is asked. The next round tries again, and reports a failure.
-        let _ = self.keep_own_key().await;
+        // Add the own key now, before any node is asked. If this fails, the next round tries again and reports it.
+        let _ = self.ensure_own_key().await;
         Ok(Outcome::Done)
     }
 
-    /// The cluster may not have told of the reveal yet. But a key that somebody has typed was seen.
+    /// Notes the answer in the state. A recovery key that the user has typed counts as revealed, even if the cluster has
+    /// not said so yet.
     fn note_answer(&mut self, was_key_typed: bool, knows_another: bool) {
         let key_id = self.volume().key.as_ref().map(|key| key.id);
         if let Some(key_id) = key_id.filter(|_| was_key_typed && self.volume().luks.recovery.is_none()) {
@@ -177,7 +179,7 @@ impl VolumeWork<'_> {
         self.state.luks.forgotten.remove(&volume);
     }
 
-    /// Replaces the passphrase of a system volume that has nothing else. Elsewhere it adds one.
+    /// Adds the new passphrase. It replaces the old one only on a system volume that nothing else starts.
     async fn set_passphrase(
         &mut self,
         header: &LuksHeader,
@@ -189,7 +191,7 @@ impl VolumeWork<'_> {
         if let Some(slot) = self.only_passphrase(header).await?
             && let Some(digest) = header.slot_digest(&device, slot)?
         {
-            // After a crash there would be two passphrases, and nothing to tell them apart.
+            // Note the old slot first. Otherwise a crash would leave two passphrases, and nothing to tell them apart.
             self.state.luks.forgotten.insert(volume, (slot, digest));
             self.try_to_save();
         }
@@ -209,7 +211,7 @@ impl VolumeWork<'_> {
         Ok(())
     }
 
-    /// If slots run out, the oldest passphrase goes that was set in this way.
+    /// Adds a passphrase. If slots run out, it removes the oldest passphrase that was set through the agent.
     async fn add_passphrase(
         &mut self,
         header: &LuksHeader,
@@ -226,20 +228,21 @@ impl VolumeWork<'_> {
                 "no key slot is free for a new passphrase; free one with `cryptsetup luksKillSlot`",
             ));
         }
-        let slot = self.make_room(&by).await?;
+        let slot = self.ensure_free_slot(&by).await?;
         self.cryptsetup.add_key(&Unlocker::Key(by), new, None).await?;
         let digest = self.cryptsetup.header().await?.slot_digest(&device, slot)?;
         if digest.is_none() || !self.cryptsetup.opens(new, Some(slot)).await? {
             return Err(Failed.because("the new passphrase does not open the volume"));
         }
         tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
-        self.make_room(new).await?;
+        self.ensure_free_slot(new).await?;
         self.luks().passphrases.extend(digest.map(|digest| (slot, digest)));
         Ok(())
     }
 
-    /// Returns the first free slot, which `cryptsetup` takes next. `remaining` opens a slot that stays.
-    async fn make_room(&mut self, remaining: &KeyFile) -> Result<u8, AgentError> {
+    /// Returns the first free slot, which `cryptsetup` takes next. If there is none, it first removes the oldest passphrase
+    /// that was set through the agent. `remaining` opens a slot that stays.
+    async fn ensure_free_slot(&mut self, remaining: &KeyFile) -> Result<u8, AgentError> {
         if let Some(free) = self.cryptsetup.header().await?.free_slots().next() {
             return Ok(free);
         }

@@ -12,7 +12,7 @@ use crate::luks::key_files::KeyFile;
 use crate::luks::program;
 use crate::luks::report::{fact, machine_type};
 
-/// The list of the files in the initramfs of the running kernel. It is empty if no program tells them.
+/// The list of the files in the initramfs of the running kernel. It is empty if no program can list them.
 struct Initramfs(String);
 
 impl VolumeWork<'_> {
@@ -31,7 +31,7 @@ impl VolumeWork<'_> {
             files.retain(|file| initramfs.has_key_file(file, name_for(file)));
             self.try_files_and_tokens(files, header, |token| tries_tokens && initramfs.uses(token)).await?
         } else {
-            // Where a person has a key, only crypttab shows that the volume opens without that person.
+            // If a person has a key too, only crypttab can show that the volume opens without that person.
             let is_for_person =
                 |(_, kind): &(u8, Protector)| !matches!(kind, Protector::Tpm | Protector::Other);
             let has_person = self.usual_slots(header).await?.iter().any(is_for_person);
@@ -75,8 +75,8 @@ impl VolumeWork<'_> {
         Ok(slots)
     }
 
-    /// The slot of the passphrase, if that is all that starts the system. LUKS does not say whose a slot is, so beside any
-    /// other way in it may be that of another person, or of a program.
+    /// The slot of the passphrase, if nothing else starts the system. LUKS does not record who owns a slot. So if the
+    /// volume has another unlock method, the passphrase may belong to another person or to a program.
     pub(super) async fn only_passphrase(&self, header: &LuksHeader) -> Result<Option<u8>, AgentError> {
         let count = header.protectors().filter(|(_, kind)| *kind != Protector::RecoveryPassword).count();
         let had_tpm = self.volume().luks.cannot_enrol_tpm

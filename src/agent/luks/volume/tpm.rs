@@ -21,7 +21,7 @@ use crate::luks::state::Enrolment;
 /// after the disk is open.
 const STEADY_REGISTERS: [u64; 12] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 12, 13, 14];
 
-/// A slot of the TPM that the agent can judge and make again.
+/// A TPM slot that the agent can test and enrol again.
 pub(super) struct TpmSlot {
     token: u8,
     slot: u8,
@@ -41,7 +41,8 @@ impl TpmSlot {
         Self::of(0, token).is_some()
     }
 
-    /// `None` for a signed policy too: a slot that is made again without it would be weaker.
+    /// `None` if the agent cannot test or recreate the token's slot. That includes a signed policy, because a new slot
+    /// without it would be weaker.
     fn of(number: u8, token: &LuksToken) -> Option<Self> {
         let has = |field| token.rest.get(field).is_some_and(|value| *value != false && !value.is_null());
         if token.kind != "systemd-tpm2" || has("tpm2_pubkey") || has("tpm2_pcrlock") {
@@ -89,7 +90,7 @@ impl VolumeWork<'_> {
         for TpmSlot { slot, .. } in &old {
             enrolment.old.extend(header.slot_digest(&self.cryptsetup.device, *slot)?);
         }
-        // Without this note, a crash would leave the old slot for good, or no slot and no sign of it.
+        // Without this note, a crash could leave the old slot for ever, or remove it without a trace.
         self.state.luks.enrolments.insert(self.volume().volume, enrolment);
         self.try_to_save();
         self.seal(by, &registers, pin).await?;

@@ -27,16 +27,18 @@ impl VolumeWork<'_> {
         if let Some(unlocker) = self.silent_unlocker(&header).await? {
             return Ok(unlocker);
         }
-        // Past its limit too: the user would answer with the revealed key, and then know nothing that opens the disk.
+        // Ask the recovery's question even after its deadline. Otherwise the user would answer with the revealed key, and
+        // know no key once that is removed.
         let topic = self.recovery_topic().await?;
         if topic.is_none()
             && self.volume().opening_keys().next().is_some()
             && header.has_token("clevis")
             && matches!(self.round.asking, Asking::Once)
         {
-            return Err(
-                Away.because(format!("clevis does not open it; its server may be away. {}", self.advice()))
-            );
+            return Err(Away.because(format!(
+                "clevis does not open it; its server may be away. {}",
+                self.how_to_answer()
+            )));
         }
         let error = self.needs_person(topic.unwrap_or(Topic::Authorise));
         Err(match self.round.asking {
@@ -63,7 +65,7 @@ impl VolumeWork<'_> {
             .await
     }
 
-    /// Leaves a question, and returns the problem that tells of it.
+    /// Stores a question for the user, and returns the error that reports it.
     pub(super) fn needs_person(&mut self, topic: Topic) -> AgentError {
         self.luks().question = Some(topic);
         let failure =
@@ -72,7 +74,7 @@ impl VolumeWork<'_> {
             "{}.{} {}",
             reason(self.volume()),
             String::from_iter(failure),
-            self.advice()
+            self.how_to_answer()
         ))
     }
 
@@ -109,7 +111,8 @@ impl VolumeWork<'_> {
         configured.cloned().chain(self.crypttab_key_files()).collect()
     }
 
-    /// A PIN or a FIDO2 key would need a person, and wrong PINs lock a TPM.
+    /// Tries the key files, and then the tokens that `counts` accepts. It skips a PIN and a FIDO2 key: they need a person,
+    /// and wrong PINs lock a TPM.
     pub(super) async fn try_files_and_tokens(
         &self,
         files: Vec<PathBuf>,
@@ -143,7 +146,7 @@ impl VolumeWork<'_> {
         Ok(None)
     }
 
-    fn advice(&self) -> String {
+    fn how_to_answer(&self) -> String {
         let answer = if self.volume().encrypt.is_none() { "`strongroom agent answer`, or " } else { "" };
         format!(
             "Run {answer}`sudo strongroom agent rotate {}` in a terminal or with --unlock-key-file",

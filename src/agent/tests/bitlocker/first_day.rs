@@ -31,7 +31,7 @@ fn under_the_policy_of_mbam_a_user_replaces_a_forgotten_pin() {
     let pc = Pc::settled(&[PIN, RECOVERY]).under_mbam(4);
     pc.windows.user.secrets.take();
     pc.recover('C');
-    assert!(pc.round().is_empty() && pc.desk.change_of_pin().is_some() && pc.windows.restart());
+    assert!(pc.round().is_empty() && pc.broker.change_of_pin().is_some() && pc.windows.restart());
     assert_eq!(pc.answer(Topic::NewPin, Some("135791")), (Outcome::Done, format!("ChangePIN {ROTATION}")));
     assert!(pc.windows.restart());
 }
@@ -41,7 +41,7 @@ fn a_site_that_forbids_changes_of_the_pin_still_gets_a_new_one_after_a_recovery(
     let pc = Pc::settled(&[PIN, RECOVERY]);
     pc.windows.set(FVE, &[("DisallowStandardUserPINReset", 1)]);
     pc.recover('C');
-    assert!(pc.round().is_empty() && pc.desk.change_of_pin().is_none());
+    assert!(pc.round().is_empty() && pc.broker.change_of_pin().is_none());
     assert_eq!(pc.answer(Topic::NewPin, Some("135791")).0, Outcome::Done);
 }
 
@@ -326,7 +326,7 @@ fn with_nothing_the_agent_escrows_and_says_what_it_would_do_whatever_mbam_and_th
 
     let pc = allowing(Pc::settled(&[PIN, RECOVERY]), MayChange::Nothing);
     pc.recover('C');
-    assert_eq!((pc.round(), pc.topic(), pc.desk.change_of_pin()), (String::new(), None, None));
+    assert_eq!((pc.round(), pc.topic(), pc.broker.change_of_pin()), (String::new(), None, None));
     assert_eq!(would_do(&pc), ["C: replace the revealed recovery password"]);
 }
 
@@ -343,7 +343,7 @@ fn the_limit_holds_through_an_outage_and_for_orders_and_open_windows() {
                 .ends_with("an officer sets `may_change` in the compliance policy")
         );
         assert_eq!(pc.answer(Topic::NewPin, Some("135791")).0, Outcome::Failed);
-        assert_eq!(pc.desk.change_of_pin(), None);
+        assert_eq!(pc.broker.change_of_pin(), None);
     }
     pc.cluster.health.set(Health::Up);
     assert_eq!(allowing(pc, MayChange::Passwords).ordered(Some(Order::Rotate(None))), ROTATION);

@@ -225,7 +225,7 @@ fn happen(pc: &mut Pc, event: &Event) {
             *pc.windows.disk('C') = Disk::plain('C');
             pc.windows.disk('D').auto_unlock = None;
             drop(std::fs::remove_file(pc.setup.agent.settings.state_dir().join("agent-state.json")));
-            pc.desk = Desk::default();
+            pc.broker = PromptBroker::default();
             happen(pc, &Event::Restart);
         }
         Event::Suspend(restarts) => {

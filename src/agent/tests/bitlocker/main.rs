@@ -15,7 +15,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 
-use strongroom_agent::bitlocker::{Desk, DirectoryBackup, Mode, Order, Setup, round_with};
+use strongroom_agent::bitlocker::{DirectoryBackup, Mode, Order, PromptBroker, Setup, round_with};
 use strongroom_agent::{Agent, AgentError, AgentState};
 use strongroom_config::AgentSettings;
 use strongroom_dialog::{Answer, Outcome, Questions as _, Topic, Typed};
@@ -33,7 +33,7 @@ use self::fake::*;
 struct Pc {
     windows: FakeWindows,
     cluster: Rc<FakeCluster>,
-    desk: Desk,
+    broker: PromptBroker,
     setup: Setup,
     runtime: Runtime,
     /// The passwords that the user got from the help desk, and when.
@@ -61,7 +61,7 @@ impl Pc {
         Self {
             windows,
             cluster,
-            desk: Desk::default(),
+            broker: PromptBroker::default(),
             setup: Setup { agent, mode: Mode::Auto, backup: DirectoryBackup::default() },
             runtime: Builder::new_current_thread().enable_time().build().expect("a runtime"),
             recovered: RefCell::default(),
@@ -133,17 +133,18 @@ impl Pc {
 
     /// Answers the open question, or asks to change the PIN, as the dialog does. The service then runs a round.
     fn answer(&self, topic: Topic, typed: Option<&str>) -> (Outcome, String) {
-        let open = self.desk.open().filter(|question| question.topic == topic);
+        let open = self.broker.open().filter(|question| question.topic == topic);
         let drive = open.map_or("C:".to_owned(), |question| question.drive);
         typed.into_iter().for_each(|secret| self.windows.learn(secret));
         let answer = Answer { topic, drive, typed: typed.map(|text| Typed(text.to_owned())), proof: None };
-        let (outcome, problems) =
-            self.runtime.block_on(async { tokio::join!(biased; self.desk.answer(answer), self.work(None)) });
+        let (outcome, problems) = self
+            .runtime
+            .block_on(async { tokio::join!(biased; self.broker.answer(answer), self.work(None)) });
         (outcome, self.told(problems))
     }
 
     fn topic(&self) -> Option<Topic> {
-        self.desk.open().map(|question| question.topic)
+        self.broker.open().map(|question| question.topic)
     }
 
     fn report(&self) -> MachineReport {
@@ -159,7 +160,7 @@ impl Pc {
     /// Runs `rounds`, and starts the service again if it is killed meanwhile.
     fn surviving(&mut self, rounds: impl FnOnce(&Self)) {
         match catch_unwind(AssertUnwindSafe(|| rounds(self))) {
-            Err(panic) if panic.is::<Killed>() => self.desk = Desk::default(),
+            Err(panic) if panic.is::<Killed>() => self.broker = PromptBroker::default(),
             Err(panic) => resume_unwind(panic),
             Ok(()) => {}
         }
@@ -175,7 +176,7 @@ impl Pc {
             self.recovered.borrow().iter().filter(|own| is_over(own)).map(|own| own.0.clone()).collect(),
         );
         let outcome =
-            Box::pin(round_with(&self.setup, &self.windows, &*self.cluster, &self.desk, order)).await;
+            Box::pin(round_with(&self.setup, &self.windows, &*self.cluster, &self.broker, order)).await;
         outcome.map_or_else(|error| vec![error], |outcome| outcome.problems)
     }
 

@@ -98,7 +98,7 @@ fn the_values_of_mbam_keep_their_meaning() {
 
     let pc = under(&[on, forced, ("OsEnforcePolicyPeriod", 3), ("KeyRecoveryOptions", 0)]);
     assert_eq!(
-        (pc.round(), pc.desk.open().and_then(|question| question.days_left)),
+        (pc.round(), pc.broker.open().and_then(|question| question.days_left)),
         (String::new(), Some(3))
     );
     pc.windows.wait(72);
@@ -166,7 +166,7 @@ fn the_grace_period_runs_while_a_restart_is_pending() {
     pc.windows.wait(48);
     pc.windows.is_restart_pending.set(false);
     pc.round();
-    assert_eq!(pc.desk.open().and_then(|question| question.days_left), Some(1));
+    assert_eq!(pc.broker.open().and_then(|question| question.days_left), Some(1));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn done(changes: &str) -> (Outcome, String) {
 fn a_user_postpones_within_the_grace_period_only() {
     let pc = plain().enforcing(|wanted| wanted.grace_days = 2);
     pc.round();
-    let question = pc.desk.open().expect("a question");
+    let question = pc.broker.open().expect("a question");
     assert_eq!(
         (question.organisation.as_str(), question.days_left, question.may_postpone),
         ("Acme", Some(2), true)
@@ -27,7 +27,7 @@ fn a_user_postpones_within_the_grace_period_only() {
     assert_eq!((pc.answer(Topic::Encrypt, None), pc.topic()), (done(""), None));
     pc.windows.wait(40);
     assert_eq!(
-        (pc.round(), pc.desk.open().and_then(|question| question.days_left)),
+        (pc.round(), pc.broker.open().and_then(|question| question.days_left)),
         (String::new(), Some(1))
     );
     pc.answer(Topic::Encrypt, None);
@@ -138,7 +138,10 @@ fn the_pin_is_changed_without_a_node_but_only_beside_a_password_in_escrow() {
     assert_eq!(pc.answer(Topic::ChangePin, Some("135791")).0, Outcome::Done);
     pc.windows.disk('C').protectors[1] = Protector::new(RECOVERY);
     assert_eq!(pc.answer(Topic::ChangePin, Some("975319")).0, Outcome::Failed);
-    assert_eq!((pc.windows.disk('C').of(PIN)[0].secret.as_str(), pc.desk.change_of_pin()), ("135791", None));
+    assert_eq!(
+        (pc.windows.disk('C').of(PIN)[0].secret.as_str(), pc.broker.change_of_pin()),
+        ("135791", None)
+    );
 
     let pc = Pc::settled(&[PIN, RECOVERY]);
     pc.windows.set(FVE, &[("DisallowStandardUserPINReset", 1)]);

@@ -1,4 +1,4 @@
-//! The real Windows behind the rules.
+//! The implementation of [`Windows`] that calls the real system.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -108,7 +108,7 @@ impl Windows for Computer {
     }
 }
 
-/// What tells this computer from a copy of it. `None` if Windows does not say.
+/// The values that distinguish this computer from a copy of it. `None` if Windows does not provide them.
 pub(super) fn origin() -> Option<Origin> {
     Some(Origin {
         hardware: Some(only("Win32_ComputerSystemProduct")?.text("UUID")).filter(|id| !id.is_empty())?,
@@ -181,7 +181,7 @@ fn may_have_windows(id: Uuid) -> bool {
     }
 }
 
-/// The questions are those that Windows' own BitLocker module asks.
+/// Calls the same methods as Windows' own BitLocker module.
 fn tpm_state() -> Result<TpmState, Fault> {
     let namespace = Namespace::open(TPM)?;
     let Some(tpm) = namespace.instances("Win32_Tpm")?.pop() else { return Ok(TpmState::Absent) };

@@ -1,7 +1,7 @@
 //! The device's credentials on Windows, where keys may be in the certificate store and cannot leave it.
 //!
-//! A profile whose key is there has one line in the place of the key: `windows-store STORE FINGERPRINT`. It names a
-//! certificate in a store of the local computer. That certificate only leads to the key, so it may have expired.
+//! If the key is in the store, the profile's key file has one line instead: `windows-store STORE FINGERPRINT`. It names a
+//! certificate in a store of the local computer. That certificate is used only to find the key, so it may have expired.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ pub(super) fn settings() -> Result<Settings, AgentError> {
     Settings::read(value)
 }
 
-/// Not from the environment, which a caller can change.
+/// The folder Program Files. It is read from the registry, because a caller can change the environment.
 pub(super) fn program_files() -> Result<PathBuf, AgentError> {
     let folder = text(r"SOFTWARE\Microsoft\Windows\CurrentVersion", "ProgramFilesDir");
     folder

@@ -22,9 +22,9 @@ use windows_service::{define_windows_service, service_dispatcher};
 use super::{Computer, Installation, block_on, start_logging};
 use crate::AgentError;
 use crate::AgentErrorKind::Invalid;
-use crate::bitlocker::{self, Desk};
+use crate::bitlocker::{self, PromptBroker};
 use crate::windows::events;
-use crate::windows::wakes::Wakes;
+use crate::windows::wakes::WakeLimiter;
 
 const NAME: &str = "Strongroom";
 /// The bound of one call to the cluster.
@@ -58,9 +58,9 @@ pub fn run_service() -> Result<(), AgentError> {
 
 /// Runs rounds and serves the dialog for ever, as the service does.
 pub async fn serve(installation: &Installation) -> Infallible {
-    let desk = Arc::<Desk>::default();
-    serve_dialog(desk.clone());
-    Box::pin(bitlocker::serve(&Computer, &desk, || installation.configure())).await
+    let broker = Arc::<PromptBroker>::default();
+    serve_dialog(broker.clone());
+    Box::pin(bitlocker::serve(&Computer, &broker, || installation.configure())).await
 }
 
 fn service_main(_: Vec<OsString>) {
@@ -99,10 +99,10 @@ fn run_until_stopped() -> windows_service::Result<()> {
     report(ServiceState::Running, accepted)?;
     tracing::info!(event = events::STARTED, "the agent {} has started", env!("CARGO_PKG_VERSION"));
 
-    let desk = Arc::<Desk>::default();
-    serve_dialog(desk.clone());
-    run_rounds(desk.clone());
-    wake_until_stopped(&desk, &signals);
+    let broker = Arc::<PromptBroker>::default();
+    serve_dialog(broker.clone());
+    run_rounds(broker.clone());
+    wake_until_stopped(&broker, &signals);
     // At once: the crate has freed the handler, so no further control may come.
     report(ServiceState::StopPending, ServiceControlAccept::empty())?;
     tracing::info!(event = events::STOPPED, "the agent has stopped");
@@ -121,8 +121,8 @@ fn signal_of(control: ServiceControl) -> Option<Signal> {
     }
 }
 
-fn wake_until_stopped(desk: &Desk, signals: &Receiver<Signal>) {
-    let mut wakes = Wakes::default();
+fn wake_until_stopped(broker: &PromptBroker, signals: &Receiver<Signal>) {
+    let mut wakes = WakeLimiter::default();
     loop {
         if super::wmi::time_of_call() > WMI_CALL_MAX {
             crash("a call to WMI does not return");
@@ -133,28 +133,28 @@ fn wake_until_stopped(desk: &Desk, signals: &Receiver<Signal>) {
             Ok(Signal::Stop) | Err(RecvTimeoutError::Disconnected) => return,
         }
         if wakes.take(Instant::now()) {
-            desk.wake();
+            broker.wake();
         }
     }
 }
 
-fn run_rounds(desk: Arc<Desk>) {
+fn run_rounds(broker: Arc<PromptBroker>) {
     spawn(move || {
         if let Err(error) = restart_after_crashes() {
             tracing::warn!("Windows will not restart the service after a crash: {}", chain(&error));
         }
         let installation = Installation { timeout: CALL_TIMEOUT, ..Installation::default() };
-        block_on(bitlocker::serve(&Computer, &desk, || installation.configure()))
+        block_on(bitlocker::serve(&Computer, &broker, || installation.configure()))
     });
 }
 
 /// Keys are escrowed without the pipe too, so its failure does not end the service.
-fn serve_dialog(desk: Arc<Desk>) {
+fn serve_dialog(broker: Arc<PromptBroker>) {
     spawn(move || {
         block_on(async {
             let mut logged = String::new();
             loop {
-                let Err(error) = strongroom_dialog::serve(desk.clone()).await;
+                let Err(error) = strongroom_dialog::serve(broker.clone()).await;
                 if std::mem::replace(&mut logged, error.to_string()) != logged {
                     tracing::warn!(
                         event = events::PIPE_FAILED,

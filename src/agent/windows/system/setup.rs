@@ -119,7 +119,7 @@ impl Installation {
     }
 }
 
-/// Not under ProgramData, where any user could make the folder first and own it.
+/// The agent's folder. It is not under ProgramData, where any user could create it first and own it.
 fn profile() -> Result<PathBuf, AgentError> {
     Ok(registry::program_files()?.join(r"Strongroom Agent\data"))
 }

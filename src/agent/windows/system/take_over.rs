@@ -139,7 +139,7 @@ fn link_to_key(certificate: &[u8]) -> io::Result<()> {
     CertStore::open_local_machine(OWN_STORE)?.add_cert(&certificate, CertAdd::ReplaceExisting).map(drop)
 }
 
-/// Has the cluster accept the profile. If the module has not enrolled yet, the program enrols in its place.
+/// Checks that the cluster accepts the profile. If the module has not enrolled yet, the program enrols instead.
 fn reach(module: &Module, config: &ModuleConfig, agent: &Agent) -> Result<MachineId, AgentError> {
     let mut agent = agent.clone();
     agent.settings.machine = config.machine.as_deref().map(MachineId::called).transpose()?;

@@ -1,4 +1,4 @@
-//! Queries and methods of WMI, in the values of the rules.
+//! Queries and methods of WMI, with parameters and results as [`Value`]s.
 //!
 //! A secret in an output moves into a [`Value`], which is wiped. The copies that the crate `wmi` and Windows make of a
 //! parameter are freed without being wiped.
@@ -20,7 +20,7 @@ const INSTANCES_MAX: usize = 4_096;
 /// A connection to one namespace. None is kept for long, because a restart of WMI's service would break it.
 pub(super) struct Namespace(WMIConnection);
 
-/// When the call that has not returned yet began. Only one thread calls WMI.
+/// The start of the call in progress. Only one thread calls WMI.
 static CALLING_SINCE: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// How long the present call has taken. WMI has no timeout, and a provider can hang on a failing disk.

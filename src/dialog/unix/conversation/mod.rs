@@ -9,7 +9,7 @@ use crate::{Answer, Outcome, Topic, Typed};
 
 /// The longest input. A terminal takes no longer line.
 pub const MAX_TYPED_BYTES: usize = 4096;
-/// No person needs as many, but a broken program might answer for ever.
+/// The most tries. No person needs so many, but a broken program might answer for ever.
 const MAX_TRIES: usize = 50;
 
 /// Windows of a desktop, or a terminal.
@@ -20,7 +20,7 @@ pub trait Screen {
     /// Tells the user to be patient until `work` ends.
     async fn wait<T>(&mut self, work: impl Future<Output = T>) -> T;
 
-    /// Shows the last words.
+    /// Shows the final message.
     async fn tell(&mut self, text: &str, is_good: bool) -> io::Result<()>;
 }
 

@@ -35,7 +35,7 @@ pub async fn serve(questions: Arc<impl Questions>, socket: &Path) -> io::Result<
                 // A flood of connections must not starve the agent's own work.
                 tokio::task::yield_now().await;
             }
-            // A lack of memory or of descriptors passes.
+            // A lack of memory or of descriptors is temporary.
             Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
         }
     }
