@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::facts::VOLUMES_MAX;
 use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
+use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_util::private_file;
 use uuid::Uuid;
@@ -269,6 +270,14 @@ impl AgentState {
     /// When the state in `dir` was last written.
     pub(super) fn written_at(dir: &Path) -> Option<SystemTime> {
         fs::metadata(dir.join(STATE_FILE)).ok()?.modified().ok()
+    }
+}
+
+impl AgentKey {
+    /// Whether it has reached the age of `rotate_days`. A time in the future counts too: a key that was made under a clock
+    /// far ahead must not last for years.
+    pub(crate) fn is_too_old(&self, rotate_days: Option<u64>, now: Timestamp) -> bool {
+        rotate_days.is_some_and(|days| now.0.abs_diff(self.made_at.0) >= days * DAY_MS)
     }
 }
 

@@ -68,6 +68,19 @@ pub enum Topic {
     EnrolTpmWithPin,
 }
 
+impl Topic {
+    /// The topics that the agent for Windows asks about.
+    #[doc(hidden)]
+    pub const ON_WINDOWS: [Self; 6] = [
+        Self::Encrypt,
+        Self::ChoosePin,
+        Self::ChangePin,
+        Self::NewPin,
+        Self::ChoosePassword,
+        Self::NewPassword,
+    ];
+}
+
 /// What a PIN or a password must look like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretRule {

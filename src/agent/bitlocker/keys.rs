@@ -43,10 +43,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
     /// Notes which passwords must be replaced. A password that another manager has added beside them stays.
     pub fn note_need_of_rotation(&mut self) {
         let now = self.round.windows.now();
-        let Some(AgentKey { made_at, receipt: Some(receipt), opens: true, .. }) = self.entry().key.clone()
-        else {
-            return;
-        };
+        let Some(key) = self.entry().key.clone().filter(|key| key.opens) else { return };
+        let Some(receipt) = &key.receipt else { return };
         // A retired password is back from an old image. If it is the only one, its confirmation decides: copies of one
         // disk would otherwise replace each other's passwords for ever.
         let has_several = self.receipts.len() > 1;
@@ -65,9 +63,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 known.volume.is_same(&receipt.volume) || (guid.is_some() && known.volume.data_guid() == guid);
             known.seen_at.is_some() && is_of_volume && known.escrowed_at > receipt.at
         };
-        // In both directions: a key that was made under a clock far ahead must not last for years.
-        let days = self.round.setup.agent.settings.rotate_days;
-        let is_old = days.is_some_and(|days| now.0.abs_diff(made_at.0) >= days * DAY_MS);
+        let is_old = key.is_too_old(self.round.setup.agent.settings.rotate_days, now);
         if self.stored_mut().replaces.is_empty() && (is_old || self.known.iter().any(awaits_newer_key)) {
             self.entry().must_rotate = true;
         }

@@ -84,11 +84,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
         Ok(())
     }
 
-    /// A USB drive has no part in the start of the computer, so its change explains no recovery.
     fn note_change(&mut self) {
-        if self.kind() != VolumeKind::Removable {
-            self.state.changed_at = Some(self.round.windows.now());
-        }
+        self.state.note_drive_change(self.kind(), self.round.windows.now());
     }
 
     /// Whether a restart must first prove that the computer starts with BitLocker. An order skips the test, unless an

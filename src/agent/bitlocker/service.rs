@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use strongroom_dialog::{Outcome, Topic};
-use strongroom_domain::machines::reported::words::{Conversion, Protector, VolumeKind};
+use strongroom_domain::machines::reported::words::{Conversion, Protector};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::policy::Limit;
@@ -173,9 +173,7 @@ async fn apply_local_answer(
             // A PIN beside a USB key proves nothing about that key.
             stored.is_secret_known = !facts.has(&[Protector::TpmPinStartupKey]);
             stored.recovered_at = None;
-            if volume.drive.kind != VolumeKind::Removable {
-                state.changed_at = Some(windows.now());
-            }
+            state.note_drive_change(volume.drive.kind, windows.now());
             // The user must learn that the secret has changed, even if the disk is full.
             let _ = dir.save(&state);
             return Ok(Outcome::Done);

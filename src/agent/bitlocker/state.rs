@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::latest::HardwareTest;
-use strongroom_domain::machines::reported::words::{Conversion, Protection};
+use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
-use crate::Recovery;
+use crate::{AgentState, Recovery};
 
 /// A BitLocker volume that the agent manages. Times are by the clock of the device.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -89,6 +89,16 @@ impl BitLockerVolume {
             replaces: Vec::new(),
             packaged: Vec::new(),
             backed_up: None,
+        }
+    }
+}
+
+impl AgentState {
+    /// Notes that the agent has changed a drive. A removable drive is ignored: the computer does not start from it, so its
+    /// change cannot cause a recovery.
+    pub(super) fn note_drive_change(&mut self, kind: VolumeKind, now: Timestamp) {
+        if kind != VolumeKind::Removable {
+            self.changed_at = Some(now);
         }
     }
 }

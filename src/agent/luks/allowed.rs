@@ -2,11 +2,10 @@
 
 use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::facts::TEXT_MAX_BYTES;
-use strongroom_domain::values::tally::DAY_MS;
 
 use crate::AgentErrorKind::Denied;
 use crate::report::reportable;
-use crate::state::{AgentKey, AgentState, ManagedVolume};
+use crate::state::{AgentState, ManagedVolume};
 use crate::{AgentError, now};
 
 impl AgentState {
@@ -50,13 +49,8 @@ impl AgentState {
 impl ManagedVolume {
     /// Whether it needs a new recovery key.
     pub(super) fn needs_rotation(&self, rotate_days: Option<u64>) -> bool {
-        // In both directions: a key that was made under a clock far ahead must not last for years.
-        let is_old = |key: &AgentKey, days| now().0.abs_diff(key.made_at.0) >= days * DAY_MS;
         self.must_rotate
-            || self
-                .key
-                .as_ref()
-                .is_none_or(|key| !key.opens || rotate_days.is_some_and(|days| is_old(key, days)))
+            || self.key.as_ref().is_none_or(|key| !key.opens || key.is_too_old(rotate_days, now()))
     }
 }
 

@@ -1,14 +1,5 @@
 use super::*;
 
-const TOPICS: [Topic; 6] = [
-    Topic::Encrypt,
-    Topic::ChoosePin,
-    Topic::ChangePin,
-    Topic::NewPin,
-    Topic::ChoosePassword,
-    Topic::NewPassword,
-];
-
 fn page(topic: Topic, change: impl FnOnce(&mut Question)) -> Page {
     let mut question = Question {
         organisation: "R&D {drive}".into(),
@@ -24,7 +15,9 @@ fn page(topic: Topic, change: impl FnOnce(&mut Question)) -> Page {
 
 #[test]
 fn every_topic_names_the_organisation_and_the_drive_in_every_language() {
-    for (topic, tag) in TOPICS.into_iter().flat_map(|topic| texts::LANGUAGES.map(|tag| (topic, tag))) {
+    for (topic, tag) in
+        Topic::ON_WINDOWS.into_iter().flat_map(|topic| texts::LANGUAGES.map(|tag| (topic, tag)))
+    {
         let page = Page { language: Language::best([tag]), ..page(topic, |_| ()) };
         let text = page.explanation() + &page.deadline().unwrap_or_default();
         assert!(text.contains("R&D {drive}") && text.contains("X:"), "{text}");
@@ -54,7 +47,7 @@ fn a_pin_must_follow_the_rule_and_be_typed_twice() {
 
 #[test]
 fn a_question_that_must_be_answered_offers_no_way_out() {
-    for topic in TOPICS {
+    for topic in Topic::ON_WINDOWS {
         let page = page(topic, |question| question.may_postpone = false);
         assert!(page.decline().is_none() && page.deadline().is_none() && !page.closing_postpones());
         assert_eq!(page.second_button().as_deref(), (topic == Topic::ChangePin).then_some("Cancel"));
@@ -80,7 +73,7 @@ fn only_a_pin_with_letters_gets_the_hint_about_the_keyboard() {
 
 #[test]
 fn a_user_learns_nothing_of_an_outage() {
-    for topic in TOPICS {
+    for topic in Topic::ON_WINDOWS {
         let text = page(topic, |_| ()).outcome(Some(Outcome::Noted));
         assert!(["server", "error", "fail", "help desk"].iter().all(|word| !text.contains(word)), "{text}");
     }

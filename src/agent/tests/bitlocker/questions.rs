@@ -193,14 +193,7 @@ fn a_user_who_comes_back_after_the_limit_is_still_asked_also_after_an_outage() {
 #[test]
 fn an_answer_to_no_question_does_nothing() {
     let pc = Pc::settled(&[TPM, RECOVERY]);
-    for topic in [
-        Topic::Encrypt,
-        Topic::ChoosePin,
-        Topic::ChangePin,
-        Topic::NewPin,
-        Topic::ChoosePassword,
-        Topic::NewPassword,
-    ] {
+    for topic in Topic::ON_WINDOWS {
         assert_eq!(pc.answer(topic, Some("13579135")), (Outcome::Failed, String::new()));
     }
 }
