@@ -258,9 +258,9 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
 
     /// Saves the state before a change.
     ///
-    /// A failure stops the change only on a data volume that was not yet known as this computer's: the round after a crash
-    /// would take it for a visiting one. Other changes go on, so that a user cannot keep a revealed password valid by
-    /// filling the disk.
+    /// If that fails, the change stops only on a data volume that was not yet known as this computer's: the round after a
+    /// crash would take it for a visiting one. Even there it goes on if a password is revealed, so that a user cannot keep
+    /// that valid by filling the disk.
     pub fn save_progress(&self) -> Result<(), AgentError> {
         let goes_on = self.kind() == VolumeKind::Os || self.was_own || self.has_seen_password();
         self.save().or_else(|error| if goes_on { Ok(()) } else { Err(error) })

@@ -37,7 +37,7 @@ pub struct LuksVolume {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LuksNotes {
-    /// The cluster last said that the machine is exempt, and it has `may_change` set.
+    /// The cluster last said that the machine is exempt, and that `may_change` is set.
     pub is_exempt: bool,
     /// By volume, the slot and the digest of a forgotten passphrase, while it is being replaced.
     pub forgotten: BTreeMap<Uuid, (u8, String)>,

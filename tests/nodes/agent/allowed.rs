@@ -1,6 +1,19 @@
 //! The agent changes only what the cluster allows.
 
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::conn::auto;
+use hyper_util::service::TowerToHyperService;
 use serde_json::json;
+use strongroom::tls::ca::FileNames;
+use strongroom::tls::{Tls, TlsPaths};
+use tokio::net::TcpListener;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::transport::Channel;
+use tower::ServiceExt as _;
 
 use super::crashes::kill;
 use super::device::*;
@@ -96,4 +109,50 @@ async fn an_agent_that_has_never_heard_the_cluster_changes_nothing_unasked() {
     test.cluster.kill(1).await.expect("killed");
     device.agent("run --once --timeout 1", 75);
     assert_eq!(device.slots(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_agent_adds_no_key_until_it_has_read_the_requirements() {
+    let test = one_node().await;
+    let device = laptop(&test, "LNX-1", "luks2", KEY_FILE);
+    let config = test.cluster.layout().node(1).expect("a node").config_path();
+    let tls = Tls::load(TlsPaths::in_directory(config.parent().expect("a folder"), FileNames::NODE));
+    let node = test.channel(device.path("profile").to_str().expect("text"), 1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound");
+    let _proxy =
+        AbortOnDropHandle::new(tokio::spawn(fail_requirements(listener, tls.expect("credentials"), node)));
+
+    device.sh("cp disk unchanged");
+    let output = device.agent(&format!("run --once --endpoints {address}"), 1);
+    assert!(output.contains("the policy is unreadable"), "{output}");
+    assert_eq!(device.state()["volumes"][0]["next"]["step"], "escrowed");
+    device.sh("cmp disk unchanged");
+
+    let escrowed = device.id("next");
+    device.agent("run --once", 0);
+    assert_eq!(device.id("key"), escrowed);
+    device.recover(&test).await;
+}
+
+/// A proxy that fails the call for the requirements, and passes every other call to `node`.
+async fn fail_requirements(listener: TcpListener, tls: Tls, node: Channel) {
+    let service = tower::service_fn(move |request: Request<Incoming>| {
+        let node = node.clone();
+        async move {
+            if request.uri().path().ends_with("/ShowRequirements") {
+                return Ok(Status::internal("the policy is unreadable").into_http());
+            }
+            node.oneshot(request.map(Body::new)).await
+        }
+    });
+    while let Ok((tcp, _)) = listener.accept().await {
+        let (tls, service) = (tls.clone(), TowerToHyperService::new(service.clone()));
+        tokio::spawn(async move {
+            let Ok((stream, _)) = tls.accept(tcp).await else { return };
+            let _ = auto::Builder::new(TokioExecutor::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .await;
+        });
+    }
 }

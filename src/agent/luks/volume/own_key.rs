@@ -80,7 +80,7 @@ impl VolumeWork<'_> {
         };
         self.cryptsetup.put_token(LuksToken::own_key(slot, id)).await?;
         kill_switch("own-key-named");
-        // Seal only on a built-in disk of a machine that has escrowed a key. An image, a file or a stick moves on to
+        // Seal the key only on a built-in disk whose recovery key is confirmed. An image, a file or a stick moves on to
         // machines with other TPMs.
         let is_built_in =
             self.used().is_some_and(|used| used.kind != VolumeKind::Removable && !used.device.is_file());
