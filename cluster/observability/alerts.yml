@@ -400,6 +400,15 @@ groups:
           summary: "The last backup of {{ $labels.instance }} failed"
           description: "status and the node's log say why. Its last good backup stays (docs/servers/backup.md)."
 
+      - alert: StrongroomDutyFailing
+        expr: strongroom_duty_failing{job="strongroom"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The background duty {{ $labels.duty }} of {{ $labels.instance }} keeps failing"
+          description: "status shows its last error, and since when it fails (docs/monitoring.md)."
+
       - alert: StrongroomReceiverLagging
         expr: max(strongroom_receivers_lag_seconds{job="strongroom"}) > 300
         for: 1m

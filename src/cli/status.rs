@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::latest::{RoundTrip, WarningStep};
+use strongroom_protocol::proto::latest::{FailingDuty, RoundTrip, WarningStep};
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::global::AsNode;
@@ -19,7 +19,8 @@ const DATE_LENGTH: usize = 10;
 
 pub(super) async fn run(how: &AsNode, global: &Global, printer: Printer) -> Result<(), Failure> {
     let (status, added) = how.ask(global, async |client| client.status_with_additions().await).await?;
-    let report = StatusReport { steps: &added.steps, ..StatusReport::of(&status).with(&added.round_trips) };
+    let report = StatusReport { steps: &added.steps, ..StatusReport::of(&status).with(&added.round_trips) }
+        .with_duties(&added.failing_duties);
     printer.result(&report, || report.text())
 }
 
@@ -92,6 +93,15 @@ struct NodeReport<'a> {
     backup_fault: Option<&'a str>,
     /// From this node to each voter that answers, by id.
     round_trips_ms: BTreeMap<u64, u64>,
+    failing_duties: Vec<DutyReport<'a>>,
+}
+
+/// A background duty that keeps failing. The text has it among the warnings.
+#[derive(Serialize)]
+struct DutyReport<'a> {
+    name: &'a str,
+    error: &'a str,
+    since: String,
 }
 
 /// The progress of a node that does not catch up, or that returns keys which the cluster lost.
@@ -131,6 +141,15 @@ impl<'a> StatusReport<'a> {
         for node in &mut self.nodes {
             let own = round_trips.iter().filter(|trip| trip.from == node.id);
             node.round_trips_ms = own.map(|trip| (trip.to, trip.ms)).collect();
+        }
+        self
+    }
+
+    fn with_duties(mut self, failing: &'a [FailingDuty]) -> Self {
+        for FailingDuty { node, name, error, since_ms } in failing {
+            if let Some(node) = self.nodes.iter_mut().find(|listed| listed.id == *node) {
+                node.failing_duties.push(DutyReport { name, error, since: Timestamp(*since_ms).to_string() });
+            }
         }
         self
     }
@@ -253,6 +272,7 @@ impl<'a> NodeReport<'a> {
             frozen: is_up.then_some(node.frozen),
             backup_fault: known(&node.backup_fault),
             round_trips_ms: BTreeMap::new(),
+            failing_duties: Vec::new(),
         }
     }
 
@@ -455,6 +475,17 @@ mod tests {
         assert_eq!(printed.concat(), include_str!("status.txt"));
         let text = text_of(&status());
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    }
+
+    #[test]
+    fn a_failing_duty_is_listed_with_its_node() {
+        let (status, since_ms) = (status(), 1_700_000_000_000);
+        let failing = [FailingDuty { node: 2, name: "census".into(), error: "no space".into(), since_ms }];
+        let json = serde_json::to_value(StatusReport::of(&status).with_duties(&failing)).unwrap();
+        let since = Timestamp(since_ms).to_string();
+        let expected = serde_json::json!([{ "name": "census", "error": "no space", "since": since }]);
+        assert_eq!(json["nodes"][1]["failing_duties"], expected);
+        assert_eq!(json["nodes"][0]["failing_duties"], serde_json::json!([]));
     }
 
     #[test]

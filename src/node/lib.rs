@@ -13,10 +13,12 @@
 //! | [`backup`] | backup files: write, verify, restore, drill, schedule |
 //! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
 //! | [`seal`] | the keyring; seals and opens secrets |
+//! | `duties` | runs the background duties: timer, stop, last success and last error |
 //! | [`metrics`] | the counters and timers of a node |
 //! | [`telemetry`] | logs |
 
 pub mod backup;
+mod duties;
 pub mod grpc;
 pub mod https;
 pub mod metrics;

@@ -5,9 +5,15 @@
 //! shortens the build. Large futures with many callers are boxed for the same reason.
 
 use std::any::Any;
+use std::panic::resume_unwind;
 
 use futures_util::FutureExt as _;
 use tokio::task::{JoinError, JoinHandle};
+
+tokio::task_local! {
+    /// Set inside [`passing_on_panics`].
+    static PASSES_ON_PANICS: ();
+}
 
 /// As [`tokio::spawn`].
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
@@ -20,5 +26,28 @@ pub fn spawn_blocking<T: Send + 'static>(
 ) -> impl Future<Output = Result<T, JoinError>> {
     let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
     let running = tokio::task::spawn_blocking(work);
-    async { Ok(*running.await?.downcast().expect("the work returns this type")) }
+    async { Ok(*running.await.map_err(pass_on_join_error)?.downcast().expect("the work returns this type")) }
+}
+
+/// Runs `task` so that a panic in blocking work that it waits for becomes its own panic. Elsewhere that is an error.
+#[doc(hidden)]
+pub fn passing_on_panics<F: Future>(task: F) -> impl Future<Output = F::Output> {
+    PASSES_ON_PANICS.scope((), task)
+}
+
+/// Resumes a caught `panic` inside [`passing_on_panics`]. Elsewhere it returns.
+#[doc(hidden)]
+pub fn pass_on_panic(panic: Box<dyn Any + Send>) {
+    if PASSES_ON_PANICS.try_with(|()| ()).is_ok() {
+        resume_unwind(panic);
+    }
+}
+
+/// As [`pass_on_panic`], for the error of a task.
+#[doc(hidden)]
+pub fn pass_on_join_error(error: JoinError) -> JoinError {
+    if error.is_panic() && PASSES_ON_PANICS.try_with(|()| ()).is_ok() {
+        resume_unwind(error.into_panic());
+    }
+    error
 }

@@ -23,6 +23,7 @@ mod disks;
 mod distance;
 mod documented;
 mod drain;
+mod duties;
 mod gate;
 mod healing;
 mod identity;

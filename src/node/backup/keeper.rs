@@ -96,6 +96,7 @@ impl BackupKeeper {
         })
         .await?;
         *lock(&self.unrecorded) = Some(manifest);
+        self.node.wake_duties();
         Ok(path)
     }
 
@@ -155,6 +156,7 @@ impl BackupKeeper {
     /// all nodes at once causes no election.
     pub async fn freeze(&self) {
         *lock(&self.thaws_at) = Instant::now() + FREEZE_MAX;
+        self.node.wake_duties();
         self.node.membership.step_aside().await;
     }
 

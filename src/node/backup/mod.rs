@@ -28,12 +28,15 @@ mod schedule;
 mod signer;
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use strongroom_domain::state::StateError;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::tls::TlsError;
 use strongroom_store::StoreError;
+use strongroom_util::error::chain;
+use strongroom_util::task::pass_on_panic;
 
 pub use self::contents::BackupContents;
 #[doc(hidden)]
@@ -44,6 +47,7 @@ pub use self::keeper::{BackupKeeper, FREEZE_MAX};
 pub use self::listing::{files_in, is_disk};
 pub(crate) use self::restore::restore_as;
 pub use self::restore::{FirstMember, restore};
+use crate::duties::Failure;
 use crate::raft::NodeError;
 use crate::seal::SealError;
 
@@ -103,14 +107,25 @@ impl From<StoreError> for BackupError {
     }
 }
 
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Node(error) => error.into(),
+            error => Self::new(chain(&error)),
+        }
+    }
+}
+
 /// Runs blocking work on a thread that a stopping process does not wait for. A large backup takes longer than a
 /// node may take to stop, and its folder may be on a network that hangs.
 async fn apart<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, BackupError> {
     let (done, result) = tokio::sync::oneshot::channel();
-    let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(done.send(work())));
+    let work: Box<dyn FnOnce() + Send> =
+        Box::new(move || drop(done.send(catch_unwind(AssertUnwindSafe(work)))));
     // A thread that does not start drops its work, and with it the sender.
     drop(std::thread::Builder::new().name("strongroom-backup".to_owned()).spawn(work));
-    result.await.map_err(|_| StoreError::Stopped("the thread for the backup failed".to_owned()))?
+    let result = result.await.ok().and_then(|result| result.map_err(pass_on_panic).ok());
+    result.ok_or_else(|| StoreError::Stopped("the thread for the backup failed".to_owned()))?
 }

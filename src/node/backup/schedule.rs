@@ -26,7 +26,8 @@ use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BackupError, BackupKeeper, apart};
-use crate::raft::{Consensus, now};
+use crate::duties::{Failure, Next, Schedule, report};
+use crate::raft::{Consensus, NodeError, now};
 
 /// Between two looks at what is in memory.
 const TICK: Duration = Duration::from_millis(500);
@@ -46,22 +47,24 @@ const TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55\n# A running Stro
 impl BackupKeeper {
     /// Follows the schedule, for ever.
     pub async fn run(self: Arc<Self>) {
+        let (duties, on_change) = (self.node.duties(), || self.node.on_change(TICK));
         tokio::join!(
-            self.stay_aside(),
-            self.keep_record(),
-            self.keep_writing(),
-            Box::pin(self.keep_drilling())
+            duties.run("backup-freeze", on_change().repeat(|| self.stay_aside())),
+            duties.run("backup-record", on_change().repeat(|| self.record_verified())),
+            duties.run("backups", self.keep_writing()),
+            duties.run("backup-drills", self.keep_drilling()),
         );
     }
 
     /// A frozen node may win an election, or have found no successor at first.
-    async fn stay_aside(&self) {
-        loop {
+    async fn stay_aside(&self) -> Result<Next, Failure> {
+        while self.is_frozen() {
             sleep(TICK).await;
             if self.is_frozen() {
                 self.node.membership.step_aside().await;
             }
         }
+        Ok(Next::AsUsual)
     }
 
     async fn keep_writing(&self) {
@@ -93,6 +96,7 @@ impl BackupKeeper {
             let wait = if let Some(manifest) = current.filter(|_| !is_outdated) {
                 // The process that wrote it may have ended before it was recorded.
                 lock(&self.unrecorded).get_or_insert(manifest);
+                self.node.wake_duties();
                 self.tag_data_dir(true).await;
                 pause = usual;
                 usual
@@ -106,6 +110,8 @@ impl BackupKeeper {
                 let longer = (2 * pause).min(every).min(RETRY_AFTER_MAX);
                 std::mem::replace(&mut pause, longer)
             };
+            // The status warns of a backup that failed.
+            report(self.fault().map(Failure::excused).map_or(Ok(()), Err));
             // A backup fails if the CA changes meanwhile, as it does when a node joins a restored cluster.
             let until = Instant::now() + wait;
             while Instant::now() < until && self.tls.certificates().first() == certificate.as_ref() {
@@ -148,24 +154,22 @@ impl BackupKeeper {
 
     /// Tells the cluster of each verified backup. One without a quorum or from the future does not count,
     /// because its age is unknown.
-    async fn keep_record(&self) {
-        loop {
-            sleep(TICK).await;
-            let Some(manifest) = lock(&self.unrecorded).take().filter(|made| made.quorum && made.at <= now())
-            else {
-                continue;
-            };
-            let command = self.node.own_command(Action::Backup(BackupAction::Verified(manifest.point())));
-            let is_recorded = match self.own_record().await {
-                Some(record) => {
-                    record.verified == Some(manifest.point()) || self.commit(&command).await.is_ok()
-                }
-                None => false,
-            };
-            if !is_recorded {
-                lock(&self.unrecorded).get_or_insert(manifest);
-            }
+    async fn record_verified(&self) -> Result<Next, NodeError> {
+        let Some(manifest) = lock(&self.unrecorded).take().filter(|made| made.quorum && made.at <= now())
+        else {
+            return Ok(Next::AsUsual);
+        };
+        let command = self.node.own_command(Action::Backup(BackupAction::Verified(manifest.point())));
+        let outcome = match self.own_record().await {
+            Ok(Some(record)) if record.verified == Some(manifest.point()) => Ok(Next::AsUsual),
+            Ok(Some(_)) => self.commit(&command).await.map(Next::from),
+            Ok(None) => Ok(Next::After(TICK)),
+            Err(error) => Err(error),
+        };
+        if !matches!(outcome, Ok(Next::AsUsual)) {
+            lock(&self.unrecorded).get_or_insert(manifest);
         }
+        outcome
     }
 
     async fn keep_drilling(&self) {
@@ -175,31 +179,38 @@ impl BackupKeeper {
         }
         drop(no_drill_meanwhile);
         let Some(Period(every)) = self.settings.drill_every else { return };
-        loop {
-            sleep(TICK).await;
-            let Some(BackupRecord { verified: Some(backup), drill, .. }) = self.own_record().await else {
-                continue;
-            };
-            // A failed drill is repeated with the next backup.
-            if drill
-                .is_none_or(|(at, last)| is_due(at, every, now()) || (last.fault.is_some() && backup.at > at))
-            {
-                if let Err(error) = self.drill_with(&|action| self.node.own_command(action)).await {
-                    tracing::warn!(error = chain(&error), "a drill is postponed");
-                }
-                sleep(every.min(RETRY_AFTER_MAX)).await;
-            }
+        let pause = every.min(RETRY_AFTER_MAX);
+        Schedule::every(TICK)
+            .first_after(TICK)
+            .retry_after(pause)
+            .repeat(|| self.drill_if_due(every, pause))
+            .await;
+    }
+
+    async fn drill_if_due(&self, every: Duration, pause: Duration) -> Result<Next, BackupError> {
+        // `record_verified` reports a record that cannot be read. Here that would delay the drill by the whole pause.
+        let Ok(Some(BackupRecord { verified: Some(backup), drill, .. })) = self.own_record().await else {
+            return Ok(Next::AsUsual);
+        };
+        // A failed drill is repeated with the next backup.
+        if !drill
+            .is_none_or(|(at, last)| is_due(at, every, now()) || (last.fault.is_some() && backup.at > at))
+        {
+            return Ok(Next::AsUsual);
         }
+        let drilled = self.drill_with(&|action| self.node.own_command(action)).await;
+        drilled.inspect_err(|error| tracing::warn!(error = chain(error), "a drill is postponed"))?;
+        Ok(Next::After(pause))
     }
 
     /// The record of this node's backups, if the cluster can change it now.
-    async fn own_record(&self) -> Option<BackupRecord> {
+    async fn own_record(&self) -> Result<Option<BackupRecord>, NodeError> {
         let read = self.node.read_briefly(|node| {
             let record = node.view()?.row(&number_key(node.options().id))?.unwrap_or_default();
             // A leader of an older release could not decode the command.
             Ok((node.feature_level()? >= FeatureLevel::BACKUPS).then_some(record))
         });
-        read.await.ok()?.filter(|_| self.has_leader())
+        Ok(read.await?.filter(|_| self.has_leader()))
     }
 
     /// A node that is being added has no use for the state before the keyring is sealed to it.

@@ -13,16 +13,16 @@ use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use super::message::Message;
 use super::output::{Blame, Output};
 use super::{Receiver, audience};
+use crate::duties::{Failure, Next};
 use crate::raft::{Node, NodeError, on_own_thread, unexpected};
 
-/// The pause between two looks at the trail.
+/// The shortest pause between two looks at the trail.
 const POLL: Duration = Duration::from_millis(500);
 /// The pause doubles with each failure, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -64,29 +64,35 @@ impl Courier {
     }
 
     pub async fn run(mut self) {
-        let mut pause = POLL;
-        loop {
-            let led = self.leads();
-            match self.step().await {
-                Ok(outcome) => {
-                    pause = if outcome.is_ok() { POLL } else { (pause * 2).min(PAUSE_MAX) };
-                    let has_more =
-                        outcome.is_ok() && self.batch.as_ref().is_some_and(|own| !own.unsent.is_empty());
-                    self.report(outcome.err());
-                    if has_more {
-                        continue;
-                    }
-                }
-                // A fault of consensus has its own warnings, and says nothing about the receiver.
-                Err(error) => {
-                    tracing::debug!(receiver = self.receiver.name, error = chain(&error), "delivery waits")
-                }
-            }
-            let end = Instant::now() + pause;
+        let (mut pause, mut schedule) = (POLL, self.node.on_change(POLL).or_after(CHECK_FILES_EVERY));
+        while schedule.run(self.turn(&mut pause)).await {}
+    }
+
+    /// Takes a step. After a fault of the receiver it doubles `pause`, and waits for it or for another leader.
+    async fn turn(&mut self, pause: &mut Duration) -> Result<Next, Failure> {
+        let led = self.leads();
+        // A fault of consensus says nothing about the receiver.
+        let outcome = self.step().await?;
+        self.report(outcome.clone().err());
+        if let Err(why) = outcome {
+            *pause = (*pause * 2).min(PAUSE_MAX);
+            // The schedule adds the rest.
+            let end = Instant::now() + (*pause - POLL);
             while Instant::now() < end && self.leads() == led {
                 sleep(POLL).await;
             }
+            // The status warns of that fault.
+            return Err(Failure::excused(why));
         }
+        *pause = POLL;
+        Ok(if self.batch.as_ref().is_some_and(|own| !own.unsent.is_empty()) {
+            Next::After(Duration::ZERO)
+        } else if !led && self.node.leader() == Some(self.node.options().id) {
+            // A leader that regains its quorum is no change.
+            Next::After(POLL)
+        } else {
+            Next::AsUsual
+        })
     }
 
     /// Does what is due. The inner error is a fault of the receiver or of its settings.

@@ -29,7 +29,6 @@ use strongroom_domain::audit::notify::ReceiverRecord;
 use strongroom_domain::values::ids::{ClusterName, Invalid};
 use strongroom_protocol::proto::ReceiverTest;
 use strongroom_util::mutex::lock;
-use strongroom_util::task::spawn;
 use tokio_util::sync::CancellationToken;
 
 pub use self::backlog::Backlog;
@@ -88,11 +87,11 @@ impl Notifier {
         self.receivers.values().filter_map(fault).collect()
     }
 
-    /// Starts the task of each receiver. They end at `stop`.
+    /// Starts the duty of each receiver. They end at `stop`.
     pub fn start(&self, node: &Node, stop: &CancellationToken) {
         for receiver in self.receivers.values() {
             let courier = Courier::new(node.clone(), receiver.clone());
-            spawn(stop.clone().run_until_cancelled_owned(Box::pin(courier.run())));
+            node.duties().until(stop).start(&format!("notify-{}", receiver.name), courier.run());
         }
     }
 

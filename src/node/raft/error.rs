@@ -10,11 +10,13 @@ use strongroom_store::StoreError;
 use strongroom_store::format::FormatError;
 use strongroom_store::journal::JournalError;
 use strongroom_store::quarantine::Quarantine;
+use strongroom_util::error::chain;
 
 use super::admission::clock_skew::Skew;
-use super::membership::Refused;
+use super::membership::{Obstacle, Refused};
 use super::network::PeerError;
 use super::stop_reason::StopReason;
+use crate::duties::Failure;
 use crate::seal::SealError;
 
 /// A failure of the replicated service.
@@ -106,6 +108,46 @@ impl NodeError {
     /// The error for store work that panicked, or that was cancelled because the node is stopping.
     pub(super) fn cut_off(why: std::io::Error) -> Self {
         Self::Fatal(format!("a read was cut off: {why}"))
+    }
+}
+
+impl From<&NodeError> for Failure {
+    fn from(error: &NodeError) -> Self {
+        let is_excused = match error {
+            // These pass by themselves, or the status has a warning for their cause.
+            NodeError::Behind { .. }
+            | NodeError::Clock(_)
+            | NodeError::Declined(_)
+            | NodeError::DiskFull(_)
+            | NodeError::Excluded(_)
+            | NodeError::NoCluster
+            | NodeError::NoQuorum(_)
+            | NodeError::NotLeader(_)
+            | NodeError::Overloaded { .. }
+            | NodeError::Peer(PeerError::Recovering)
+            | NodeError::Quarantined(_)
+            | NodeError::Stopped(_)
+            | NodeError::Store(
+                StoreError::Abandoned | StoreError::Busy | StoreError::Closed | StoreError::Crowded,
+            )
+            | NodeError::Unconfirmed(_) => true,
+            NodeError::Change(refused) => matches!(refused.obstacle, Obstacle::Unavailable),
+            NodeError::Fatal(_)
+            | NodeError::Invalid(_)
+            | NodeError::Journal(_)
+            | NodeError::Keyring(_)
+            | NodeError::Peer(_)
+            | NodeError::Refused(_)
+            | NodeError::State(_)
+            | NodeError::Store(_) => false,
+        };
+        if is_excused { Self::excused(chain(error)) } else { Self::new(chain(error)) }
+    }
+}
+
+impl From<NodeError> for Failure {
+    fn from(error: NodeError) -> Self {
+        Self::from(&error)
     }
 }
 

@@ -59,9 +59,13 @@ impl Node {
     }
 
     /// Resolves when this node cannot go on, and returns the reason: openraft has stopped, the log of a
-    /// quarantined node has outgrown its limit, or the cluster went on without entries that this node has.
+    /// quarantined node has outgrown its limit, the cluster went on without entries that this node has, or a
+    /// background duty has panicked.
     pub async fn stopped(&self) -> NodeError {
         tokio::select! {
+            // First, because the end of a duty may look like the end of the core.
+            biased;
+            duty = self.duties().panicked() => NodeError::Fatal(format!("the background duty {duty} has panicked")),
             error = self.maintenance.divergence.log_overflow() => error,
             error = self.forked() => error,
             error = self.ended() => error,

@@ -9,6 +9,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
@@ -75,16 +76,16 @@ fn run(path: &Path, request: Zeroizing<String>, limit: Duration) -> io::Result<V
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are piped");
     let (done, result) = mpsc::channel();
-    let talk =
-        move || drop(done.send(converse(&request, input, BufReader::new(output.take(OUTPUT_MAX_BYTES)))));
+    let talk = move || converse(&request, input, BufReader::new(output.take(OUTPUT_MAX_BYTES)));
+    let talk = move || drop(done.send(catch_unwind(AssertUnwindSafe(talk))));
     let result = std::thread::Builder::new().name("age-plugin".to_owned()).spawn(talk).and_then(|_| {
         let late = |_| io::Error::other(format!("it did not answer within {} ms", limit.as_millis()));
-        result.recv_timeout(limit).map_err(late)?
+        result.recv_timeout(limit).map_err(late)
     });
     // The whole group, because a plugin for shares runs other plugins. This also closes the pipes of the thread.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     child.kill().and_then(|()| child.wait())?;
-    result
+    result?.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 /// Sends the request, and answers the commands of the plugin until it is done.

@@ -10,6 +10,7 @@ use strongroom_protocol::tls::CertificateKind;
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 
 use super::admin_http::Admin;
+use crate::duties::DutyStatus;
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
@@ -96,6 +97,7 @@ impl Admin for AdminView {
             self.state(),
             self.backups(),
             self.receivers(),
+            duties(&node.duties().status()),
             node.options().metrics.collect(),
         ];
         parts.concat()
@@ -167,6 +169,22 @@ fn journal(stats: &JournalStats) -> Vec<Metric> {
         strongroom_journal_oldest_age_seconds = stats.oldest.map_or(0.0, age);
         /// 1 if the journal of reveals is damaged and accepts no entries.
         strongroom_journal_damaged = !stats.fault.is_empty();
+    }
+}
+
+fn duties(all: &[DutyStatus]) -> Vec<Metric> {
+    let each = |value: fn(&DutyStatus) -> Option<f64>| {
+        MetricValues::gauges("duty", all.iter().filter_map(|duty| Some((&duty.name, value(duty)?))))
+    };
+    metric_list! {
+        /// 1 if a background duty keeps failing. The status has its last error.
+        strongroom_duty_failing = each(|duty| Some(f64::from(duty.failing_since.is_some())));
+        /// When a duty that keeps failing began to fail; 0 for the others.
+        strongroom_duty_failing_since_timestamp_seconds = each(|duty| {
+            Some(duty.failing_since.map_or(0.0, |at| Duration::from_millis(at.0).as_secs_f64()))
+        });
+        /// Time since a duty last succeeded. It also grows while a duty has nothing to do.
+        strongroom_duty_last_success_age_seconds = each(|duty| Some(duty.last_success_age?.as_secs_f64()));
     }
 }
 

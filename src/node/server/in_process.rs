@@ -29,6 +29,12 @@ pub(crate) struct Running {
 }
 
 impl Running {
+    /// Waits until the node stops by itself.
+    pub(crate) async fn ended(self) -> Result<(), ServerError> {
+        drop(self.node);
+        tokio::time::timeout(DEADLINE, self.ended).await.expect("the node stops").expect("ran")
+    }
+
     pub(crate) async fn stop(self) {
         // Its directory is locked as long as anything holds the node.
         drop(self.node);

@@ -5,6 +5,7 @@ mod admin;
 pub mod admin_http;
 mod api;
 pub mod credential;
+mod duties;
 mod grpc;
 pub mod identity;
 #[cfg(test)]
@@ -37,7 +38,6 @@ use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
 use strongroom_store::state_store::StateStoreOptions;
-use strongroom_util::task::spawn;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -62,9 +62,6 @@ use crate::service::sessions::Sessions;
 use crate::service::{NodeStreams, Service, now};
 use crate::telemetry;
 use crate::web::{self, WebSetup};
-
-/// How often certificate files are checked for changes.
-const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
 
 /// Longest a stopped node waits for its last tasks: all that they wait for answers or fails within this time.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -342,46 +339,31 @@ impl Server {
     /// Serves until it is to `stop`. When this returns, the node's directory and ports are free.
     ///
     /// # Errors
-    /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed.
+    /// [`ServerError::Node`] if consensus stops by itself, for example because a disk failed, or if a background duty
+    /// panics.
     pub async fn run(self, stop: StopSignals) -> Result<(), ServerError> {
         let Self { service, api, peer, admin, web, limits, proxies } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();
         let tls = service.tls.clone();
         let metrics = &service.node.options().metrics.connections;
-        // Before any port opens: the certificate may have expired while the node was off. A node that waits to be added
-        // has no keyring yet.
-        let _ = service.follow_authority();
-        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.clone().keep_authority())));
-        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.clone().register_key())));
-        // Before any port is served: the files of this node may lack a list that the cluster has.
-        let lists = Box::pin(service.clone().follow_revocation_lists()).await;
-        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(lists)));
+        let runner = service.node.duties();
+        duties::start_before_ports(&service).await;
         // The peer port first: nodes that start together need each other before they can serve clients.
         let peers = PortLimits::of(PEER_CONNECTIONS_MAX);
-        let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, api::peer(&service));
+        let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, runner, api::peer(&service));
         let pages = admin_http::admin(AdminView::new(service.clone()));
-        let admin = Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, pages);
+        let admin =
+            Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, runner, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), kin::look_around(&service.node));
-        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().accept_devices()));
-        spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_census()));
-        spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.backups.clone().run())));
-        service.notifier.start(&service.node, &service.draining);
+        duties::start_for_clients(&service);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };
-        let api = Port::serve(api, Access::Clients(tls.clone()), clients.clone(), metrics, services);
+        let api = Port::serve(api, Access::Clients(tls.clone()), clients.clone(), metrics, runner, services);
         let web = web.map(|(listener, setup)| serve_web(listener, setup, &service, clients));
         let ports = OpenPorts { api, peer, admin, web, health };
-        spawn(
-            service
-                .draining
-                .clone()
-                .run_until_cancelled_owned(Box::pin(service.node.membership.clone().announce())),
-        );
-        let watching = CancellationToken::new();
-        let _ends_with_this = watching.clone().drop_guard();
-        spawn(async move { tls.watch(CERTIFICATE_POLL, watching).await });
+        let _ends_with_this = duties::start_after_ports(&service);
         let feeding = notify::feed_watchdog(service.node.clone());
         tracing::info!(node = service.node.options().id, "serving");
         notify::serving(service.node.options().id);
@@ -412,17 +394,16 @@ fn serve_web(listener: TcpListener, setup: WebSetup, service: &Service, limits: 
         certificate: setup.certificate.clone(),
         device_ca: setup.device_ca.clone(),
     };
-    if let Some(device_ca) = setup.device_ca.clone() {
-        spawn(service.draining.clone().run_until_cancelled_owned(device_ca.watch(CERTIFICATE_POLL)));
-    }
-    if let Some(certificate) = setup.certificate.clone() {
-        spawn(service.draining.clone().run_until_cancelled_owned(certificate.watch(CERTIFICATE_POLL)));
-    }
-    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().retry_sign_outs()));
-    spawn(service.draining.clone().run_until_cancelled_owned(Box::pin(service.clone().audit_sign_ins())));
-    spawn(service.draining.clone().run_until_cancelled_owned(service.clone().keep_checking_chain()));
+    duties::start_for_web(service, &setup);
     let metrics = &service.node.options().metrics.connections;
-    Port::serve(listener, Access::Visitors(tls), limits, metrics, web::router(service.clone(), setup))
+    Port::serve(
+        listener,
+        Access::Visitors(tls),
+        limits,
+        metrics,
+        service.node.duties(),
+        web::router(service.clone(), setup),
+    )
 }
 
 /// The ports of a serving node.

@@ -9,8 +9,10 @@ use std::time::{Duration, SystemTime};
 use sd_notify::NotifyState;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_util::task::{spawn, spawn_blocking};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::duties::{Failure, report};
 use crate::raft::Node;
 
 /// How often a starting node is checked for progress.
@@ -74,17 +76,17 @@ pub(super) fn stopping(limit: Duration) {
 /// service manager restarts a node whose core or threads are stuck.
 pub(super) fn feed_watchdog(node: Node) -> Option<AbortOnDropHandle<()>> {
     let interval = sd_notify::watchdog_enabled()? / 2;
+    // It ends with the returned handle.
+    let duties = node.duties().until(&CancellationToken::new());
     let feed = async move {
         let mut ticks = tokio::time::interval(interval.max(Duration::from_millis(1)));
         loop {
             ticks.tick().await;
             // Without a timeout: as long as the core does not answer, the watchdog must not be fed.
-            if node.responsive().await.is_ok() {
-                notify(&[NotifyState::Watchdog]);
-            }
+            report(node.responsive().await.map(|()| notify(&[NotifyState::Watchdog])).map_err(Failure::from));
         }
     };
-    Some(AbortOnDropHandle::new(spawn(feed)))
+    Some(AbortOnDropHandle::new(duties.start("watchdog", feed)))
 }
 
 /// Asks not to be killed before `limit` has passed.

@@ -23,6 +23,7 @@ use strongroom_protocol::proto::{
 };
 use strongroom_protocol::tls::ca::{ClusterAuthority, RequestedKey};
 use strongroom_protocol::tls::{DeviceKey, Related, TlsError, fingerprint};
+use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
 use strongroom_util::private_file;
 use tokio::time::Instant;
@@ -31,12 +32,15 @@ use uuid::Uuid;
 use super::authz::Caller;
 use super::enrolment::not_issued;
 use super::{Service, ServiceError, now};
+use crate::duties::{Failure, Next};
 use crate::raft::consensus::AuthorityChange;
 use crate::raft::{NodeError, RotationOrder, on_own_thread};
 use crate::seal::Keyring;
 
-/// How often a node looks for a new CA and new nodes. A client that has learned a new CA refuses the node until then.
-const FOLLOW_EVERY: Duration = Duration::from_millis(200);
+/// Shortest pause between two looks at the cluster's CA.
+const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
+/// Longest wait for a change: certificates and invitations also expire by the clock.
+const FOLLOW_PATIENCE: Duration = Duration::from_secs(1);
 /// Longest that a renewal waits for a quorum to note it. The next one tries again.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most devices that one request looks at.
@@ -148,6 +152,7 @@ impl Service {
         let also_trusted = authority.also_trusted(|_| true);
         // A new certificate makes the node write a backup, and that must follow a new root too.
         let has_new_root = also_trusted.iter().any(|der| !given.contains(der));
+        let had_door = self.tls.replicated().door.is_some();
         let follow = || -> Result<bool, TlsError> {
             let OwnCredential { key, hosts, file, .. } = &*self.own;
             let before = self.tls.replicated();
@@ -170,43 +175,58 @@ impl Service {
             tracing::info!(serial = self.tls.serial(), "the certificate of this node is renewed");
         }
         *given = also_trusted;
+        if !had_door {
+            // `register_key` waits for it.
+            self.node.wake_duties();
+        }
         Ok(Some(keyring.authority_version()))
     }
 
     /// Follows the cluster's CA for ever, and keeps the certificate in its file for the next start.
     pub async fn keep_authority(self) {
         let (mut stored, mut has_warned) = (Credential::default(), false);
-        loop {
-            // A node that waits to be added has no keyring yet.
-            if matches!(self.follow_authority(), Ok(Some(_))) {
-                let fault = self.store_credential(&mut stored).await.err();
-                if let Some(error) = fault.as_ref().filter(|_| !has_warned) {
-                    tracing::warn!(error, "the certificate of this node is in use, but is not stored yet");
-                }
-                has_warned = fault.is_some();
-            }
-            tokio::time::sleep(FOLLOW_EVERY).await;
+        let mut schedule = self.node.on_change(FOLLOW_PAUSE).or_after(FOLLOW_PATIENCE);
+        while schedule.run(self.follow_and_store(&mut stored, &mut has_warned)).await {}
+    }
+
+    async fn follow_and_store(&self, stored: &mut Credential, has_warned: &mut bool) -> Result<(), Failure> {
+        if !self.has_keyring()? || self.follow_authority()?.is_none() {
+            return Ok(());
+        }
+        let outcome = self.store_credential(stored).await;
+        if let Some(error) = outcome.as_ref().err().filter(|_| !*has_warned) {
+            tracing::warn!(error, "the certificate of this node is in use, but is not stored yet");
+        }
+        *has_warned = outcome.is_err();
+        outcome.map_err(Failure::new)
+    }
+
+    /// Whether the replica has a keyring; a node that waits to be added has none. One that does not open is excused:
+    /// that is usual while a node joins, and otherwise the status warns of it.
+    pub(super) fn has_keyring(&self) -> Result<bool, Failure> {
+        match self.node.keyring() {
+            Ok(_) => Ok(true),
+            Err(NodeError::NoCluster) => Ok(false),
+            Err(error) => Err(Failure::excused(chain(&error))),
         }
     }
 
     /// Registers this node's key once the cluster has a CA. The other nodes then know it after a change of the CA.
     pub async fn register_key(self) {
-        let public_key = self.own.key.hash;
-        loop {
-            let replicated = self.tls.replicated();
-            // The door shows that the keyring was followed.
-            if replicated.door.is_some() && self.require_level(FeatureLevel::VERSION_0_2).is_ok() {
-                if replicated.node_keys.get(&self.node_id()) == Some(&public_key) {
-                    return;
-                }
-                let command =
-                    self.node.own_command(Action::Invitation(InvitationAction::RegisterNode { public_key }));
-                if self.commit_and_wait(&command).await.is_ok() {
-                    return;
-                }
-            }
-            tokio::time::sleep(FOLLOW_EVERY).await;
+        self.node.on_change(FOLLOW_PAUSE).repeat(|| self.try_to_register()).await;
+    }
+
+    async fn try_to_register(&self) -> Result<Next, ServiceError> {
+        let (public_key, replicated) = (self.own.key.hash, self.tls.replicated());
+        // The door shows that the keyring was followed.
+        if replicated.door.is_none() || self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
+            return Ok(Next::AsUsual);
         }
+        if replicated.node_keys.get(&self.node_id()) != Some(&public_key) {
+            let action = Action::Invitation(InvitationAction::RegisterNode { public_key });
+            self.commit_and_wait(&self.node.own_command(action)).await?;
+        }
+        Ok(Next::Never)
     }
 
     /// Notes that a device or a profile is about to get the current CA, if a quorum answers soon.

@@ -96,18 +96,23 @@ impl Service {
         }
         if waiting.len() < WAITING_MAX {
             waiting.entry(subject.to_string()).or_insert_with(|| (caller, sign_in.clone()));
+            self.sessions.queued.send_replace(());
         }
         Ok(Ok(waiting.get(&subject.to_string()).map_or(name, |(_, first)| &first.name).clone()))
     }
 
     /// Commits the sign-ins that wait, as long as a quorum answers.
-    pub(super) async fn retry_bindings(&self) {
+    pub(super) async fn retry_bindings(&self) -> Result<(), NodeError> {
         let waiting: Vec<_> = lock(&self.sessions.bindings.0).values().cloned().collect();
         for (caller, sign_in) in waiting {
-            if !matches!(self.commit_binding(&caller, &sign_in).await, Ok(Some(_))) {
-                return;
-            }
+            self.commit_binding(&caller, &sign_in).await?.ok_or(NodeError::NoQuorum(self.reveal_timeout))?;
         }
+        Ok(())
+    }
+
+    /// Whether any sign-in waits for a quorum.
+    pub(super) fn has_waiting_bindings(&self) -> bool {
+        !lock(&self.sessions.bindings.0).is_empty()
     }
 
     /// The answer of apply, once this replica has it; `None` without a quorum.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
 use strongroom_protocol::proto::latest::{
-    self, ClusterOrigin, LocateMemberRequest, LocateMemberResponse, OriginRequest, RotateKeyringRequest,
-    RoundTrip, StatusAdditions, WarningStep,
+    self, ClusterOrigin, FailingDuty, LocateMemberRequest, LocateMemberResponse, OriginRequest,
+    RotateKeyringRequest, StatusAdditions, WarningStep,
 };
 use strongroom_protocol::proto::peer::DescribeResponse;
 use strongroom_protocol::proto::{
@@ -39,12 +39,12 @@ impl Service {
         Ok(self.status_with_additions(caller).await?.split().0)
     }
 
-    /// As [`Service::status`], with the round trips between the nodes and the steps for each warning.
+    /// As [`Service::status`], with the round trips between the nodes, the failing duties and the steps for each warning.
     pub(crate) async fn status_with_additions(
         &self,
         caller: &Caller,
     ) -> Result<latest::StatusResponse, ServiceError> {
-        let (status, concerns, round_trips) = self.whole_status(caller).await?;
+        let (status, concerns, additions) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
             let steps = concerns.into_iter().flat_map(|Concern { warning, steps }| {
                 let step = move |RemedyStep { advice, command }| WarningStep {
@@ -54,7 +54,7 @@ impl Service {
                 };
                 steps.into_iter().map(step)
             });
-            let additions = StatusAdditions { round_trips, steps: steps.collect() };
+            let additions = StatusAdditions { steps: steps.collect(), ..additions };
             return Ok(latest::StatusResponse::joined(&status, additions));
         }
         let endpoint = |node: &NodeStatus| NodeStatus {
@@ -147,7 +147,7 @@ impl Service {
     async fn whole_status(
         &self,
         caller: &Caller,
-    ) -> Result<(StatusResponse, Vec<Concern>, Vec<RoundTrip>), ServiceError> {
+    ) -> Result<(StatusResponse, Vec<Concern>, StatusAdditions), ServiceError> {
         self.authorize(caller, Operation::Status)?;
         let cluster = self.node.cluster()?;
         let vitals = self.node.vitals();
@@ -180,6 +180,13 @@ impl Service {
             let concern = |fault| Remedy::Receiver.of(format!("node {} {fault}", node.id));
             concerns.extend(node.receiver_faults.iter().map(concern));
         }
+        let failing_duties: Vec<_> =
+            answers.iter().flatten().flat_map(|answer| answer.failing_duties.clone()).collect();
+        concerns.extend(failing_duties.iter().map(|FailingDuty { node, name, error, since_ms }| {
+            let since = Timestamp(*since_ms);
+            Remedy::Log(*node)
+                .of(format!("the duty {name} of node {node} keeps failing since {since}: {error}"))
+        }));
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
@@ -196,7 +203,8 @@ impl Service {
         };
         concerns.extend(health::judge(&mut status, now().0 / 1_000));
         let uses_cluster_ca = self.own.file.is_some();
-        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), round_trips))
+        let additions = StatusAdditions { round_trips, failing_duties, steps: Vec::new() };
+        Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
     }
 
     /// This node's own status.
@@ -277,7 +285,16 @@ impl Service {
                 .map(|(id, time)| (id, wire::millis(time)))
                 .collect(),
             objections: self.node.membership.objections().collect(),
+            failing_duties: self.failing_duties(),
         })
+    }
+
+    fn failing_duties(&self) -> Vec<FailingDuty> {
+        let failing = self.node.duties().status().into_iter().filter_map(|duty| {
+            let (since_ms, error) = (duty.failing_since?.0, duty.last_error?);
+            Some(FailingDuty { node: self.node_id(), name: duty.name, error, since_ms })
+        });
+        failing.collect()
     }
 
     fn node_status(

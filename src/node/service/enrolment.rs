@@ -25,12 +25,13 @@ use strongroom_protocol::tls::{EnrolmentKey, PeerCertificate, TlsError};
 use super::authz::Caller;
 use super::refusals::{DeviceAttempt, DeviceRequest};
 use super::{Service, ServiceError, error, now, wire};
+use crate::duties::{Failure, Next};
 use crate::raft::NodeError;
 
 /// Most rows in a page of a list.
 pub const PAGE_ROWS_MAX: usize = 1_000;
-/// How often a node that waits to be added looks for the keyring.
-const KEYRING_POLL: Duration = Duration::from_millis(100);
+/// Shortest pause between two looks for the keyring.
+const KEYRING_PAUSE: Duration = Duration::from_millis(100);
 
 impl Service {
     /// Creates a key with which devices can enrol.
@@ -270,13 +271,17 @@ impl Service {
     /// Lets enrolled devices connect: at once if this node has the keyring, and otherwise when the returned
     /// task has seen it arrive.
     pub fn accept_devices(self) -> impl Future<Output = ()> {
-        let mut is_ready = self.device_authority().is_ok();
-        async move {
-            while !is_ready {
-                tokio::time::sleep(KEYRING_POLL).await;
-                is_ready = self.device_authority().is_ok();
-            }
+        // The task reports a failure.
+        let _ = self.device_authority();
+        async move { self.node.on_change(KEYRING_PAUSE).repeat(|| async { self.try_to_accept_devices() }).await }
+    }
+
+    fn try_to_accept_devices(&self) -> Result<Next, Failure> {
+        if !self.has_keyring()? {
+            return Ok(Next::AsUsual);
         }
+        self.device_authority()?;
+        Ok(Next::Never)
     }
 
     pub(super) fn device_authority(&self) -> Result<&DeviceAuthority, ServiceError> {

@@ -72,6 +72,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::BackupKeeper;
+use crate::duties::Schedule;
 use crate::notify::Notifier;
 pub use crate::raft::now;
 use crate::raft::{Committed, Node, NodeError, on_own_thread};
@@ -149,13 +150,12 @@ impl Service {
 
     /// Follows the audit chain now and then, so that no visitor waits for that.
     pub async fn keep_checking_chain(self) {
-        tokio::time::sleep(CHAIN_CHECK_AFTER).await;
-        loop {
-            if let Err(why) = self.follow_whole_chain().await {
-                tracing::warn!(why = why.message(), "the audit chain was not checked");
-            }
-            tokio::time::sleep(CHAIN_CHECK_EVERY).await;
-        }
+        let check = || async {
+            self.follow_whole_chain()
+                .await
+                .inspect_err(|why| tracing::warn!(why = why.message(), "the audit chain was not checked"))
+        };
+        Schedule::every(CHAIN_CHECK_EVERY).first_after(CHAIN_CHECK_AFTER).repeat(check).await;
     }
 
     /// The id of this node.

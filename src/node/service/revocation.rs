@@ -9,11 +9,11 @@ use strongroom_domain::apply::check_list_fits;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
-use strongroom_store::view::View;
 use strongroom_util::mutex::lock;
 
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
+use crate::duties::{Failure, Schedule};
 use crate::raft::{NodeError, on_own_thread};
 
 /// How often the lists are compared. It bounds the time from the commit of a list to its effect.
@@ -58,23 +58,13 @@ impl Service {
     /// Enforces the lists of this replica, and returns the task that keeps the lists in step from then on.
     pub async fn follow_revocation_lists(self) -> impl Future<Output = ()> {
         self.lists.note(self.enforce_lists().await.err().into_iter().collect());
-        let this = self.clone();
-        // Apart from the proposals, which may wait for a quorum.
-        let enforcing = async move {
-            loop {
-                tokio::time::sleep(COMPARE_EVERY).await;
-                // The other loop reports a failure.
-                let _ = this.enforce_lists().await;
-            }
-        };
-        let proposing = async move {
-            loop {
-                tokio::time::sleep(COMPARE_EVERY).await;
-                self.lists.note(self.propose_lists().await);
-            }
-        };
         async move {
-            tokio::select! { () = enforcing => {}, () = proposing => {} }
+            // Apart from the proposals, which may wait for a quorum. Those report a failure to the status.
+            let enforce = || async { self.enforce_lists().await.map_err(Failure::excused) };
+            let enforcing = self.node.on_change(COMPARE_EVERY).repeat(enforce);
+            let proposing =
+                Schedule::every(COMPARE_EVERY).first_after(COMPARE_EVERY).repeat(|| self.propose_lists());
+            tokio::join!(self.node.duties().run("revocation-enforcement", enforcing), proposing);
         }
     }
 
@@ -91,7 +81,7 @@ impl Service {
     async fn enforce_lists(&self) -> Result<(), String> {
         let this = self.clone();
         let enforced = async {
-            let stored = self.node.read_briefly(|node| stored_lists(&node.view()?)).await?;
+            let stored = self.node.read_briefly(|node| Ok(ListRecord::stored(&node.view()?)?)).await?;
             if stored == *lock(&self.lists.enforced) {
                 return Ok(Ok(()));
             }
@@ -105,7 +95,7 @@ impl Service {
     fn enforce_now(&self) -> Result<Result<(), String>, NodeError> {
         let _one_at_a_time = lock(&self.lists.enforcing);
         let view = self.node.view()?;
-        let stored = stored_lists(&view)?;
+        let stored = ListRecord::stored(&view)?;
         if stored == *lock(&self.lists.enforced) {
             return Ok(Ok(()));
         }
@@ -132,15 +122,17 @@ impl Service {
             .map(|()| *lock(&self.lists.enforced) = stored))
     }
 
-    /// Proposes the lists that the state lacks. Returns the faults that a person must solve.
-    async fn propose_lists(&self) -> Vec<String> {
+    /// Proposes the lists that the state lacks. Notes the faults that a person must solve.
+    async fn propose_lists(&self) -> Result<(), NodeError> {
         let mut faults = Vec::from_iter(self.enforce_lists().await.err());
         let device_ca = self.lists.device_ca.as_ref().map(|ca| ca.trust());
         let trusted: Vec<Arc<TrustAnchors>> = device_ca.into_iter().chain([self.tls.trust()]).collect();
         faults.extend(trusted.iter().flat_map(|trust| trust.revocation_gaps()));
         if self.check_serves().is_err() {
-            return faults;
+            self.lists.note(faults);
+            return Ok(());
         }
+        let mut outcome = Ok(());
         for in_force in trusted.iter().map(|trust| trust.revocation_lists()) {
             for base in in_force.iter().filter(|list| !list.is_delta()) {
                 match self.propose_with_delta(base, base.delta(in_force)).await {
@@ -149,11 +141,12 @@ impl Service {
                         "{} does not reach the other nodes, because {why}: copy it to each",
                         base.heading().name
                     )),
-                    Err(error) => tracing::debug!(%error, "storing a revocation list is interrupted"),
+                    Err(error) => outcome = Err(error),
                 }
             }
         }
-        faults
+        self.lists.note(faults);
+        outcome
     }
 
     /// Proposes a base list, and its delta list once that is stored. A delta list replaces the one before it, so without
@@ -170,7 +163,7 @@ impl Service {
         }
         let Some(delta) = delta else { return Ok(None) };
         let (stored, base) =
-            (self.node.read_briefly(|node| stored_lists(&node.view()?)).await?, base.heading());
+            (self.node.read_briefly(|node| Ok(ListRecord::stored(&node.view()?)?)).await?, base.heading());
         let has_base =
             stored.iter().any(|own| own.scope == base.scope && !base.version.is_newer_than(&own.version));
         if has_base { self.propose_list(delta, delta.heading().entries > 0).await } else { Ok(None) }
@@ -213,8 +206,4 @@ impl Service {
         }
         Ok(None)
     }
-}
-
-fn stored_lists(view: &View) -> Result<Vec<ListHeading>, NodeError> {
-    Ok(ListRecord::stored(view)?)
 }

@@ -12,11 +12,13 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{DeviceId, Identity, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_util::mutex::lock;
+use tokio::sync::watch;
 
 use super::authz::Caller;
 use super::bindings::WaitingBindings;
 use super::sign_ins::SignIns;
 use super::{Service, ServiceError, now};
+use crate::duties::{Failure, Schedule};
 use crate::raft::NodeError;
 use crate::seal::Token;
 
@@ -36,6 +38,8 @@ pub struct Sessions {
     link_address: Option<Arc<str>>,
     /// Sign-outs that are not committed yet, by person, with the generation that each ends.
     waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
+    /// Signals a new entry in `waiting` or `bindings`.
+    pub(super) queued: watch::Sender<()>,
     pub(super) bindings: WaitingBindings,
     pub(super) sign_ins: SignIns,
 }
@@ -116,32 +120,39 @@ impl Service {
             let mut waiting = lock(&self.sessions.waiting);
             if waiting.get(&person).map_or(waiting.len() < WAITING_MAX, |(_, ended)| *ended < generation) {
                 waiting.insert(person.clone(), (caller.clone(), generation));
+                self.sessions.queued.send_replace(());
             }
         }
+        self.commit_sign_out(&caller, generation).await.is_ok()
+    }
+
+    async fn commit_sign_out(&self, caller: &Caller, generation: u64) -> Result<(), Failure> {
         // A leader of an older release could not decode the command.
-        if self.require_level(FeatureLevel::SESSIONS).is_err() {
-            return false;
-        }
-        let Ok(committed) = self.commit(&caller.bulk_command(Action::SignOut(generation))).await else {
-            return false;
-        };
+        self.require_level(FeatureLevel::SESSIONS).map_err(|error| Failure::excused(error.message()))?;
+        let committed = self.commit(&caller.bulk_command(Action::SignOut(generation))).await?;
+        let person = caller.identity.person();
         if self.node.wait_applied(committed.position.index).await.is_ok() {
             lock(&self.sessions.waiting).retain(|other, (_, ended)| *other != person || *ended > generation);
         }
-        true
+        Ok(())
     }
 
     /// Commits the sign-outs and the first sign-ins that found no quorum, for ever.
     pub async fn retry_sign_outs(self) {
-        loop {
+        Schedule::on(self.sessions.queued.subscribe(), Duration::ZERO).repeat(|| self.commit_waiting()).await;
+    }
+
+    async fn commit_waiting(&self) -> Result<(), Failure> {
+        while self.has_waiting_bindings() || !lock(&self.sessions.waiting).is_empty() {
+            // First, because the request that has added an entry tries to commit it too.
             tokio::time::sleep(RETRY_EVERY).await;
-            self.retry_bindings().await;
+            let bound = self.retry_bindings().await;
             let waiting: Vec<_> = lock(&self.sessions.waiting).values().cloned().collect();
             for (caller, generation) in waiting {
-                if !self.sign_out(caller, generation).await {
-                    break;
-                }
+                self.commit_sign_out(&caller, generation).await?;
             }
+            bound?;
         }
+        Ok(())
     }
 }

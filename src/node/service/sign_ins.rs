@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::authz::Caller;
 use super::{Service, now};
+use crate::duties::{Failure, report};
 
 /// Most sign-ins that wait for a quorum. Further ones are only in the log.
 const WAITING_MAX: usize = 10_000;
@@ -97,7 +98,9 @@ impl Service {
                 continue;
             };
             // A new stamp, because the leader takes an old one for a wrong clock.
-            if self.node.propose(&Command { at: now(), ..command }).await.is_ok() {
+            let outcome = self.node.propose(&Command { at: now(), ..command }).await;
+            report(outcome.as_ref().map(drop).map_err(Failure::from));
+            if outcome.is_ok() {
                 lock(queue).waiting.pop_front();
             } else {
                 sleep(RETRY_EVERY).await;

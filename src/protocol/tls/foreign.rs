@@ -86,6 +86,12 @@ impl ForeignAuthority {
 
     /// Reads the files regularly, for ever. Uses them if they have changed and are valid, and keeps the old ones otherwise.
     pub async fn watch(self: Arc<Self>, every: Duration) {
+        self.watch_and_report(every, drop).await;
+    }
+
+    /// As [`Self::watch`]. After each check, `report` learns why the files cannot be used, if so.
+    #[doc(hidden)]
+    pub async fn watch_and_report(self: Arc<Self>, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut refused) = (WarningLog::default(), None);
         loop {
             tokio::time::sleep(every).await;
@@ -96,6 +102,7 @@ impl ForeignAuthority {
                 urgent: false,
                 text: format!("the old device CA and its revocation lists stay in use: {error}"),
             });
+            report(problem.as_ref().map(|problem| problem.text.clone()));
             warnings.log(problem.as_slice());
         }
     }

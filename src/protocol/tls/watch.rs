@@ -48,9 +48,16 @@ impl Tls {
     /// New files count once two checks in a row have seen the same content: while they are being copied, key
     /// and certificate may not match, or a bundle may end after its first CA.
     pub async fn watch(&self, every: Duration, stop: CancellationToken) {
+        stop.run_until_cancelled(self.watch_and_report(every, drop)).await;
+    }
+
+    /// As [`Self::watch`], for ever. After each check, `report` learns why the files cannot be used, if so.
+    #[doc(hidden)]
+    pub async fn watch_and_report(&self, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut changed) = (WarningLog::default(), None);
         warnings.log(&self.problems());
-        while stop.run_until_cancelled(tokio::time::sleep(every)).await.is_some() {
+        loop {
+            tokio::time::sleep(every).await;
             let this = self.clone();
             let before = changed.take();
             match spawn_blocking(move || this.check_files(before)).await {
@@ -63,6 +70,7 @@ impl Tls {
                 // The runtime is shutting down, or the check panicked; if so, the next one does too.
                 Err(error) => tracing::error!(%error, "credentials could not be checked"),
             }
+            report(self.reload_failure().map(|failure| failure.reason));
             warnings.log(&self.problems());
         }
     }

@@ -96,11 +96,18 @@ impl WebCertificate {
 
     /// Checks the files regularly, for ever. Uses them if they are valid, and keeps the old ones otherwise.
     pub async fn watch(self: Arc<Self>, every: Duration) {
+        self.watch_and_report(every, drop).await;
+    }
+
+    /// As [`Self::watch`]. After each check, `report` learns why the files cannot be used, if so.
+    #[doc(hidden)]
+    pub async fn watch_and_report(self: Arc<Self>, every: Duration, report: fn(Option<String>)) {
         let (mut warnings, mut failed_before) = (WarningLog::default(), false);
         loop {
             tokio::time::sleep(every).await;
             let this = self.clone();
             let Ok(read) = spawn_blocking(move || read(&this.cert, &this.key)).await else { return };
+            report(read.as_ref().err().map(ToString::to_string));
             let mut problems = Vec::from_iter(self.expiry_problem());
             // One failure says little: the files may be half copied.
             let fails_again = std::mem::replace(&mut failed_before, read.is_err());

@@ -23,6 +23,7 @@ use strongroom_protocol::proto::stray::Kind;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::duties::report;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
@@ -156,6 +157,7 @@ pub(in crate::raft) async fn watch(consensus: Consensus, membership: Membership)
             membership.step_aside().await;
             unreached_rounds = 0;
         }
+        report(Ok(()));
         sleep(ASK_EVERY).await;
     }
 }

@@ -17,6 +17,7 @@ use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::NodeStatus;
 use tokio::time::{Instant, timeout_at};
 
+use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::describe;
@@ -78,15 +79,12 @@ pub(in crate::raft) async fn watch(consensus: Consensus) {
     loop {
         let was_leader = *leader.borrow_and_update() == Some(consensus.options().id);
         let checked = if was_leader { raise_if_supported(&consensus).await } else { Ok(Vec::new()) };
-        match checked {
-            Ok(current) if current != holders => {
-                for held in &current {
-                    tracing::debug!("the feature level is not raised: {held}");
-                }
-                holders = current;
+        report(checked.as_ref().map(drop).map_err(Failure::from));
+        if let Some(current) = checked.ok().filter(|current| *current != holders) {
+            for held in &current {
+                tracing::debug!("the feature level is not raised: {held}");
             }
-            Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "cannot check which feature level the members support"),
+            holders = current;
         }
         is_reported = is_reported || report_if_left_behind(&consensus);
         let next = Instant::now() + CHECK_EVERY;

@@ -22,9 +22,10 @@ use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::tls::PeerCertificate;
 use strongroom_util::mutex::lock;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tonic::Code;
 
+use crate::duties::Schedule;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::{PeerClient, describe};
@@ -245,24 +246,23 @@ fn is_address(text: &str) -> bool {
 
 /// Looks once for related clusters.
 pub async fn look_around(consensus: &Consensus) {
-    look(consensus, &mut BTreeMap::new()).await;
+    // The duty that looks from now on reports a failure.
+    let _ = look(consensus, &mut BTreeMap::new()).await;
 }
 
 /// Looks for related clusters as long as this node runs.
 pub(in crate::raft) async fn watch(consensus: Consensus) {
-    let mut called = BTreeMap::new();
-    loop {
-        sleep(LOOK_EVERY).await;
-        look(&consensus, &mut called).await;
-    }
+    let (mut schedule, mut called) = (Schedule::every(LOOK_EVERY).first_after(LOOK_EVERY), BTreeMap::new());
+    while schedule.run(look(&consensus, &mut called)).await {}
 }
 
 /// Calls the addresses that are due. `called` has the time of the last call to each.
-async fn look(consensus: &Consensus, called: &mut BTreeMap<String, Instant>) {
-    let all = consensus.addresses_to_look_at().unwrap_or_else(|error| {
-        tracing::debug!(%error, "cannot read the addresses of related clusters");
-        BTreeMap::new()
-    });
+async fn look(consensus: &Consensus, called: &mut BTreeMap<String, Instant>) -> Result<(), NodeError> {
+    // A pause must be able to end even if the replica cannot be read.
+    let (all, outcome) = match consensus.addresses_to_look_at() {
+        Ok(all) => (all, Ok(())),
+        Err(error) => (BTreeMap::new(), Err(error)),
+    };
     called.retain(|address, _| all.contains_key(address));
     let is_due = |address: &String| called.get(address).is_none_or(|at| at.elapsed() >= all[address]);
     let due: Vec<_> = all.keys().filter(|address| is_due(address)).cloned().collect();
@@ -277,4 +277,5 @@ async fn look(consensus: &Consensus, called: &mut BTreeMap<String, Instant>) {
     };
     join_all(due.iter().map(look_at)).await;
     consensus.review_pause();
+    outcome
 }

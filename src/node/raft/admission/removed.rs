@@ -20,9 +20,9 @@ use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::REMOVED_KEY;
 use strongroom_store::directory::{DataDir, RemovalMark};
 use tokio::sync::watch;
-use tokio::time::sleep;
 use tonic::Status;
 
+use crate::duties::{Next, Schedule};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::describe;
@@ -108,34 +108,41 @@ pub fn sentence(node: NodeId) -> String {
 /// Looks for the removal of this node in its own replica, then asks every other node that it knows, and notes
 /// the result. This takes two seconds at most.
 pub async fn ask_whether_removed(consensus: &Consensus) {
+    // The error is logged.
+    let _ = ask(consensus).await;
+}
+
+async fn ask(consensus: &Consensus) -> Result<(), NodeError> {
     let removal = consensus.removal();
     if removal.reason().is_some() {
-        return;
+        return Ok(());
     }
     if has_departed(consensus) {
-        return removal.set(&sentence(consensus.options().id));
+        removal.set(&sentence(consensus.options().id));
+        return Ok(());
     }
-    match consensus.registered_others() {
-        Ok(others) => {
-            let requests = others.into_iter().map(|(_, mut other)| async move {
-                if let Err(status) = describe(&mut other, ASK_TIMEOUT).await {
-                    removal.heed(&status);
-                }
-            });
-            join_all(requests).await;
+    let others = consensus
+        .registered_others()
+        .inspect_err(|error| tracing::warn!(%error, "cannot read the other nodes from the replica"))?;
+    let requests = others.into_iter().map(|(_, mut other)| async move {
+        if let Err(status) = describe(&mut other, ASK_TIMEOUT).await {
+            removal.heed(&status);
         }
-        Err(error) => tracing::warn!(%error, "cannot read the other nodes from the replica"),
-    }
+    });
+    join_all(requests).await;
+    Ok(())
 }
 
 /// Asks again and again while no quorum is in contact.
 pub(in crate::raft) async fn watch(consensus: Consensus) {
-    while consensus.removal().reason().is_none() {
-        sleep(CHECK_EVERY).await;
-        if consensus.leader_in_contact().is_none() || has_departed(&consensus) {
-            ask_whether_removed(&consensus).await;
-        }
+    Schedule::every(CHECK_EVERY).first_after(CHECK_EVERY).repeat(|| check(&consensus)).await;
+}
+
+async fn check(consensus: &Consensus) -> Result<Next, NodeError> {
+    if consensus.leader_in_contact().is_none() || has_departed(consensus) {
+        ask(consensus).await?;
     }
+    Ok(if consensus.removal().reason().is_some() { Next::Never } else { Next::AsUsual })
 }
 
 /// Whether this node's own replica says that it was removed.

@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use strongroom_util::task::spawn;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
+
+use crate::duties::{Duties, Failure, report};
 
 /// Most commands in a batch.
 pub const COMMANDS_PER_GROUP_MAX: usize = 256;
@@ -74,15 +75,15 @@ where
     T: AsRef<[u8]> + Send + 'static,
     A: Send + 'static,
 {
-    /// Starts a task that sends batches with `send`. It ends when this value is dropped.
-    pub fn new<F>(send: impl Fn(Vec<T>) -> F + Send + Sync + 'static) -> Self
+    /// Starts the duty `name`, which sends batches with `send`. It ends when this value is dropped.
+    pub fn new<F>(duties: &Duties, name: &str, send: impl Fn(Vec<T>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Vec<A>> + Send + 'static,
     {
         let (queue, queued) = mpsc::unbounded_channel();
         let send: Arc<SendBatch<T, A>> = Arc::new(move |commands| Box::pin(send(commands)));
         let in_flight = Arc::new(Semaphore::new(1));
-        spawn(send_batches(queued, in_flight.clone(), send.clone()));
+        duties.start(name, send_batches(queued, in_flight.clone(), send.clone()));
         Self { queue, in_flight, send }
     }
 
@@ -128,8 +129,9 @@ async fn send_batches<T, A>(
                 break;
             }
             let began = Instant::now();
-            // A panic must not end this task: no later command would get a result.
+            // A batch is the work of its requests, so its panic must not stop the node.
             let results = AssertUnwindSafe(async { send(commands).await }).catch_unwind().await;
+            report(results.as_ref().map(drop).map_err(|_| Failure::new("a batch of commands has panicked")));
             company = Company::after(waiters.len() + queued.len(), began.elapsed());
             send_results(waiters, results.unwrap_or_default());
         }
@@ -223,7 +225,7 @@ mod tests {
 
         fn group_commit(&self) -> Arc<GroupCommit<Bytes, Numbered>> {
             let log = self.clone();
-            Arc::new(GroupCommit::new(move |commands: Vec<Bytes>| {
+            Arc::new(GroupCommit::new(&Duties::default(), "batches", move |commands: Vec<Bytes>| {
                 let log = log.clone();
                 log.entries.lock().unwrap().push(commands.clone());
                 let number = log.entries.lock().unwrap().len();

@@ -8,12 +8,12 @@ use openraft::{Instant as _, ServerState};
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::NodeId;
-use strongroom_util::task::spawn;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::forwarding::member_client;
 use super::{Consensus, NodeOptions};
+use crate::duties::{Duties, report};
 use crate::raft::error::NodeError;
 use crate::raft::membership::{BackgroundGuard, failure_tolerance};
 use crate::raft::network::peers::PeerClient;
@@ -159,10 +159,10 @@ impl Consensus {
     }
 
     /// Starts a task that copies the leader's acknowledgements by a quorum to the quorum clock.
-    pub(super) fn watch_quorum(&self) {
+    pub(super) fn watch_quorum(&self, duties: &Duties) {
         let (mut metrics, quorum) = (self.core.raft.metrics(), self.core.quorum.clone());
         let interval = QUORUM_CHECK_INTERVAL.min(Duration::from_millis(self.options().heartbeat_ms) / 4);
-        spawn(async move {
+        duties.start("quorum-watch", async move {
             loop {
                 {
                     let metrics = metrics.borrow_and_update();
@@ -174,6 +174,7 @@ impl Consensus {
                         quorum.record(acked.elapsed());
                     }
                 }
+                report(Ok(()));
                 if metrics.changed().await.is_err() {
                     return;
                 }
@@ -191,11 +192,15 @@ impl Consensus {
 }
 
 /// Starts a task that publishes, counts and logs changes of the leader.
-pub(super) fn watch_leader(raft: &Raft, options: &NodeOptions) -> watch::Receiver<Option<NodeId>> {
+pub(super) fn watch_leader(
+    duties: &Duties,
+    raft: &Raft,
+    options: &NodeOptions,
+) -> watch::Receiver<Option<NodeId>> {
     let mut metrics = raft.server_metrics();
     let changes = options.metrics.raft.leader_changes.clone();
     let (publish, published) = watch::channel(None);
-    spawn(async move {
+    duties.start("leader-watch", async move {
         let mut last = None;
         loop {
             let (leader, term) = {
@@ -213,6 +218,7 @@ pub(super) fn watch_leader(raft: &Raft, options: &NodeOptions) -> watch::Receive
                 }
                 _ => {}
             }
+            report(Ok(()));
             if metrics.changed().await.is_err() {
                 return;
             }

@@ -11,8 +11,10 @@
 //! | `read_index`, `quorum` | quorum reads: confirm that the leader still leads |
 //! | `replica`, `keyring` | read this replica, and open its keyring |
 //! | `members` | lists the members and the leader, and connects to them |
+//! | `changes` | wakes the duties that wait for a change |
 //! | `peer_side` | answers the Raft messages of other members |
 
+mod changes;
 pub mod forwarding;
 mod group_commit;
 mod keyring;
@@ -74,6 +76,7 @@ use super::now;
 use super::stop_reason::StopReason;
 use super::storage::{HeldLog, Storage};
 use super::types::{Raft, TypeConfig};
+use crate::duties::Duties;
 use crate::seal::NodeKey;
 
 /// Interval between two checks whether a stopped node is released.
@@ -93,6 +96,10 @@ struct Core {
     directory: DataDir,
     /// Cancels every task of this node.
     stop: CancellationToken,
+    /// They end at `stop`.
+    duties: Duties,
+    /// See [`Consensus::on_change`].
+    changes: watch::Sender<()>,
     peers: Peers,
     /// The cluster that this node's calls are addressed to. Empty until the node belongs to one.
     cluster: Arc<OnceLock<ClusterId>>,
@@ -177,11 +184,15 @@ impl Consensus {
             return Err(error);
         }
         disk_loss.new_term.begin(raft.clone());
+        // The duties of the core outlast `stop`, so that requests in flight still get their answers.
+        let duties = Duties::default();
         let consensus = Self {
             core: Arc::new(Core {
-                log_writer: log_writer(raft.clone()),
-                forwarding: Forwarding::new(raft.clone(), peers.clone()),
-                leader: members::watch_leader(&raft, &options),
+                log_writer: log_writer(&duties, raft.clone()),
+                forwarding: Forwarding::new(duties.clone(), raft.clone(), peers.clone()),
+                leader: members::watch_leader(&duties, &raft, &options),
+                duties: duties.until(&stop),
+                changes: watch::Sender::default(),
                 options,
                 raft,
                 storage,
@@ -209,8 +220,9 @@ impl Consensus {
                 alive: Arc::default(),
             }),
         };
-        consensus.start_reads();
-        consensus.watch_quorum();
+        consensus.start_reads(&duties);
+        consensus.watch_quorum(&duties);
+        consensus.watch_changes();
         Ok(consensus)
     }
 
@@ -314,7 +326,12 @@ impl Consensus {
         self.core.raft.metrics().borrow_watched().clone()
     }
 
-    /// Spawns a task that is cancelled when this node stops.
+    /// The background duties. Those that are started through this handle end when this node stops.
+    pub(crate) fn duties(&self) -> &Duties {
+        &self.core.duties
+    }
+
+    /// Spawns the task of a request. It is cancelled when this node stops.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         spawn(self.core.stop.clone().run_until_cancelled_owned(task.boxed()));
     }

@@ -13,13 +13,13 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::ReadIndexRequest;
-use strongroom_util::task::spawn;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::forwarding::refused_or;
 use super::leader::{Attempt, READ_TIMEOUT};
 use super::{Consensus, fatal};
+use crate::duties::{Duties, Failure, report};
 use crate::raft::error::NodeError;
 
 /// Most readers that wait for one confirmation. Beyond it, readers are told to try again.
@@ -57,21 +57,21 @@ impl Consensus {
 
     /// Starts one batch of readers for this node's clients, and one for peers
     /// that take this node for the leader.
-    pub(in crate::raft) fn start_reads(&self) {
+    pub(in crate::raft) fn start_reads(&self, duties: &Duties) {
         // Weak, so that the tasks do not keep alive the node that owns them.
         let weak = self.downgrade();
         let node = move || {
             let stopping = || NodeError::Fatal("the node is stopping".to_owned());
             weak.upgrade().map(|core| Self { core }).ok_or_else(stopping)
         };
-        let leader_reads = ReadIndex::new({
+        let leader_reads = ReadIndex::new(duties, "leader-reads", {
             let node = node.clone();
             move || {
                 let node = node();
                 async move { node?.confirm_leadership().await }
             }
         });
-        let reads = ReadIndex::new(move || {
+        let reads = ReadIndex::new(duties, "quorum-reads", move || {
             let node = node();
             async move {
                 let node = node?;
@@ -130,16 +130,18 @@ pub struct ReadIndex {
 }
 
 impl ReadIndex {
-    /// Starts a task that calls `confirm` for each batch of readers. It ends when this value is dropped.
-    pub fn new<F>(confirm: impl Fn() -> F + Send + 'static) -> Self
+    /// Starts the duty `name`, which calls `confirm` for each batch of readers. It ends when this value is dropped.
+    pub fn new<F>(duties: &Duties, name: &str, confirm: impl Fn() -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<u64, NodeError>> + Send,
     {
         let (arrivals, mut arrived) = mpsc::channel::<WaitingReader>(READERS_MAX);
-        spawn(async move {
+        duties.start(name, async move {
             let mut readers = Vec::new();
             while arrived.recv_many(&mut readers, READERS_MAX).await > 0 {
-                let index = confirm().await.map_err(Arc::new);
+                let index = confirm().await;
+                report(index.as_ref().map(drop).map_err(Failure::from));
+                let index = index.map_err(Arc::new);
                 for reader in readers.drain(..) {
                     // The reader may have given up.
                     let _ = reader.send(index.clone());
@@ -203,7 +205,7 @@ mod tests {
         let gate = Arc::new(Semaphore::new(0));
         let reads = {
             let (began, gate) = (began.clone(), gate.clone());
-            ReadIndex::new(move || {
+            ReadIndex::new(&Duties::default(), "reads", move || {
                 let (began, gate) = (began.clone(), gate.clone());
                 async move {
                     let round = began.fetch_add(1, Ordering::SeqCst) + 1;

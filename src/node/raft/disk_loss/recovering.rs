@@ -66,6 +66,7 @@ use strongroom_store::watermark::Shortfall;
 use tokio::time::{sleep, timeout};
 
 use super::member_list::listed_members;
+use crate::duties::{Failure, report};
 use crate::raft::consensus::leader::{Forwarded, PROPOSE_TIMEOUT};
 use crate::raft::consensus::{Consensus, fatal};
 use crate::raft::error::NodeError;
@@ -194,9 +195,12 @@ impl Consensus {
     pub(in crate::raft) async fn regain_vote(self) {
         let mut voting_state = self.disk_loss().voting_state.subscribe();
         while voting_state.wait_for(|voting_state| !voting_state.votes()).await.is_ok() {
-            if let Err(error) = self.advance_readmission().await {
-                tracing::warn!(%error, "this node is still in doubt");
-            }
+            let advanced = self.advance_readmission().await;
+            report(
+                advanced
+                    .inspect_err(|error| tracing::warn!(%error, "this node is still in doubt"))
+                    .map_err(Failure::from),
+            );
             sleep(RETRY).await;
         }
     }

@@ -9,9 +9,10 @@ use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
 use tokio::time::{Instant, sleep};
 
+use crate::duties::Schedule;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::{every, now, on_own_thread, unexpected};
+use crate::raft::{now, on_own_thread, unexpected};
 
 /// Between two checks whether anything is due.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -19,13 +20,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const STEP_REST: Duration = Duration::from_millis(50);
 
 pub(super) async fn watch(consensus: Consensus) {
-    let mut ticks = every(CHECK_EVERY);
-    loop {
-        ticks.tick().await;
-        if let Err(error) = delete_expired(&consensus).await {
-            tracing::debug!(%error, "deleting old audit records is interrupted");
-        }
-    }
+    Schedule::every(CHECK_EVERY).repeat(|| delete_expired(&consensus)).await;
 }
 
 /// Proposes steps until nothing is due, or this node no longer leads.

@@ -9,12 +9,13 @@ use std::time::Duration;
 use strongroom_store::StoreError;
 use strongroom_store::directory::Space;
 use strongroom_store::state_store::StateStoreStats;
-use strongroom_util::task::spawn_blocking;
 use tokio::time::Instant;
 
+use crate::duties::Schedule;
 use crate::raft::admission::disk_space::RESERVE_BYTES;
 use crate::raft::consensus::Consensus;
-use crate::raft::every;
+use crate::raft::error::NodeError;
+use crate::raft::on_own_thread;
 use crate::raft::storage::Storage;
 
 /// Between two measurements.
@@ -72,21 +73,15 @@ impl UsageMeter {
         let meter = Self::default();
         let (last, storage) = (meter.clone(), consensus.storage().clone());
         let directory = consensus.directory().path().to_owned();
-        consensus.spawn(async move {
-            let mut ticks = every(MEASURE_EVERY);
-            loop {
-                ticks.tick().await;
-                let (storage, directory) = (storage.clone(), directory.clone());
-                match spawn_blocking(move || Usage::measure(&storage, &directory)).await {
-                    Ok(Ok(usage)) => *last.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(usage),
-                    Ok(Err(error)) => {
-                        tracing::debug!(%error, "measuring the disk and memory of this node failed")
-                    }
-                    // The runtime is shutting down.
-                    Err(_) => return,
-                }
+        let measure = move || {
+            let (last, storage, directory) = (last.clone(), storage.clone(), directory.clone());
+            async move {
+                let usage = on_own_thread(move || Ok(Usage::measure(&storage, &directory)?)).await?;
+                *last.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(usage);
+                Ok::<_, NodeError>(())
             }
-        });
+        };
+        consensus.duties().start("disk-usage", Schedule::every(MEASURE_EVERY).repeat(measure));
         meter
     }
 }

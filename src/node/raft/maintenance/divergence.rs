@@ -60,9 +60,9 @@ use super::digest_vote::{
 use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
+use crate::duties::{Failure, report};
 use crate::raft::admission::clock_skew::{ClockReading, Skew, majority_skew};
 use crate::raft::consensus::Consensus;
-use crate::raft::disk_loss::member_list::MemberListFile;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
 use crate::raft::storage::HeldLog;
@@ -109,14 +109,13 @@ impl Divergence {
         };
         let monitor = DivergenceMonitor {
             divergence: divergence.clone(),
-            member_list: MemberListFile::new(consensus.directory()),
             last_verdict: None,
             leader_seen_at: Instant::now(),
             repair: RepairTask::new(),
             is_damage_logged: false,
             is_clock_fault_logged: false,
         };
-        consensus.spawn(monitor.run());
+        consensus.duties().start("state-comparison", monitor.run());
         divergence
     }
 
@@ -275,7 +274,6 @@ impl VoterComparison {
 /// The background task of [`Divergence`].
 struct DivergenceMonitor {
     divergence: Divergence,
-    member_list: MemberListFile,
     /// The last verdict that was not [`DigestVerdict::Unknown`].
     last_verdict: Option<DigestVerdict>,
     /// When a leader was last in contact, or the quarantine began.
@@ -308,7 +306,6 @@ impl DivergenceMonitor {
     }
 
     async fn compare(&mut self) {
-        self.member_list.update(&self.divergence.consensus);
         let comparison = self.divergence.ask_voters().await;
         self.check_clock(&comparison).await;
         self.check_disk_space(&comparison);
@@ -329,6 +326,7 @@ impl DivergenceMonitor {
         if verdict != DigestVerdict::Unknown {
             self.last_verdict = Some(verdict);
         }
+        report(Ok(()));
     }
 
     /// Stores the skew of this node's clock, and hands over the leadership if the clock is wrong.
@@ -468,6 +466,8 @@ impl DivergenceMonitor {
                 let error = strongroom_util::error::chain(&error);
                 let retry_seconds = self.repair.time_until_due().as_secs();
                 tracing::error!(error, retry_seconds, "the repair failed");
+                // The status warns of the quarantine.
+                report(Err(Failure::excused(error)));
             }
         }
     }

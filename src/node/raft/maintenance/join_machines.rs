@@ -27,6 +27,8 @@ use crate::raft::error::NodeError;
 use crate::raft::{on_own_thread, unexpected};
 use crate::seal::Resealed;
 
+/// Shortest pause between two checks whether the machines are joined.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// Machines that are read in one step.
 const STEP_ROWS: usize = 1_024;
 /// Most passes over all machines in one go. What is left after them is done later.
@@ -41,8 +43,12 @@ struct MigrationStep {
     last: Option<MachineId>,
 }
 
+pub(super) async fn watch(consensus: Consensus) {
+    consensus.on_change(CHECK_PAUSE).repeat(|| join_machines(&consensus)).await;
+}
+
 /// Joins all machines that are the same, if this node leads and no leader has done so yet.
-pub(super) async fn join_machines(consensus: &Consensus) -> Result<(), NodeError> {
+async fn join_machines(consensus: &Consensus) -> Result<(), NodeError> {
     let reader = consensus.clone();
     let is_due = on_own_thread(move || {
         let view = reader.view()?;

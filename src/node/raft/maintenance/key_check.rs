@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{KeyId, Timestamp};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::duties::{Failure, Next};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::{now, on_own_thread};
@@ -113,12 +114,9 @@ impl KeyCheck {
     pub(super) fn start(consensus: &Consensus) -> Self {
         let check = Self { consensus: consensus.clone(), report: Arc::default() };
         let task = check.clone();
-        consensus.spawn(async move {
-            let mut pass = KeyCheckPass::default();
-            loop {
-                let rest = task.run_step(&mut pass).await;
-                sleep(rest).await;
-            }
+        consensus.duties().start("key-check", async move {
+            let (mut pass, mut schedule) = (KeyCheckPass::default(), task.consensus.on_change(RETRY_EVERY));
+            while schedule.run(task.run_step(&mut pass)).await {}
         });
         check
     }
@@ -132,13 +130,13 @@ impl KeyCheck {
         update(&mut self.report.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Checks the next keys, and returns how long to wait after that.
-    async fn run_step(&self, pass: &mut KeyCheckPass) -> Duration {
+    /// Checks the next keys.
+    async fn run_step(&self, pass: &mut KeyCheckPass) -> Result<Next, Failure> {
         // A quarantined node has a wrong state, and a new node has no whole one. Neither can be checked. The state
         // that takes its place is checked from the first key.
         if self.consensus.quarantine().is_some() || !self.is_admitted() {
             *pass = KeyCheckPass::default();
-            return RETRY_EVERY;
+            return Ok(Next::AsUsual);
         }
         let (check, after, began) = (self.clone(), pass.after, Instant::now());
         match on_own_thread(move || check.open_after(after)).await {
@@ -147,7 +145,7 @@ impl KeyCheck {
                 pass.add(step);
                 if !is_last {
                     self.update(|report| pass.update(report));
-                    return STEP_REST.max(began.elapsed() * STEP_REST_TIMES);
+                    return Ok(Next::After(STEP_REST.max(began.elapsed() * STEP_REST_TIMES)));
                 }
                 let pass = std::mem::take(pass);
                 tracing::debug!(
@@ -156,15 +154,16 @@ impl KeyCheck {
                     "tried to open every stored key"
                 );
                 self.update(|report| pass.complete(now(), report));
-                PASS_EVERY
+                Ok(Next::After(PASS_EVERY))
             }
             Err(error) => {
                 let fault = strongroom_util::error::chain(&error);
                 if self.report().fault != fault {
                     tracing::error!(%error, "this node cannot open any stored key");
                 }
-                self.update(|report| report.fault = fault);
-                RETRY_EVERY
+                self.update(|report| report.fault.clone_from(&fault));
+                // The status warns of that fault.
+                Err(Failure::excused(fault))
             }
         }
     }

@@ -11,8 +11,11 @@
 
 use std::time::Duration;
 
-use crate::raft::consensus::Consensus;
-use crate::raft::every;
+use strongroom_store::StoreError;
+
+use crate::duties::Schedule;
+use crate::raft::consensus::{Consensus, fatal};
+use crate::raft::error::NodeError;
 
 /// Between two checks of the log's size, and between two purges. One purge removes a chunk of 16 MiB, which
 /// is more than is written in this time.
@@ -20,33 +23,32 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Triggers snapshots, purges the log before the newest one, and syncs the index up to which it is committed.
 pub(super) async fn trim_log(consensus: Consensus) {
+    Schedule::every(CHECK_EVERY).repeat(|| trim_once(&consensus)).await;
+}
+
+/// Each of the three parts runs even if another fails.
+async fn trim_once(consensus: &Consensus) -> Result<(), NodeError> {
     let (raft, storage) = (consensus.raft(), consensus.storage());
-    let mut ticks = every(CHECK_EVERY);
-    loop {
-        ticks.tick().await;
-        match storage.snapshot_is_due() {
-            Ok(false) => {}
-            // openraft ignores this while it is building a snapshot.
-            Ok(true) => {
-                if raft.trigger().snapshot().await.is_err() {
-                    return;
-                }
-            }
-            Err(error) => tracing::error!(%error, "cannot tell whether a snapshot is due"),
-        }
-        match storage.next_cut(consensus.options().keep_entries) {
-            Ok(None) => {}
-            Ok(Some(upto)) => {
-                if raft.trigger().purge_log(upto).await.is_err() {
-                    return;
-                }
-            }
-            Err(error) => tracing::error!(%error, "cannot tell which chunks of the log to purge"),
-        }
-        // After a power cut this node may be the only one that has an entry. It must then know
-        // that it was committed.
-        if let Err(error) = storage.log.sync_committed().await {
-            tracing::error!(%error, "syncing the commit index of the log failed");
-        }
+    let is_due = storage
+        .snapshot_is_due()
+        .inspect_err(|error| tracing::error!(%error, "cannot tell whether a snapshot is due"));
+    if matches!(is_due, Ok(true)) {
+        // openraft ignores this while it is building a snapshot.
+        raft.trigger().snapshot().await.map_err(fatal)?;
     }
+    let cut = storage
+        .next_cut(consensus.options().keep_entries)
+        .inspect_err(|error| tracing::error!(%error, "cannot tell which chunks of the log to purge"));
+    if let Ok(Some(upto)) = cut {
+        raft.trigger().purge_log(upto).await.map_err(fatal)?;
+    }
+    // After a power cut this node may be the only one that has an entry. It must then know
+    // that it was committed.
+    let synced = storage.log.sync_committed().await;
+    synced
+        .inspect_err(|error| tracing::error!(%error, "syncing the commit index of the log failed"))
+        .map_err(StoreError::Log)?;
+    is_due?;
+    cut?;
+    Ok(())
 }

@@ -8,6 +8,7 @@
 //! | [`disk_usage`] | measures the disk and memory that this node uses |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
+//! | `index_secrets` | adds the keys that older releases stored to the index of secrets |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_trimming` | takes snapshots and purges the log by its size |
@@ -48,6 +49,7 @@ use self::reports::Reports;
 use self::reseal::Resealing;
 use super::admission::{call_back, feature_level, kin, removed};
 use super::consensus::Consensus;
+use super::disk_loss::member_list;
 use super::disk_loss::salvage::Salvager;
 use super::error::NodeError;
 use super::membership::Membership;
@@ -90,14 +92,18 @@ impl MaintenanceFiles {
 
 impl Maintenance {
     pub(super) fn start(consensus: &Consensus, membership: &Membership, files: MaintenanceFiles) -> Self {
-        consensus.spawn(log_trimming::trim_log(consensus.clone()));
-        consensus.spawn(consensus.clone().regain_vote());
-        consensus.spawn(removed::watch(consensus.clone()));
-        consensus.spawn(kin::watch(consensus.clone()));
-        consensus.spawn(handover::watch(consensus.clone(), files.journal.clone()));
-        consensus.spawn(call_back::watch(consensus.clone(), membership.clone()));
-        consensus.spawn(feature_level::watch(consensus.clone()));
-        consensus.spawn(audit_expiry::watch(consensus.clone()));
+        let duties = consensus.duties();
+        duties.start("log-trimming", log_trimming::trim_log(consensus.clone()));
+        duties.start("readmission", consensus.clone().regain_vote());
+        duties.start("member-list", member_list::watch(consensus.clone()));
+        duties.start("removal-check", removed::watch(consensus.clone()));
+        duties.start("related-clusters", kin::watch(consensus.clone()));
+        duties.start("handover", handover::watch(consensus.clone(), files.journal.clone()));
+        duties.start("call-back", call_back::watch(consensus.clone(), membership.clone()));
+        duties.start("feature-level", feature_level::watch(consensus.clone()));
+        duties.start("audit-expiry", audit_expiry::watch(consensus.clone()));
+        duties.start("join-machines", join_machines::watch(consensus.clone()));
+        duties.start("index-secrets", index_secrets::watch(consensus.clone()));
         let disk_usage = UsageMeter::start(consensus);
         let divergence = Divergence::start(consensus, membership, &disk_usage);
         Self {
@@ -113,3 +119,6 @@ impl Maintenance {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,8 @@ use strongroom_domain::values::ids::NodeId;
 use strongroom_store::StoreError;
 use strongroom_store::digest::Digest;
 use strongroom_store::snapshot::SnapshotFile;
-use strongroom_util::task::{spawn, spawn_blocking};
+use strongroom_util::task::{pass_on_join_error, passing_on_panics, spawn, spawn_blocking};
+use tokio::task::JoinError;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -71,11 +72,11 @@ impl RepairTask {
     /// Starts `repair` in a task of its own, unless one is running.
     pub fn start(&mut self, repair: impl Future<Output = Result<Digest, NodeError>> + Send + 'static) {
         if self.running.is_none() {
-            self.running = Some(AbortOnDropHandle::new(spawn(repair)));
+            self.running = Some(AbortOnDropHandle::new(spawn(passing_on_panics(repair))));
         }
     }
 
-    /// Waits for the running repair, and returns its result. A panic counts as a failure. Never resolves
+    /// Waits for the running repair, and returns its result. Its panic is one of the duty that waits. Never resolves
     /// if none is running. Cancel safe.
     pub async fn finished(&mut self) -> Result<Digest, NodeError> {
         let Some(task) = &mut self.running else { return pending().await };
@@ -83,7 +84,7 @@ impl RepairTask {
         self.running = None;
         self.due = Instant::now() + self.next_pause;
         self.next_pause = (self.next_pause * 2).min(REPAIR_PAUSE_MAX);
-        result.unwrap_or_else(|panic| Err(StoreError::Stopped(panic.to_string()).into()))
+        result.map_err(stopped)?
     }
 }
 
@@ -129,11 +130,14 @@ impl Divergence {
         // This runs in the task in which openraft applies entries and installs snapshots, so that
         // neither happens meanwhile.
         let replaced = self.consensus.raft().with_state_machine(move |_: &mut StateMachine| {
-            let replace = spawn_blocking(move || state_store.replace(file, &log));
-            Box::pin(async move { replace.await.map_err(|panic| StoreError::Stopped(panic.to_string()))? })
+            Box::pin(spawn_blocking(move || state_store.replace(file, &log)))
         });
-        Ok(replaced.await.map_err(fatal)??)
+        Ok(replaced.await.map_err(fatal)?.map_err(stopped)??)
     }
+}
+
+fn stopped(error: JoinError) -> StoreError {
+    StoreError::Stopped(pass_on_join_error(error).to_string())
 }
 
 #[cfg(test)]
@@ -189,12 +193,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_panic_counts_as_a_failed_repair() {
+    async fn a_panic_in_a_repair_is_one_of_its_duty() {
         let mut repair = RepairTask::new();
         repair.start(async { panic!("in the repair") });
-        let error = repair.finished().await.expect_err("a panic");
-        assert!(error.to_string().contains("panic"), "{error}");
-        assert!(!repair.is_running(), "another repair may follow");
+        let duties = crate::duties::Duties::default();
+        duties.run("comparison", async { drop(repair.finished().await) }).await;
+        assert_eq!(tokio::time::timeout(SOON, duties.panicked()).await.unwrap(), "comparison");
     }
 
     #[tokio::test]

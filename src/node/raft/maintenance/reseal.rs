@@ -37,15 +37,14 @@ use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
 use strongroom_domain::values::refusal::Refusal;
 use tokio::time::{Instant, sleep};
 
-use super::index_secrets::index_secrets;
-use super::join_machines::join_machines;
+use crate::duties::Next;
 use crate::raft::consensus::{AuthorityChange, Consensus, KeyringChange};
 use crate::raft::error::NodeError;
-use crate::raft::{every, now, on_own_thread, unexpected};
+use crate::raft::{now, on_own_thread, unexpected};
 use crate::seal::{Keyring, Resealed, SealError};
 
-/// Between two checks whether there is anything to seal again.
-const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Shortest pause between two checks whether there is anything to seal again.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 /// Keys that are read in one step.
 const STEP_ROWS: u32 = 64;
 /// A step ends early once it has sealed this many bytes of ciphertext: packages are large.
@@ -98,25 +97,9 @@ impl Resealing {
     pub(super) fn start(consensus: &Consensus) -> Self {
         let resealing = Self { consensus: consensus.clone() };
         let task = resealing.clone();
-        consensus.spawn(async move {
-            let (mut retry_at, mut ticks) = (None, every(CHECK_EVERY));
-            loop {
-                ticks.tick().await;
-                match task.reseal(&mut retry_at).await {
-                    Err(error @ NodeError::Keyring(SealError::Plugin { .. })) => {
-                        tracing::error!(%error, "the keyring cannot be sealed to every offline recipient");
-                        sleep(PLUGIN_REST).await;
-                    }
-                    Err(error) => tracing::debug!(%error, "sealing keys again is interrupted"),
-                    Ok(()) => {}
-                }
-                if let Err(error) = join_machines(&task.consensus).await {
-                    tracing::debug!(%error, "joining machines is interrupted");
-                }
-                if let Err(error) = index_secrets(&task.consensus).await {
-                    tracing::debug!(%error, "indexing secrets is interrupted");
-                }
-            }
+        consensus.duties().start("resealing", async move {
+            let (mut retry_at, mut schedule) = (None, task.consensus.on_change(CHECK_PAUSE));
+            while schedule.run(task.step(&mut retry_at)).await {}
         });
         resealing
     }
@@ -197,30 +180,41 @@ impl Resealing {
         Ok(committed.reply)
     }
 
+    async fn step(&self, retry_at: &mut Option<Instant>) -> Result<Next, NodeError> {
+        let outcome = self.reseal(retry_at).await;
+        if let Err(error @ NodeError::Keyring(SealError::Plugin { .. })) = &outcome {
+            tracing::error!(%error, "the keyring cannot be sealed to every offline recipient");
+            sleep(PLUGIN_REST).await;
+        }
+        outcome
+    }
+
     /// Seals keys again until nothing is left to do for now, or this node no longer leads.
-    async fn reseal(&self, retry_at: &mut Option<Instant>) -> Result<(), NodeError> {
+    async fn reseal(&self, retry_at: &mut Option<Instant>) -> Result<Next, NodeError> {
+        // The clock and the end of a membership change wake nobody.
+        let soon = Next::After(CHECK_PAUSE);
         loop {
             if !self.consensus.leads() || self.consensus.quarantine().is_some() {
                 // The pause follows from this node's own attempts. Another leader may be able to
                 // open the keys that failed here.
                 *retry_at = None;
-                return Ok(());
+                return Ok(Next::AsUsual);
             }
             let (resealing, may_retry) = (self.clone(), retry_at.is_none_or(|at| at <= Instant::now()));
             let began = Instant::now();
             let pass = match on_own_thread(move || resealing.next_action(may_retry)).await? {
-                ResealAction::Nothing => return Ok(()),
+                ResealAction::Nothing => return Ok(if may_retry { Next::AsUsual } else { soon }),
                 ResealAction::StartPass => {
                     let to_do = self.count_old().await?;
                     tracing::info!(keys = to_do, "sealing keys under the current data key");
                     self.run_step(None, to_do).await?
                 }
                 ResealAction::Continue(after) => self.run_step(Some(after), 0).await?,
-                ResealAction::DropOldDataKeys => return self.drop_old_data_keys().await,
-                ResealAction::AddRoots => return self.add_roots().await,
+                ResealAction::DropOldDataKeys => return self.drop_old_data_keys().await.map(|()| soon),
+                ResealAction::AddRoots => return self.add_roots().await.map(|()| soon),
             };
-            // Another leader was faster, or the data key was rotated. The next tick checks again.
-            let Some(pass) = pass else { return Ok(()) };
+            // Another leader was faster, or the data key was rotated.
+            let Some(pass) = pass else { return Ok(soon) };
             if pass.done {
                 *retry_at = (pass.left > 0).then(|| Instant::now() + RETRY_AFTER);
                 log_pass(&pass);

@@ -11,11 +11,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::peer::{AnnounceResponse, Announcement};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Code;
 
 use super::Membership;
 use super::moves::PROBE_TIMEOUT;
+use crate::duties::{Failure, Next, Schedule};
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::error::NodeError;
 use crate::raft::network::peers::process;
@@ -47,37 +48,29 @@ impl Membership {
             is_agreed: false,
             objections: BTreeSet::new(),
         };
-        loop {
-            if let Err(error) = announcer.round().await {
-                tracing::debug!(%error, "the addresses of this node are not announced");
-            }
-            let has_leader = announcer.membership.consensus.leader_in_contact().is_some();
-            sleep(if has_leader && !announcer.objections.is_empty() {
-                OBJECTED_PAUSE
-            } else {
-                ANNOUNCE_EVERY
-            })
-            .await;
-        }
+        let mut schedule = Schedule::every(ANNOUNCE_EVERY);
+        while schedule.run(announcer.round()).await {}
     }
 }
 
 impl Announcer {
-    async fn round(&mut self) -> Result<(), NodeError> {
+    async fn round(&mut self) -> Result<Next, Failure> {
         let (membership, consensus) = (&self.membership, &self.membership.consensus);
         let (id, own) = (consensus.options().id, &consensus.options().member);
         let mut others = membership.known_members();
-        let Some(recorded) = others.remove(&id) else { return Ok(()) };
+        let Some(recorded) = others.remove(&id) else { return Ok(Next::AsUsual) };
         // A clone has an old copy of the disk. It must not take over later, when the others have forgotten it.
         let is_clone = consensus.was_clone() && recorded.peer_address != own.peer_address;
         if is_clone || consensus.removal().reason().is_some() {
-            return Ok(());
+            return Ok(Next::AsUsual);
         }
         let is_recorded = membership.is_recorded(id, own)?;
-        if let Some(new) = membership.new_identity()? {
-            membership.admit_identity(id, &new).await;
+        let (mut new_identity, mut admitted) = (membership.new_identity()?, Ok(()));
+        if let Some(new) = &new_identity {
+            admitted = membership.admit_identity(id, new).await;
+            // This node may have admitted it just now.
+            new_identity = membership.new_identity()?;
         }
-        let new_identity = membership.new_identity()?;
         let is_well = is_recorded && new_identity.is_none() && consensus.leader_in_contact().is_some();
         let Member { peer_address, api_address, zone, .. } = own.clone();
         let announcement = Announcement {
@@ -121,7 +114,16 @@ impl Announcer {
             }
         }
         self.look_for_silent(&others, &answers).await;
-        Ok(())
+        if let Some((other, answer)) = answers.iter().find(|(_, answer)| !answer.identity_refusal.is_empty())
+        {
+            let why = &answer.identity_refusal;
+            return Err(Failure::new(format!(
+                "node {other} does not admit the new identity of this node: {why}"
+            )));
+        }
+        admitted?;
+        let is_objected = consensus.leader_in_contact().is_some() && !self.objections.is_empty();
+        Ok(if is_objected { Next::After(OBJECTED_PAUSE) } else { Next::AsUsual })
     }
 
     async fn tell(

@@ -156,7 +156,7 @@ impl Membership {
     /// Starts a task that settles changes whose leader died.
     pub(super) fn start(consensus: &Consensus) -> Self {
         let membership = Self { consensus: consensus.clone(), objections: moves::Objections::default() };
-        consensus.spawn(membership.clone().run_settling());
+        consensus.duties().start("membership-settling", membership.clone().run_settling());
         membership
     }
 

@@ -23,6 +23,7 @@ use tonic::Code;
 
 use super::Membership;
 use super::refused::Refused;
+use crate::duties::Failure;
 use crate::raft::admission::call_back::MemberCall;
 use crate::raft::disk_loss::member_list::listed_members;
 use crate::raft::error::NodeError;
@@ -62,9 +63,10 @@ impl Membership {
         let recorded = members.get(&id).ok_or_else(|| Invalid::new("caller", "a member"))?;
         let address = &announced.peer_address;
         let followed = self.follow(id, recorded, address, Some(call)).await;
-        if let (Ok(()), Some(new)) = (&followed, &announced.new_identity) {
-            self.admit_identity(id, new).await;
-        }
+        let identity_refusal = match (&followed, &announced.new_identity) {
+            (Ok(()), Some(new)) => self.admit_identity(id, new).await.err().map(Failure::from),
+            _ => None,
+        };
         let objection = match &followed {
             Ok(()) if announced.is_agreed && self.consensus.leads() => {
                 self.record_reachable(id, recorded, announced).await
@@ -82,6 +84,7 @@ impl Membership {
         let peers = self.consensus.peer_clients();
         Ok(AnnounceResponse {
             is_accepted: followed.is_ok(),
+            identity_refusal: identity_refusal.and_then(Failure::unless_excused).unwrap_or_default(),
             objection: objection.unwrap_or_default(),
             addresses: members.iter().map(|(id, member)| (*id, peers.address(*id, member))).collect(),
         })

@@ -21,9 +21,12 @@ impl Membership {
     /// The identity of this node, while the cluster knows it by the one that it has replaced.
     pub(super) fn new_identity(&self) -> Result<Option<NewIdentity>, NodeError> {
         let (key, id) = (self.consensus.keyring_cache().key(), self.consensus.options().id);
+        if !key.is_replacement() {
+            return Ok(None);
+        }
         let recipient = key.recipient();
         let is_other = |own: NodeRecord| own.recipient != recipient;
-        if !key.is_replacement() || !lookup::node(&self.consensus.view()?, id)?.is_some_and(is_other) {
+        if !lookup::node(&self.consensus.view()?, id)?.is_some_and(is_other) {
             return Ok(None);
         }
         let keyring = self.consensus.keyring().ok().or_else(|| key.stand_in_keyring().map(Into::into));
@@ -32,13 +35,7 @@ impl Membership {
     }
 
     /// Seals the keyring to the `new` identity of member `id`, if this node can. The member repeats it until one has.
-    pub(super) async fn admit_identity(&self, id: NodeId, new: &NewIdentity) {
-        if let Err(error) = self.try_to_admit(id, new).await {
-            tracing::debug!(node = id, %error, "the new identity of a member is not admitted yet");
-        }
-    }
-
-    async fn try_to_admit(&self, id: NodeId, new: &NewIdentity) -> Result<(), NodeError> {
+    pub(super) async fn admit_identity(&self, id: NodeId, new: &NewIdentity) -> Result<(), NodeError> {
         let (consensus, NewIdentity { recipient, proof }) = (&self.consensus, new);
         let known = lookup::node(&consensus.view()?, id)?.filter(|known| known.recipient != *recipient);
         let can_commit = consensus.leader_in_contact().is_some()

@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep};
 use super::plan::{ResolvedChange, plan};
 use super::refused::Refused;
 use super::{Membership, SETTLE_TIMEOUT};
+use crate::duties::Next;
 use crate::raft::error::NodeError;
-use crate::raft::every;
 
-/// Interval between two checks for interrupted changes.
-const POLL: Duration = Duration::from_millis(500);
+/// Shortest pause between two checks for interrupted changes.
+const CHECK_PAUSE: Duration = Duration::from_millis(500);
 /// Interval between two checks while a new change waits for an earlier one.
 const WAIT_POLL: Duration = Duration::from_millis(50);
 
@@ -72,13 +72,12 @@ fn unfinished_change(
 impl Membership {
     /// Settles interrupted changes whenever this node leads. Never returns.
     pub(super) async fn run_settling(self) {
-        let mut ticks = every(POLL);
-        loop {
-            ticks.tick().await;
-            if let Err(error) = self.settle().await {
-                tracing::warn!(%error, "an interrupted membership change cannot be settled yet");
-            }
-        }
+        let step = || async {
+            self.settle().await.inspect_err(
+                |error| tracing::warn!(%error, "an interrupted membership change cannot be settled yet"),
+            )
+        };
+        self.consensus.on_change(CHECK_PAUSE).repeat(step).await;
     }
 
     /// Waits until earlier changes are settled and this replica has applied them,
@@ -113,13 +112,15 @@ impl Membership {
         }
     }
 
-    async fn settle(&self) -> Result<(), NodeError> {
+    async fn settle(&self) -> Result<Next, NodeError> {
         if self.consensus.metrics().state != ServerState::Leader || self.unfinished_change()?.is_none() {
-            return Ok(());
+            return Ok(Next::AsUsual);
         }
         // An operator's change in progress is not interrupted.
-        let Some(_guard) = self.consensus.background_turn() else { return Ok(()) };
-        self.settle_now().await
+        if let Some(_guard) = self.consensus.background_turn() {
+            self.settle_now().await?;
+        }
+        Ok(Next::After(CHECK_PAUSE))
     }
 
     fn unfinished_change(&self) -> Result<Option<UnfinishedChange>, NodeError> {

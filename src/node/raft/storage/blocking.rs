@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use strongroom_util::task::spawn_blocking;
+use strongroom_util::task::{pass_on_panic, spawn_blocking};
 use tokio::runtime::Handle;
 
 /// An operation that takes longer than this has waited for the disk, not only for a busy processor.
@@ -59,12 +59,15 @@ impl BlockingPolicy {
     ) -> io::Result<T> {
         let Some(_permit) = self.in_place_permit() else { return run_blocking(operation).await };
         let began = Instant::now();
-        // A panic must only end this operation, as on a blocking thread.
+        // A panic must have the same effect as on a blocking thread.
         let done = catch_unwind(AssertUnwindSafe(operation));
         if began.elapsed() > SLOW_AFTER {
             self.slow_until.store(self.elapsed_ms(SLOW_PERIOD), Ordering::Relaxed);
         }
-        done.map_err(|_| io::Error::other("a store operation panicked, see the log"))
+        done.map_err(|panic| {
+            pass_on_panic(panic);
+            io::Error::other("a store operation panicked, see the log")
+        })
     }
 
     fn in_place_permit(&self) -> Option<InPlacePermit<'_>> {

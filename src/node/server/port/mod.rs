@@ -36,8 +36,9 @@ use tower::ServiceExt as _;
 
 use self::proxy_protocol::ProxyHeader;
 use super::slots::{NoSlot, PoolSlot, SlotPool};
+use crate::duties::{Duties, Failure, report};
 use crate::grpc::CallerConnection;
-use crate::metrics::{ConnectionMetrics, OpenConnection, PortName};
+use crate::metrics::{ConnectionMetrics, Label as _, OpenConnection, PortName};
 use crate::web::{LongAnswer, WebConnection};
 
 /// Concurrent handshakes on one port; more connections wait to be accepted. Enough for hundreds of new ones a
@@ -181,6 +182,7 @@ impl Port {
         access: Access,
         limits: PortLimits,
         metrics: &ConnectionMetrics,
+        duties: &Duties,
         handler: impl RequestHandler,
     ) -> Self {
         let tasks = Tasks::default();
@@ -195,7 +197,8 @@ impl Port {
             closing: CancellationToken::new(),
             tasks,
         });
-        state.tasks.spawn(state.clone().accept(listener));
+        let name = format!("{}-port", state.access.port().as_str());
+        state.tasks.spawn(duties.until(&state.tasks.cut).run(&name, state.clone().accept(listener)));
         Self { state }
     }
 
@@ -231,7 +234,9 @@ impl PortState {
             loop {
                 let handshake = self.handshakes.clone().acquire_owned().await;
                 let handshake = handshake.expect("the semaphore is never closed");
-                match listener.accept().await {
+                let accepted = listener.accept().await;
+                report(accepted.as_ref().map(drop).map_err(|error| Failure::new(error.to_string())));
+                match accepted {
                     Ok((tcp, address)) => self.tasks.spawn(self.clone().admit(tcp, address, handshake)),
                     Err(error) => {
                         tracing::warn!(%error, "accepting a connection");

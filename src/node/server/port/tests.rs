@@ -27,7 +27,17 @@ struct TestPort {
 async fn serve(access: Access, limits: PortLimits, router: Router) -> TestPort {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    TestPort { port: Port::serve(listener, access, limits, &ConnectionMetrics::default(), router), address }
+    TestPort {
+        port: Port::serve(
+            listener,
+            access,
+            limits,
+            &ConnectionMetrics::default(),
+            &Duties::default(),
+            router,
+        ),
+        address,
+    }
 }
 
 fn hello() -> Router {

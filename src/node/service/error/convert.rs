@@ -17,6 +17,7 @@ use strongroom_util::error::chain;
 
 use super::{ErrorKind, ServiceError};
 use crate::backup::BackupError;
+use crate::duties::Failure;
 use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::raft::network::PeerError;
@@ -85,6 +86,15 @@ impl From<NodeError> for ServiceError {
                 failure.with_hint("the outcome is unknown; repeating the request with the same id is safe")
             }
             _ => failure,
+        }
+    }
+}
+
+impl From<ServiceError> for Failure {
+    fn from(error: ServiceError) -> Self {
+        match error.kind() {
+            ErrorKind::ResourceExhausted | ErrorKind::Unavailable => Self::excused(error.message()),
+            _ => Self::new(error.message()),
         }
     }
 }

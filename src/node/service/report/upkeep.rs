@@ -10,13 +10,16 @@ use strongroom_domain::reports::kept::{CensusKeeper, KeptCensus, STEP_MACHINES};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{ClusterId, Timestamp};
 use strongroom_util::mutex::lock;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
+use crate::duties::Next;
 use crate::raft::{Consensus, Node, NodeError, on_own_thread};
 use crate::service::{Service, now};
 
 /// How often the census follows the changes. A visitor does that too, and should find little left to do.
 const FOLLOW_EVERY: Duration = Duration::from_millis(250);
+/// Longest wait for a change: verdicts also change with the clock.
+const FOLLOW_PATIENCE: Duration = Duration::from_secs(1);
 /// More changed machines and keys a second than this are a burst. A million agents make 200.
 const BURST_CHANGES: f64 = 1_000.0;
 /// The pause between two steps in a burst.
@@ -95,13 +98,10 @@ impl Service {
         if let Err(error) = upkeep.resume().await {
             tracing::warn!(%error, "the fleet cannot be counted");
         }
-        loop {
-            let pause = upkeep.turn().await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "the fleet cannot be counted");
-                RETRY_AFTER
-            });
-            sleep(pause).await;
-        }
+        let on_change = upkeep.service.node.on_change(FOLLOW_EVERY);
+        let mut schedule = on_change.or_after(FOLLOW_PATIENCE).retry_after(RETRY_AFTER);
+        let warn = |error: &NodeError| tracing::warn!(%error, "the fleet cannot be counted");
+        while schedule.run(async { upkeep.turn().await.inspect_err(warn) }).await {}
     }
 
     /// Runs `work` on a thread for blocking work, with the keeper locked.
@@ -148,8 +148,8 @@ impl Upkeep {
         Ok(())
     }
 
-    /// Takes one step, and returns the pause before the next.
-    async fn turn(&mut self) -> Result<Duration, NodeError> {
+    /// Takes one step.
+    async fn turn(&mut self) -> Result<Next, NodeError> {
         if let Ok(mut past) = self.service.censuses.past.try_lock() {
             past.take_if(|(ended, _)| ended.elapsed() > PAST_KEPT_FOR);
         }
@@ -162,14 +162,14 @@ impl Upkeep {
         let pause = rest_after(began.elapsed());
         if self.is_burst(noted) {
             self.busy_at = Some(Instant::now());
-            return Ok(BURST_PAUSE);
+            return Ok(Next::After(BURST_PAUSE));
         }
         if backlog > PASS_FROM_MACHINES && self.busy_at.is_some_and(|at| at.elapsed() < CALM_BEFORE_COUNT) {
-            return Ok(BURST_PAUSE);
+            return Ok(Next::After(BURST_PAUSE));
         }
         if census.is_current {
             self.save_if_due(census, changes).await;
-            return Ok(FOLLOW_EVERY);
+            return Ok(Next::AsUsual);
         }
         let is_large = census.machines() > PASS_FROM_MACHINES;
         drop(census);
@@ -183,9 +183,9 @@ impl Upkeep {
             };
             self.counted = (Instant::now(), self.service.with_keeper(end).await?);
             // A burst may have ended it. That shows only after a pause.
-            return Ok(BURST_PAUSE);
+            return Ok(Next::After(BURST_PAUSE));
         }
-        Ok(pause)
+        Ok(Next::After(pause))
     }
 
     async fn pass(&self) -> Result<(), NodeError> {

@@ -24,6 +24,7 @@ use tonic::{Code, Status};
 use super::Consensus;
 use super::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
+use crate::duties::Duties;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
@@ -156,6 +157,7 @@ type LeaderQueue = GroupCommit<ForwardedCommand, ForwardingOutcome>;
 
 /// Sends commands to the leader.
 pub(in crate::raft) struct Forwarding {
+    duties: Duties,
     raft: Raft,
     peers: Peers,
     /// The last leader and the commands for it. A new leader gets a queue of its own; otherwise its commands
@@ -165,8 +167,8 @@ pub(in crate::raft) struct Forwarding {
 
 impl Forwarding {
     /// Forwards to members of `raft`, over connections of `peers`.
-    pub fn new(raft: Raft, peers: Peers) -> Self {
-        Self { raft, peers, current: Mutex::default() }
+    pub fn new(duties: Duties, raft: Raft, peers: Peers) -> Self {
+        Self { duties, raft, peers, current: Mutex::default() }
     }
 
     /// Has `leader` commit an encoded command.
@@ -200,7 +202,7 @@ impl Forwarding {
 
     fn new_queue(&self, leader: NodeId) -> LeaderQueue {
         let (raft, peers) = (self.raft.clone(), self.peers.clone());
-        GroupCommit::new(move |commands| {
+        GroupCommit::new(&self.duties, "forwarding", move |commands| {
             let client = member_client(&raft, &peers, leader);
             async move {
                 let count = commands.len();

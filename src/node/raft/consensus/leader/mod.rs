@@ -26,6 +26,7 @@ use tonic::{Code, Status};
 use super::Consensus;
 pub use super::forwarding::Forwarded;
 use super::group_commit::{Batching, GroupCommit, MemoryPermit};
+use crate::duties::Duties;
 use crate::metrics::ProposalOutcome;
 use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
@@ -324,8 +325,8 @@ pub(super) enum WriteError {
 }
 
 /// Starts the writer that appends to the log of `raft`.
-pub(super) fn log_writer(raft: Raft) -> LogWriter {
-    GroupCommit::new(move |commands| {
+pub(super) fn log_writer(duties: &Duties, raft: Raft) -> LogWriter {
+    GroupCommit::new(duties, "log-writer", move |commands| {
         let raft = raft.clone();
         async move { write_entry(&raft, EncodedCommands(commands)).await }
     })

@@ -33,7 +33,8 @@ use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use self::merge::{Bringer, Tally};
-use crate::raft::consensus::{Consensus, fatal};
+use crate::duties::{Failure, Schedule};
+use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::on_own_thread;
 
@@ -90,14 +91,9 @@ impl Salvager {
     pub(in crate::raft) fn start(consensus: &Consensus) -> Self {
         let salvager = Self { consensus: consensus.clone(), progress: Arc::default() };
         let task = salvager.clone();
-        consensus.spawn(async move {
-            loop {
-                if let Err(error) = task.return_all().await {
-                    tracing::debug!(%error, "keys that the cluster has lost cannot be returned yet");
-                }
-                sleep(CHECK_EVERY).await;
-            }
-        });
+        consensus
+            .duties()
+            .start("salvage", async move { Schedule::every(CHECK_EVERY).repeat(|| task.return_all()).await });
         salvager
     }
 
@@ -112,7 +108,7 @@ impl Salvager {
         Salvage { states: attempts.iter().filter(counts).count(), left, returned: *returned }
     }
 
-    async fn return_all(&self) -> Result<(), NodeError> {
+    async fn return_all(&self) -> Result<(), Failure> {
         for aside in self.due().await? {
             let is_healthy = self.consensus.voting_state().votes() && self.consensus.quarantine().is_none();
             let (path, level) = match &aside {
@@ -123,7 +119,7 @@ impl Salvager {
             if !is_healthy || self.consensus.feature_level()? < level {
                 continue;
             }
-            let index = self.consensus.read_index().await.map_err(fatal)?;
+            let index = self.consensus.read_index().await.map_err(|error| Failure::from(&*error))?;
             self.consensus.wait_applied(index).await?;
             let returned = match &aside {
                 SetAside::State(state) => self.return_state(state).await,
@@ -137,7 +133,7 @@ impl Salvager {
                     tracing::error!(%error, %path, "keys that were set aside cannot be read");
                     1
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             };
             if left == 0 {
                 on_own_thread(move || match aside {

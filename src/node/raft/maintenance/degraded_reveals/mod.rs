@@ -49,9 +49,10 @@ use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
 use self::handover_quota::HandoverQuota;
+use crate::duties::Next;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
-use crate::raft::{every, now, unexpected};
+use crate::raft::{now, unexpected};
 
 /// Longest that a reveal waits for peers to store its entry. A client waits about three seconds for a node,
 /// and most of that was spent on waiting for a quorum.
@@ -78,13 +79,10 @@ impl DegradedReveals {
     pub(super) fn start(consensus: &Consensus, journal: Journal) -> Self {
         let reveals = Self { consensus: consensus.clone(), journal, quota: Arc::default() };
         let mut reconciler = JournalReconciler::new(reveals.clone());
-        consensus.spawn(async move {
-            let mut ticks = every(RECONCILE_EVERY);
-            loop {
-                ticks.tick().await;
-                reconciler.run_once().await;
-            }
-        });
+        let mut schedule = consensus.on_change(RECONCILE_EVERY);
+        consensus
+            .duties()
+            .start("journal", async move { while schedule.run(reconciler.run_once()).await {} });
         reveals
     }
 
@@ -126,8 +124,11 @@ impl DegradedReveals {
     pub async fn decide(&self, command: &Command) -> Result<(DegradedOutcome, Option<Denial>), NodeError> {
         let (reveals, command) = (self.clone(), command.clone());
         // The work runs on a thread of its own, so that it finishes even if the caller disconnects.
-        let outcome =
-            spawn_blocking(move || reveals.decide_alone(&command)).await.map_err(|_| stopping())??;
+        let outcome = spawn_blocking(move || {
+            reveals.decide_alone(&command).inspect(|_| reveals.consensus.wake_duties())
+        })
+        .await
+        .map_err(|_| stopping())??;
         if let DegradedOutcome::Journalled(entry) = &outcome.0 {
             self.copy_to_peers(std::slice::from_ref(entry), &mut PeerCopies::new()).await;
         }
@@ -244,6 +245,7 @@ impl DegradedReveals {
             quota().check(sender, now)?;
         }
         let new = self.journal.keep(sender, waiting)?;
+        self.consensus.wake_duties();
         if !is_member {
             quota().count(sender, new, now);
         }
@@ -352,7 +354,7 @@ impl JournalReconciler {
         }
     }
 
-    async fn run_once(&mut self) {
+    async fn run_once(&mut self) -> Result<Next, NodeError> {
         let DegradedReveals { consensus, journal, .. } = self.reveals.clone();
         let has_leader = consensus.leader_in_contact().is_some();
         self.leader_since = has_leader.then(|| self.leader_since.unwrap_or_else(Instant::now));
@@ -377,9 +379,9 @@ impl JournalReconciler {
                 Ok(())
             }
         };
-        if let Err(error) = compared.and(outcome) {
-            self.log_once(&error);
-        }
+        compared.and(outcome).inspect_err(|error| self.log_once(error))?;
+        // Entries that wait depend on other nodes and on the clock.
+        Ok(if journal.is_empty() && !self.is_forked { Next::AsUsual } else { Next::After(RECONCILE_EVERY) })
     }
 
     fn log_once(&mut self, error: &NodeError) {

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::failed;
+use crate::duties::{Failure, report};
 use crate::raft::admission::succession::{Kin, Successor};
 use crate::raft::consensus::Consensus;
 use crate::raft::disk_loss::salvage::disk::Disk;
@@ -44,10 +45,14 @@ struct Covered {
 /// Hands over what this node has, whenever it is paused behind a successor.
 pub async fn watch(consensus: Consensus, journal: Journal) {
     let (mut covered, mut logged, mut pause) = (None, String::new(), CHECK_EVERY);
+    let mut pauses = consensus.succession().pauses();
     loop {
         sleep(pause).await;
         let Some(successor) = consensus.succession().successor() else {
             (covered, pause) = (None, CHECK_EVERY);
+            report(Ok(()));
+            // This cannot fail: the sender lives as long as the node.
+            let _ = pauses.changed().await;
             continue;
         };
         let handed_over = tokio::select! {
@@ -55,6 +60,8 @@ pub async fn watch(consensus: Consensus, journal: Journal) {
             // The reading holds a view of the state, which would keep a node that goes on from writing.
             () = is_replaced(&consensus, successor.cluster) => Ok(()),
         };
+        // The status of both clusters warns until the hand-over is complete.
+        report(handed_over.as_ref().copied().map_err(|error| Failure::excused(chain(error))));
         pause = if handed_over.is_ok() { CHECK_EVERY } else { (2 * pause).min(RETRY_AFTER_MAX) };
         if let Some(why) = handed_over.err().map(|error| chain(&error)).filter(|why| *why != logged) {
             tracing::warn!(why, "keys and reveals cannot be handed over yet");

@@ -1,0 +1,87 @@
+//! The duties of nodes that serve in this process.
+
+use std::fs;
+
+use strongroom_protocol::proto::StatusResponse;
+use strongroom_protocol::proto::latest::FailingDuty;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use crate::raft::{Node, on_own_thread};
+use crate::server::in_process::{Fixture, add, until};
+
+const DUTY: &str = "member-list";
+
+fn is_failing(node: &Node) -> bool {
+    node.duties().status().iter().any(|duty| duty.name == DUTY && duty.failing_since.is_some())
+}
+
+/// A page of the admin port of node 2.
+async fn admin_page(fixture: &Fixture, path: &str) -> String {
+    let mut port = TcpStream::connect(fixture.config(2).listen.admin).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
+    port.write_all(request.as_bytes()).await.unwrap();
+    let mut page = String::new();
+    port.read_to_string(&mut page).await.unwrap();
+    page
+}
+
+/// The status as node 1 gives it, once node 2 has answered in time.
+async fn status(fixture: &Fixture) -> (StatusResponse, Vec<FailingDuty>) {
+    for _ in 0..100 {
+        let (status, added) = fixture.client("helpdesk", &[1]).status_with_additions().await.unwrap();
+        if status.nodes.iter().all(|node| node.reachable) {
+            return (status, added.failing_duties);
+        }
+    }
+    panic!("node 2 never answers");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_and_a_metric_name_a_duty_that_keeps_failing() {
+    let fixture = Fixture::new(2);
+    fixture.initialize(1).await;
+    let (first, second) = (fixture.serve(1).await, fixture.serve(2).await);
+    // No file can take the place of a directory.
+    let list = second.node.directory().members();
+    fs::create_dir(&list).unwrap();
+    until("node 1 leads", || first.node.leader() == Some(1)).await;
+    add(&first.node, &fixture.config(2).advertise.peer).await.unwrap();
+    until("the duty fails", || second.node.duties().backdate_failure(DUTY)).await;
+    until("it keeps failing", || is_failing(&second.node)).await;
+
+    let (shown, failing) = status(&fixture).await;
+    let [FailingDuty { node: 2, name, error, since_ms }] = &failing[..] else { panic!("{failing:?}") };
+    assert!(name == DUTY && error.contains("directory") && *since_ms > 0, "{failing:?}");
+    let names_it =
+        |warning: &String| warning.starts_with("the duty member-list of node 2") && warning.ends_with(error);
+    assert!(shown.warnings.iter().any(names_it), "{:?}", shown.warnings);
+    let metric = |page: String| {
+        let value =
+            page.lines().find_map(|line| line.strip_prefix("strongroom_duty_failing{duty=\"member-list\"} "));
+        value.unwrap().parse::<f64>().unwrap()
+    };
+    assert_eq!(metric(admin_page(&fixture, "/metrics").await), 1.0);
+    let readiness = admin_page(&fixture, "/readyz").await;
+    assert!(!readiness.contains(DUTY), "{readiness}");
+
+    fs::remove_dir(&list).unwrap();
+    until("it works again", || !is_failing(&second.node)).await;
+    assert_eq!(status(&fixture).await.1, []);
+    assert_eq!(metric(admin_page(&fixture, "/metrics").await), 0.0);
+    second.stop().await;
+    first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_panic_in_a_duty_stops_the_node_with_an_error_and_it_can_start_again() {
+    let fixture = Fixture::new(1);
+    fixture.initialize(1).await;
+    let running = fixture.serve(1).await;
+    running.node.duties().start("doomed", async {
+        let _ = on_own_thread::<()>(|| panic!("on purpose")).await;
+    });
+    let error = running.ended().await.expect_err("a failure").to_string();
+    assert!(error.contains("the background duty doomed has panicked"), "{error}");
+    fixture.serve(1).await.stop().await;
+}
