@@ -1,0 +1,154 @@
+//! The status as text and as JSON.
+
+use strongroom_protocol::proto::KeyringStatus;
+
+use super::*;
+
+/// A node with a value of its own in every field, if it is reachable.
+fn node(id: u64, role: &str, applied: u64) -> NodeStatus {
+    let away = NodeStatus {
+        id,
+        role: role.into(),
+        zone: "west-1".into(),
+        api_address: format!("192.168.100.{id}:7420"),
+        peer_address: format!("192.168.100.{id}:7421"),
+        voter: true,
+        last_contact_ms: (id < 3).then_some(61_000),
+        ..NodeStatus::default()
+    };
+    if role == "unreachable" {
+        return away;
+    }
+    NodeStatus {
+        reachable: true,
+        applied,
+        committed: applied + 1,
+        last_log: applied + 2,
+        digest: "ab".repeat(32),
+        version: "0.1.0".into(),
+        purged: 10,
+        snapshot: 11,
+        certificate_expires_at: 1_700_000_000,
+        disk_free_bytes: 123 << 30,
+        disk_size_bytes: 456 << 30,
+        disk_used_bytes: 17 << 20,
+        overlay_bytes: 12,
+        overlay_max_bytes: 100,
+        agreement: "agrees".into(),
+        feature_level: 13,
+        journal_own: 14,
+        journal_told: 15,
+        journal_oldest_age_ms: Some(16),
+        keys_opened: 17,
+        opened_all_at_ms: Some(1_700_000_000_018),
+        keys_not_opened: 19,
+        not_opened: vec!["b0b1c2d3-0000-4000-8000-000000000020".into()],
+        clock_ahead_ms: -21,
+        states_set_aside: 22,
+        keys_set_aside: 23,
+        stuck_ms: Some(24),
+        ..away
+    }
+}
+
+fn status() -> StatusResponse {
+    let troubled = NodeStatus {
+        quarantine: "its state differs".into(),
+        doubt: "its log came back short".into(),
+        journal_fault: "its disk is full".into(),
+        opening_fault: "its identity is gone".into(),
+        clock_fault: "its clock is wrong".into(),
+        journal_begun_anew: true,
+        ..node(2, "follower", 12_345_670)
+    };
+    StatusResponse {
+        backup: Some(BackupStatus {
+            node: 2,
+            index: 7,
+            at_ms: 1_000,
+            age_ms: 10_800_000,
+            drilled_at_ms: None,
+        }),
+        cluster: "b0b1c2d3-0000-4000-8000-000000000001".into(),
+        cluster_name: "demo".into(),
+        leader: Some(1),
+        term: 3,
+        nodes: vec![node(1, "leader", 12_345_678), troubled, node(3, "unreachable", 0)],
+        failure_tolerance: 1,
+        answered_by: 2,
+        feature_level: 2,
+        keyring: Some(KeyringStatus {
+            key_version: 2,
+            keys_under_old_data_keys: Some(70),
+            has_old_data_keys: true,
+            ..KeyringStatus::default()
+        }),
+        health: "degraded".into(),
+        warnings: vec![
+            "voter 3 is away: last heard from 61 s ago".into(),
+            "node 2 is quarantined and serves no reads: its state differs from that of the others (at \
+             index 12345678; to be replaced by a peer's)"
+                .into(),
+        ],
+    }
+}
+
+fn text_of(status: &StatusResponse) -> String {
+    StatusReport::of(status).text()
+}
+
+/// Scripts rely on the names, formats and `null`s of the JSON.
+#[test]
+fn the_status_is_printed_as_ever() {
+    let alone = StatusResponse { answered_by: 2, ..StatusResponse::default() };
+    let printed = [status(), alone].map(|status| {
+        let trips = [RoundTrip { from: 1, to: 2, ms: 0 }, RoundTrip { from: 2, to: 1, ms: 300 }];
+        let report = StatusReport::of(&status).with(&trips);
+        format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
+    });
+    assert_eq!(printed.concat(), include_str!("status.txt"));
+    let text = text_of(&status());
+    assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+}
+
+#[test]
+fn a_failing_duty_is_listed_with_its_node() {
+    let (status, since_ms) = (status(), 1_700_000_000_000);
+    let failing = [FailingDuty { node: 2, name: "census".into(), error: "no space".into(), since_ms }];
+    let json = serde_json::to_value(StatusReport::of(&status).with_duties(&failing)).unwrap();
+    let since = Timestamp(since_ms).to_string();
+    let expected = serde_json::json!([{ "name": "census", "error": "no space", "since": since }]);
+    assert_eq!(json["nodes"][1]["failing_duties"], expected);
+    assert_eq!(json["nodes"][0]["failing_duties"], serde_json::json!([]));
+}
+
+#[test]
+fn an_end_user_reads_the_health_and_no_empty_table() {
+    let nodes = vec![NodeStatus { id: 1, api_address: "node1:7420".into(), ..NodeStatus::default() }];
+    let text = text_of(&StatusResponse { nodes, ..status() });
+    assert_eq!(text, "cluster demo (b0b1c2d3-0000-4000-8000-000000000001)\ndegraded");
+}
+
+#[test]
+fn sizes_are_readable_and_nothing_is_divided_by_zero() {
+    let sizes = [0, 1, 1_023, 1 << 20, 5 << 39, u64::MAX].map(size);
+    assert_eq!(sizes, ["0.0 KiB", "0.0 KiB", "1.0 KiB", "1.0 MiB", "2.5 TiB", "16777216.0 TiB"]);
+}
+
+#[test]
+fn nodes_that_are_away_count_as_failures() {
+    let (up, away) = (|id| node(id, "follower", 7), |id| node(id, "unreachable", 0));
+    let told = |nodes| StatusReport::of(&StatusResponse { nodes, ..status() }).tolerance();
+    assert_eq!(told(vec![up(1), up(2), up(3)]), "tolerates 1 failure");
+    let alone = StatusResponse { nodes: vec![up(1)], failure_tolerance: 0, ..status() };
+    assert_eq!(StatusReport::of(&alone).tolerance(), "tolerates no failure");
+    assert_eq!(told(vec![up(1), up(2), away(3)]), "1 of 3 voters away, tolerates no more");
+    assert_eq!(told(vec![up(1), away(2), away(3)]), "2 of 3 voters away");
+    for health in ["no-quorum", ""] {
+        let nodes = vec![up(1), away(2), away(3)];
+        let text = text_of(&StatusResponse { nodes, health: health.into(), ..status() });
+        assert!(text.contains("\nno-quorum: 2 of 3 voters away\n"), "{text}");
+    }
+    let learner = NodeStatus { voter: false, ..away(4) };
+    assert_eq!(told(vec![up(1), up(2), up(3), learner]), "tolerates 1 failure");
+}
