@@ -96,6 +96,7 @@ fn assert_conforms(scrape: &Scrape) {
         "agreement",
         "cluster",
         "code",
+        "duty",
         "le",
         "method",
         "node",
