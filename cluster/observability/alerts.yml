@@ -401,7 +401,7 @@ groups:
           description: "status and the node's log say why. Its last good backup stays (docs/servers/backup.md)."
 
       - alert: StrongroomDutyFailing
-        expr: strongroom_duty_failing{job="strongroom"} == 1
+        expr: strongroom_duty_failing_seconds{job="strongroom"} > 0
         for: 5m
         labels:
           severity: warning

@@ -65,8 +65,6 @@ struct History {
 #[derive(Debug)]
 pub(crate) struct DutyStatus {
     pub name: String,
-    /// `None` if it has not succeeded since the node started.
-    pub last_success_age: Option<Duration>,
     pub last_error: Option<String>,
     /// The time of the first failure, if the duty keeps failing.
     pub failing_since: Option<Timestamp>,
@@ -178,7 +176,13 @@ impl Duty {
         }
         let (first, _) = *history.first_failure.get_or_insert_with(|| (Instant::now(), now()));
         if first.elapsed() >= FAILING_AFTER && !std::mem::replace(&mut history.keeps_failing, true) {
-            tracing::warn!(duty = self.name, error, "a background duty keeps failing");
+            let last_success_seconds_ago = history.last_success.map(|at| at.elapsed().as_secs());
+            tracing::warn!(
+                duty = self.name,
+                error,
+                last_success_seconds_ago,
+                "a background duty keeps failing"
+            );
         }
         history.last_error = Some(error);
     }
@@ -187,7 +191,6 @@ impl Duty {
         let history = lock(&self.history);
         DutyStatus {
             name: self.name.clone(),
-            last_success_age: history.last_success.map(|at| at.elapsed()),
             last_error: history.last_error.clone(),
             failing_since: history.first_failure.filter(|_| history.keeps_failing).map(|(_, at)| at),
         }

@@ -48,6 +48,11 @@ impl Probe {
         self.duties.status().remove(0)
     }
 
+    fn last_success_age(&self) -> Option<Duration> {
+        let duty = lock(&self.duties.all)["probe"].clone();
+        lock(&duty.history).last_success.map(|at| at.elapsed())
+    }
+
     fn runs(&self) -> Vec<u64> {
         lock(&self.runs).clone()
     }
@@ -102,14 +107,14 @@ async fn a_duty_keeps_failing_from_a_minute_of_failures_until_its_next_success()
     let early = probe.go_on(FAILS, FAILING_AFTER).await;
     assert_eq!((early.failing_since, early.last_error.as_deref()), (None, Some("the disk is gone")));
     let failing = probe.go_on(FAILS, SECOND).await;
-    assert!(failing.failing_since.is_some() && failing.last_success_age > Some(FAILING_AFTER), "{failing:?}");
+    assert!(failing.failing_since.is_some() && probe.last_success_age() > Some(FAILING_AFTER), "{failing:?}");
     let in_election = probe.go_on(WAITS, 5 * SECOND).await;
     assert_eq!(
         (in_election.failing_since, in_election.last_error),
         (failing.failing_since, failing.last_error)
     );
     let recovered = probe.go_on(WORKS, SECOND).await;
-    assert_eq!((recovered.failing_since, recovered.last_success_age), (None, Some(SECOND / 2)));
+    assert_eq!((recovered.failing_since, probe.last_success_age()), (None, Some(SECOND / 2)));
     assert_eq!(probe.go_on(FAILS, 5 * SECOND).await.failing_since, None, "the minute begins again");
 }
 

@@ -173,18 +173,11 @@ fn journal(stats: &JournalStats) -> Vec<Metric> {
 }
 
 fn duties(all: &[DutyStatus]) -> Vec<Metric> {
-    let each = |value: fn(&DutyStatus) -> Option<f64>| {
-        MetricValues::gauges("duty", all.iter().filter_map(|duty| Some((&duty.name, value(duty)?))))
-    };
+    let age = |at: Timestamp| Duration::from_millis(now().0.saturating_sub(at.0).max(1)).as_secs_f64();
+    let ages = all.iter().map(|duty| (&duty.name, duty.failing_since.map_or(0.0, age)));
     metric_list! {
-        /// 1 if a background duty keeps failing. The status has its last error.
-        strongroom_duty_failing = each(|duty| Some(f64::from(duty.failing_since.is_some())));
-        /// When a duty that keeps failing began to fail; 0 for the others.
-        strongroom_duty_failing_since_timestamp_seconds = each(|duty| {
-            Some(duty.failing_since.map_or(0.0, |at| Duration::from_millis(at.0).as_secs_f64()))
-        });
-        /// Time since a duty last succeeded. It also grows while a duty has nothing to do.
-        strongroom_duty_last_success_age_seconds = each(|duty| Some(duty.last_success_age?.as_secs_f64()));
+        /// Time since a background duty that keeps failing began to fail; 0 for every other duty.
+        strongroom_duty_failing_seconds = MetricValues::gauges("duty", ages);
     }
 }
 

@@ -57,11 +57,12 @@ async fn the_status_and_a_metric_name_a_duty_that_keeps_failing() {
         |warning: &String| warning.starts_with("the duty member-list of node 2") && warning.ends_with(error);
     assert!(shown.warnings.iter().any(names_it), "{:?}", shown.warnings);
     let metric = |page: String| {
-        let value =
-            page.lines().find_map(|line| line.strip_prefix("strongroom_duty_failing{duty=\"member-list\"} "));
+        let value = page
+            .lines()
+            .find_map(|line| line.strip_prefix("strongroom_duty_failing_seconds{duty=\"member-list\"} "));
         value.unwrap().parse::<f64>().unwrap()
     };
-    assert_eq!(metric(admin_page(&fixture, "/metrics").await), 1.0);
+    assert!(metric(admin_page(&fixture, "/metrics").await) > 0.0);
     let readiness = admin_page(&fixture, "/readyz").await;
     assert!(!readiness.contains(DUTY), "{readiness}");
 
