@@ -10,6 +10,7 @@ use strongroom_protocol::tls::CertificateKind;
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 
 use super::admin_http::Admin;
+use crate::duties::DutyStatus;
 use crate::metrics::{Metric, MetricValues, metric_list};
 use crate::notify::Backlog;
 use crate::raft::maintenance::key_check::{CompletePass, Opening};
@@ -96,6 +97,7 @@ impl Admin for AdminView {
             self.state(),
             self.backups(),
             self.receivers(),
+            duties(&node.duties().status()),
             node.options().metrics.collect(),
         ];
         parts.concat()
@@ -167,6 +169,15 @@ fn journal(stats: &JournalStats) -> Vec<Metric> {
         strongroom_journal_oldest_age_seconds = stats.oldest.map_or(0.0, age);
         /// 1 if the journal of reveals is damaged and accepts no entries.
         strongroom_journal_damaged = !stats.fault.is_empty();
+    }
+}
+
+fn duties(all: &[DutyStatus]) -> Vec<Metric> {
+    let age = |at: Timestamp| Duration::from_millis(now().0.saturating_sub(at.0).max(1)).as_secs_f64();
+    let ages = all.iter().map(|duty| (&duty.name, duty.failing_since.map_or(0.0, age)));
+    metric_list! {
+        /// Time since a background duty that keeps failing began to fail; 0 for every other duty.
+        strongroom_duty_failing_seconds = MetricValues::gauges("duty", ages);
     }
 }
 

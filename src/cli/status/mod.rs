@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
-use strongroom_protocol::proto::latest::{RoundTrip, WarningStep};
+use strongroom_protocol::proto::latest::{FailingDuty, RoundTrip, WarningStep};
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::global::AsNode;
@@ -19,7 +19,8 @@ const DATE_LENGTH: usize = 10;
 
 pub(super) async fn run(how: &AsNode, global: &Global, printer: Printer) -> Result<(), Failure> {
     let (status, added) = how.ask(global, async |client| client.status_with_additions().await).await?;
-    let report = StatusReport { steps: &added.steps, ..StatusReport::of(&status).with(&added.round_trips) };
+    let report = StatusReport { steps: &added.steps, ..StatusReport::of(&status).with(&added.round_trips) }
+        .with_duties(&added.failing_duties);
     printer.result(&report, || report.text())
 }
 
@@ -92,6 +93,15 @@ struct NodeReport<'a> {
     backup_fault: Option<&'a str>,
     /// From this node to each voter that answers, by id.
     round_trips_ms: BTreeMap<u64, u64>,
+    failing_duties: Vec<DutyReport<'a>>,
+}
+
+/// A background duty that keeps failing. The text has it among the warnings.
+#[derive(Serialize)]
+struct DutyReport<'a> {
+    name: &'a str,
+    error: &'a str,
+    since: String,
 }
 
 /// The progress of a node that does not catch up, or that returns keys which the cluster lost.
@@ -131,6 +141,15 @@ impl<'a> StatusReport<'a> {
         for node in &mut self.nodes {
             let own = round_trips.iter().filter(|trip| trip.from == node.id);
             node.round_trips_ms = own.map(|trip| (trip.to, trip.ms)).collect();
+        }
+        self
+    }
+
+    fn with_duties(mut self, failing: &'a [FailingDuty]) -> Self {
+        for FailingDuty { node, name, error, since_ms } in failing {
+            if let Some(node) = self.nodes.iter_mut().find(|listed| listed.id == *node) {
+                node.failing_duties.push(DutyReport { name, error, since: Timestamp(*since_ms).to_string() });
+            }
         }
         self
     }
@@ -253,6 +272,7 @@ impl<'a> NodeReport<'a> {
             frozen: is_up.then_some(node.frozen),
             backup_fault: known(&node.backup_fault),
             round_trips_ms: BTreeMap::new(),
+            failing_duties: Vec::new(),
         }
     }
 
@@ -345,146 +365,4 @@ fn size(bytes: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use strongroom_protocol::proto::KeyringStatus;
-
-    use super::*;
-
-    /// A node with a value of its own in every field, if it is reachable.
-    fn node(id: u64, role: &str, applied: u64) -> NodeStatus {
-        let away = NodeStatus {
-            id,
-            role: role.into(),
-            zone: "west-1".into(),
-            api_address: format!("192.168.100.{id}:7420"),
-            peer_address: format!("192.168.100.{id}:7421"),
-            voter: true,
-            last_contact_ms: (id < 3).then_some(61_000),
-            ..NodeStatus::default()
-        };
-        if role == "unreachable" {
-            return away;
-        }
-        NodeStatus {
-            reachable: true,
-            applied,
-            committed: applied + 1,
-            last_log: applied + 2,
-            digest: "ab".repeat(32),
-            version: "0.1.0".into(),
-            purged: 10,
-            snapshot: 11,
-            certificate_expires_at: 1_700_000_000,
-            disk_free_bytes: 123 << 30,
-            disk_size_bytes: 456 << 30,
-            disk_used_bytes: 17 << 20,
-            overlay_bytes: 12,
-            overlay_max_bytes: 100,
-            agreement: "agrees".into(),
-            feature_level: 13,
-            journal_own: 14,
-            journal_told: 15,
-            journal_oldest_age_ms: Some(16),
-            keys_opened: 17,
-            opened_all_at_ms: Some(1_700_000_000_018),
-            keys_not_opened: 19,
-            not_opened: vec!["b0b1c2d3-0000-4000-8000-000000000020".into()],
-            clock_ahead_ms: -21,
-            states_set_aside: 22,
-            keys_set_aside: 23,
-            stuck_ms: Some(24),
-            ..away
-        }
-    }
-
-    fn status() -> StatusResponse {
-        let troubled = NodeStatus {
-            quarantine: "its state differs".into(),
-            doubt: "its log came back short".into(),
-            journal_fault: "its disk is full".into(),
-            opening_fault: "its identity is gone".into(),
-            clock_fault: "its clock is wrong".into(),
-            journal_begun_anew: true,
-            ..node(2, "follower", 12_345_670)
-        };
-        StatusResponse {
-            backup: Some(BackupStatus {
-                node: 2,
-                index: 7,
-                at_ms: 1_000,
-                age_ms: 10_800_000,
-                drilled_at_ms: None,
-            }),
-            cluster: "b0b1c2d3-0000-4000-8000-000000000001".into(),
-            cluster_name: "demo".into(),
-            leader: Some(1),
-            term: 3,
-            nodes: vec![node(1, "leader", 12_345_678), troubled, node(3, "unreachable", 0)],
-            failure_tolerance: 1,
-            answered_by: 2,
-            feature_level: 2,
-            keyring: Some(KeyringStatus {
-                key_version: 2,
-                keys_under_old_data_keys: Some(70),
-                has_old_data_keys: true,
-                ..KeyringStatus::default()
-            }),
-            health: "degraded".into(),
-            warnings: vec![
-                "voter 3 is away: last heard from 61 s ago".into(),
-                "node 2 is quarantined and serves no reads: its state differs from that of the others (at \
-                 index 12345678; to be replaced by a peer's)"
-                    .into(),
-            ],
-        }
-    }
-
-    fn text_of(status: &StatusResponse) -> String {
-        StatusReport::of(status).text()
-    }
-
-    /// Scripts rely on the names, formats and `null`s of the JSON.
-    #[test]
-    fn the_status_is_printed_as_ever() {
-        let alone = StatusResponse { answered_by: 2, ..StatusResponse::default() };
-        let printed = [status(), alone].map(|status| {
-            let trips = [RoundTrip { from: 1, to: 2, ms: 0 }, RoundTrip { from: 2, to: 1, ms: 300 }];
-            let report = StatusReport::of(&status).with(&trips);
-            format!("{}\n{:#}\n", report.text(), serde_json::to_value(&report).unwrap())
-        });
-        assert_eq!(printed.concat(), include_str!("status.txt"));
-        let text = text_of(&status());
-        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
-    }
-
-    #[test]
-    fn an_end_user_reads_the_health_and_no_empty_table() {
-        let nodes = vec![NodeStatus { id: 1, api_address: "node1:7420".into(), ..NodeStatus::default() }];
-        let text = text_of(&StatusResponse { nodes, ..status() });
-        assert_eq!(text, "cluster demo (b0b1c2d3-0000-4000-8000-000000000001)\ndegraded");
-    }
-
-    #[test]
-    fn sizes_are_readable_and_nothing_is_divided_by_zero() {
-        let sizes = [0, 1, 1_023, 1 << 20, 5 << 39, u64::MAX].map(size);
-        assert_eq!(sizes, ["0.0 KiB", "0.0 KiB", "1.0 KiB", "1.0 MiB", "2.5 TiB", "16777216.0 TiB"]);
-    }
-
-    #[test]
-    fn nodes_that_are_away_count_as_failures() {
-        let (up, away) = (|id| node(id, "follower", 7), |id| node(id, "unreachable", 0));
-        let told = |nodes| StatusReport::of(&StatusResponse { nodes, ..status() }).tolerance();
-        assert_eq!(told(vec![up(1), up(2), up(3)]), "tolerates 1 failure");
-        let alone = StatusResponse { nodes: vec![up(1)], failure_tolerance: 0, ..status() };
-        assert_eq!(StatusReport::of(&alone).tolerance(), "tolerates no failure");
-        assert_eq!(told(vec![up(1), up(2), away(3)]), "1 of 3 voters away, tolerates no more");
-        assert_eq!(told(vec![up(1), away(2), away(3)]), "2 of 3 voters away");
-        for health in ["no-quorum", ""] {
-            let nodes = vec![up(1), away(2), away(3)];
-            let text = text_of(&StatusResponse { nodes, health: health.into(), ..status() });
-            assert!(text.contains("\nno-quorum: 2 of 3 voters away\n"), "{text}");
-        }
-        let learner = NodeStatus { voter: false, ..away(4) };
-        assert_eq!(told(vec![up(1), up(2), up(3), learner]), "tolerates 1 failure");
-    }
-}
+mod tests;
