@@ -1,17 +1,18 @@
 //! The rules of earlier feature levels. A log must replay as it was first applied, and members of two releases must
-//! decide alike, so none of them may change.
+//! decide alike, so none of these rules may change.
 //!
-//! Each rule is one value, which says up to which level it holds. Other files test it at the place where they leave
-//! today's rule. To read today's rule, take every such test as false.
+//! Each rule is one value, which says up to which level it holds. Code tests a rule in one of two ways:
 //!
-//! Older levels share all other code with today's, so a change there needs a new rule here. `tests/levels.rs` and
-//! `tests/pinned` notice if the results of a released level change.
+//! - **The operation worked differently.** It tests one rule at its entry, and leaves for an `earlier.rs` beside it.
+//!   That file has the old body, and tests the rules of still older levels. Today's rule is the rest of the function.
+//! - **A single step differed or did not exist.** The test stands at that step, because an old body would copy much.
+//!   To read today's rule, take the test as false.
+//!
+//! Old bodies call today's helpers wherever the levels agree. `tests/levels.rs` and `tests/pinned` replay every released
+//! level, and fail if a change to such a helper alters a result. Then add a rule here, and keep the old behaviour under it.
 
 use crate::state::features::{self, FeatureLevel};
 use crate::state::{Rows, StateError};
-
-/// Up to level 7, a pattern such as `PC-1.*` also matches a machine without a domain.
-pub const EMPTY_DOMAIN_MATCHES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 
 /// A rule that a later feature level has replaced.
 #[derive(Debug, Clone, Copy)]
@@ -38,15 +39,12 @@ const fn before(replaced_at: FeatureLevel) -> LegacyRule {
 /// At level 1, a secret is stored under whatever data key it is sealed with.
 pub const ANY_DATA_KEY: LegacyRule = before(FeatureLevel::DEPARTURES);
 
-/// Up to level 2, reveals and denials are not counted, so no limit applies.
+/// Up to level 2, reveals and denials are not counted, so no limit applies. A key does not store when it was shown.
 pub const NO_TALLIES: LegacyRule = before(FeatureLevel::DESK);
-/// Up to level 2, the time of a reveal is stored only with the machine, and not with the key.
-pub const NO_REVEAL_TIME_OF_KEYS: LegacyRule = before(FeatureLevel::DESK);
 
-/// Up to level 5, two names of a volume are two volumes, and a stored key gets no package or id later.
+/// Up to level 5, two names of a volume are two volumes, and a stored key gets no package or id later. The volumes in
+/// a report have no effect on a rotation.
 pub const EXACT_VOLUME_NAMES: LegacyRule = before(FeatureLevel::NAMES);
-/// Up to level 5, the volumes in a report have no effect on a rotation.
-pub const ROTATION_IGNORES_REPORTS: LegacyRule = before(FeatureLevel::NAMES);
 /// Up to level 5, an imported key counts as a contact of its device.
 pub const IMPORT_IS_CONTACT: LegacyRule = before(FeatureLevel::NAMES);
 /// Up to level 5, the help desk gets the same refusal whatever is wrong with the user.
@@ -59,6 +57,8 @@ pub const FIXED_NUMBER_OF_KEYS: LegacyRule = before(FeatureLevel::MACHINES);
 /// Up to level 6, a retired key still answers an escrow that derives its id.
 pub const RETIRED_IDS_ANSWER: LegacyRule = before(FeatureLevel::MACHINES);
 
+/// Up to level 7, a pattern such as `PC-1.*` also matches a machine without a domain.
+pub const EMPTY_DOMAIN_MATCHES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 /// Up to level 7, a machine is not found by a name with spaces.
 pub const NO_NAMES_WITH_SPACES: LegacyRule = before(FeatureLevel::SPOKEN_NAMES);
 /// Up to level 7, an escrow conflicts with its own key while a merge of two machines moves that key.
@@ -70,13 +70,10 @@ pub const REPORTS_STORE_NO_DOMAIN: LegacyRule = before(FeatureLevel::ENROLMENT);
 /// Up to level 10, a machine keeps its users when its device is revoked.
 pub const USERS_OUTLAST_DEVICES: LegacyRule = before(FeatureLevel::REVOKED_USERS);
 
-/// Up to level 11, a machine has a plain list of users, and each of them gets all its keys.
+/// Up to level 11, a machine has a plain list of users, and each of them gets all its keys. Devices prove no keys.
 pub const NO_ASSIGNMENTS: LegacyRule = before(FeatureLevel::VERSION_0_2);
-/// Up to level 11, an escrow that contradicts a stored key is refused and dropped. `apply/escrow/earlier.rs` has
-/// the whole escrow of these levels.
+/// Up to level 11, an escrow that contradicts a stored key is refused and dropped.
 pub const NO_DISPUTES: LegacyRule = before(FeatureLevel::VERSION_0_2);
-/// Up to level 11, `data-GUID` and `removable-GUID` are two volumes, also with one GUID.
-pub const TWO_NAMES_OF_DATA_VOLUMES: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, keys that have the same secret know nothing of each other.
 pub const NO_INDEX_OF_SECRETS: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, a ticket number is a part of the reason like any other.
@@ -89,10 +86,6 @@ pub const NO_LINEAGE: LegacyRule = before(FeatureLevel::VERSION_0_2);
 pub const UNLIMITED_REPEATS: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, a name without a domain goes to a new machine, even if it meant a known one so far.
 pub const NEWCOMER_TAKES_NAME: LegacyRule = before(FeatureLevel::VERSION_0_2);
-/// Up to level 11, enrolled devices may fill all places of a host name, and are not found by a serial number.
-pub const NAMESAKES_BY_HOST_ONLY: LegacyRule = before(FeatureLevel::VERSION_0_2);
-/// Up to level 11, the refusal of a name that is taken mentions only a reinstallation.
-pub const SHORT_ENROLMENT_ADVICE: LegacyRule = before(FeatureLevel::VERSION_0_2);
 /// Up to level 11, approval patterns match only the id of a machine and its host name.
 pub const APPROVAL_BY_ID: LegacyRule = before(FeatureLevel::VERSION_0_2);
 

@@ -15,6 +15,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use super::lookup;
+use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
@@ -60,6 +61,9 @@ impl Lineage {
 
     /// Notes that the cluster in `state` is replaced. Call it before its members are changed.
     pub(crate) fn extend<S: State>(state: &mut S, fork: Fork, token: RequestId) -> Result<(), StateError> {
+        if legacy::NO_LINEAGE.holds(state)? {
+            return Ok(());
+        }
         let (Self(mut predecessors), departed) = (Self::read(state)?, lookup::departed(state)?);
         let members = lookup::nodes(state)?.into_iter();
         let members = members.filter(|node| departed.iter().all(|gone| gone.id != node.id));

@@ -177,7 +177,7 @@ pub fn assigned_since<R: Rows>(
 ) -> Result<Option<Timestamp>, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
-        return Ok(policy.domains.have(&machine.users, user).then_some(Timestamp(0)));
+        return Ok(earlier::assigned_since(policy, &machine, user));
     }
     let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
@@ -313,15 +313,13 @@ fn is_guarded_under<R: Rows>(
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
+    if legacy::APPROVAL_BY_ID.holds_at(level) {
+        return earlier::is_guarded(rows, (policy, level), key);
+    }
     let patterns = PatternSet::new(policy.approval_patterns());
     let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
     for machine in machines {
-        let is_listed = if legacy::APPROVAL_BY_ID.holds_at(level) {
-            super::disclosure::earlier::needs_approval(rows, (policy, level), &machine.id)?
-        } else {
-            patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)?
-        };
-        if is_listed {
+        if patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)? {
             return Ok(true);
         }
     }

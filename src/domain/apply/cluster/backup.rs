@@ -10,7 +10,6 @@ use crate::cluster::backup::{BackupRecord, DrillOutcome, FAULT_MAX_CHARS, Restor
 use crate::cluster::lineage::{Fork, Lineage};
 use crate::cluster::{ClusterRecord, NodeRecord};
 use crate::command::{BackupAction, Reply};
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
@@ -76,7 +75,7 @@ fn begin_cluster<S: State>(
         for receiver in ReceiverRecord::all(context.state)? {
             context.state.delete::<ReceiverRecord>(&receiver.key());
         }
-    } else if !legacy::NO_LINEAGE.holds(context.state)? {
+    } else {
         let fork = Fork { cluster: stored.id, index: backup.index, at: context.at };
         Lineage::extend(context.state, fork, context.command.request)?;
     }

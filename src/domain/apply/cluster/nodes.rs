@@ -13,7 +13,6 @@ use crate::cluster::lineage::{Fork, Lineage};
 use crate::cluster::{ClusterRecord, DepartedNode, KeyringRecord, NODES_MAX, NodeRecord};
 use crate::command::{AdmitNode, Initialize, RecoverCluster, RemoveNode, Reply};
 use crate::latest::{AddedEvent, NodePlace};
-use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::State;
@@ -157,10 +156,8 @@ pub(crate) fn recover<S: State>(
     }
     check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
     let lost = members_without(context, *survivor)?;
-    if !legacy::NO_LINEAGE.holds(context.state)? {
-        let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
-        Lineage::extend(context.state, fork, context.command.request)?;
-    }
+    let fork = Fork { cluster: stored.id, index: context.position.index, at: context.at };
+    Lineage::extend(context.state, fork, context.command.request)?;
     for id in &lost {
         context.state.put(&DepartedNode { id: *id, at: context.at });
     }

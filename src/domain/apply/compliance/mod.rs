@@ -9,6 +9,7 @@
 //! [`record`]: crate::machines::reported::record
 
 pub(super) mod agents;
+mod earlier;
 pub(super) mod exemption;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
 use crate::command::{Contact, Reply, UploadOutcome};
 use crate::legacy;
+use crate::machines::MachineRecord;
 use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::machines::reported::history::HistoryWrites;
 use crate::machines::reported::record::{credible_time, in_order};
@@ -30,7 +32,7 @@ use crate::machines::reported::{
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, MachineId, Role};
+use crate::values::ids::{Invalid, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 
 /// Most uploads in one command.
@@ -58,38 +60,56 @@ pub(crate) fn apply<S: State>(
         let (places, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
         // Looked up one by one: a machine that the batch has just created may also have the next name.
         let machine = machine::addressed(context, name, domain)?;
-        // Or a device could name another domain in its first report, and put its users on a namesake there.
-        if context.by().role == Role::Agent
-            && machine.parts().1.is_empty()
-            && !legacy::REPORTS_STORE_NO_DOMAIN.holds(context.state)?
-        {
-            machine::note_domain(context, &machine, domain)?;
-        }
-        let mut edit =
-            AccessEdit::begin(context, &machine, lookup::machine(context.state, &machine)?.as_ref())?;
-        if let Some(edit) = &mut edit
-            && let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
-            // An importer may send the last report of a scrapped laptop every night.
-            && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
-        {
-            life::bring_back(context, edit, false);
-        }
-        let mut reports: Vec<_> =
-            reports.into_iter().map(|report| MachineReport { machine: machine.clone(), ..report }).collect();
-        if let Some(edit) = edit.as_mut().filter(|edit| !edit.access.speaks(edit.device)) {
-            reports.iter().for_each(|report| edit.access.claim_name(&report.name));
-            keep_names(context, &machine, &mut reports)?;
-        }
-        let stored = store(context, &machine, reports, edit)?;
-        if context.command.action.released().is_some() && agents::is_newest(&stored) {
-            agents::forget_report(context, &machine)?;
-        }
+        let stored = receive(context, &machine, domain, reports)?;
         for (place, outcome) in places.into_iter().zip(stored) {
             outcomes[place] = Some(outcome);
         }
     }
     // Every report has its outcome by now.
     Ok(Reply::ComplianceNoted(outcomes.into_iter().flatten().collect()))
+}
+
+/// Stores the reports that the caller has sent for `machine`, under any of its names.
+fn receive<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    domain: &str,
+    mut reports: Vec<MachineReport>,
+) -> Result<Vec<UploadOutcome>, StateError> {
+    reports.iter_mut().for_each(|report| report.machine.clone_from(machine));
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::receive(context, machine, domain, reports);
+    }
+    note_agents_domain(context, machine, domain)?;
+    let mut edit = AccessEdit::of(context, machine, lookup::machine(context.state, machine)?.as_ref())?;
+    if let Some(since) = edit.access.life.retirement().map(|retirement| retirement.since)
+        // An importer may send the last report of a scrapped laptop every night.
+        && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
+    {
+        life::bring_back(context, &mut edit, false);
+    }
+    if !edit.access.speaks(edit.device) {
+        reports.iter().for_each(|report| edit.access.claim_name(&report.name));
+        keep_names(context, machine, &mut reports)?;
+    }
+    let stored = store(context, machine, reports, Some(edit))?;
+    if context.command.action.released().is_some() && agents::is_newest(&stored) {
+        agents::forget_report(context, machine)?;
+    }
+    Ok(stored)
+}
+
+/// Stores the `domain` in an agent's certificate. Otherwise a device could name another domain in its first report, and
+/// assign its users to a machine of the same name there.
+fn note_agents_domain<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    domain: &str,
+) -> Result<(), StateError> {
+    if context.by().role == Role::Agent && machine.parts().1.is_empty() {
+        machine::note_domain(context, machine, domain)?;
+    }
+    Ok(())
 }
 
 /// Gives reports the name and the domain that `machine` has: their sender may not change those.
@@ -145,14 +165,48 @@ fn checked<S: State>(
     Ok(report.clone().checked()?)
 }
 
-/// Stores the reports of one machine, in the order of the batch.
+/// Stores the reports of one machine, in the order of the batch. `edit` is `None` for a report that is taken over from
+/// another record of the machine: it has no sender, and its users come with that record.
 fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     reports: Vec<MachineReport>,
     mut edit: Option<AccessEdit>,
 ) -> Result<Vec<UploadOutcome>, StateError> {
-    let mut machine = lookup::machine(context.state, id)?;
+    let machine = lookup::machine(context.state, id)?;
+    let MergedReports { outcomes, last, .. } =
+        merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
+    let machine =
+        machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
+    let outcomes = outcomes.into_iter().map(|merged| taken(merged, machine.as_ref())).collect();
+    machine::note_contact(context, machine, id, Vec::new(), last)?;
+    edit.map(|edit| edit.finish(context)).transpose()?;
+    Ok(outcomes)
+}
+
+fn taken(merged: Merged, machine: Option<&MachineRecord>) -> UploadOutcome {
+    UploadOutcome::Taken {
+        merged,
+        rotation_owed_since: machine.and_then(|machine| machine.rotation_owed_since),
+    }
+}
+
+/// The result of [`merge`].
+struct MergedReports {
+    outcomes: Vec<Merged>,
+    /// The newest report, for the row of the last contact.
+    last: Option<LastReport>,
+    /// The users in the reports, with their times.
+    seen: Vec<(UserName, Timestamp)>,
+}
+
+/// Merges reports into the stored report and the history of a machine, and notes their users in `edit`.
+fn merge<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (id, machine): (&MachineId, Option<&MachineRecord>),
+    reports: Vec<MachineReport>,
+    mut edit: Option<&mut AccessEdit>,
+) -> Result<MergedReports, StateError> {
     let stamp = context.command.at;
     let mut merger = ReportMerger::new(&*context.state, id, lookup::last_report(context.state, id)?);
     let mut merged = Vec::with_capacity(reports.len());
@@ -162,13 +216,13 @@ fn store<S: State>(
         merged.push(outcome);
         let (Some(edit), Some(report), Some(last)) = (&mut edit, copy, &merger.last) else { continue };
         if outcome != Merged::Superseded {
-            edit.reported(context, machine.as_ref(), (&report, last.at))?;
+            edit.reported(context, machine, (&report, last.at))?;
         } else if credible_time(report.at, stamp) == report.at {
             in_order(&report.users, report.at)
                 .for_each(|(user, seen)| edit.access.saw_earlier(edit.device, user, seen, context.at));
         }
     }
-    let ReportMerger { mut last, mut seen, record, name_before, is_replaced, history, .. } = merger;
+    let ReportMerger { mut last, seen, record, name_before, is_replaced, history, .. } = merger;
     let writes = history.map(ComplianceHistory::into_writes);
     if let Some(record) = record.filter(|_| is_replaced) {
         context.state.put(&record);
@@ -180,17 +234,7 @@ fn store<S: State>(
     if let Some(last) = &mut last {
         settle_confirmations(context, id, last)?;
     }
-    if let Some(known) = machine {
-        machine = Some(rotation::settle_by_report(context, known, edit.as_ref())?);
-    }
-    let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
-    if !legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        seen.clear();
-    }
-    machine::note_contact(context, machine, id, seen, last)?;
-    edit.map(|edit| edit.finish(context)).transpose()?;
-    let taken = merged.into_iter().map(|merged| UploadOutcome::Taken { merged, rotation_owed_since });
-    Ok(taken.collect())
+    Ok(MergedReports { outcomes: merged, last, seen })
 }
 
 fn confirm<S: State>(
@@ -206,26 +250,24 @@ fn confirm<S: State>(
         return Ok(changed);
     }
     let machine = lookup::machine(context.state, &contact.machine)?;
-    let mut edit = AccessEdit::begin(context, &contact.machine, machine.as_ref())?;
-    if let Some(edit) = &mut edit
-        && edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since)
-    {
-        life::bring_back(context, edit, false);
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::confirm(context, (&contact.machine, machine), last, merged);
+    }
+    let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
+    if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {
+        life::bring_back(context, &mut edit, false);
     }
     // The users are noted twice a day, and for each device that sends this report.
-    if let Some(edit) = &mut edit
-        && (!edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at))
-    {
+    if !edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
         let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
         edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
     }
     settle_confirmations(context, &contact.machine, &mut last)?;
-    let machine =
-        machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
-    let rotation_owed_since = machine.as_ref().and_then(|machine| machine.rotation_owed_since);
+    let machine = machine.map(|known| rotation::settle_by_report(context, known, Some(&edit))).transpose()?;
+    let outcome = taken(merged, machine.as_ref());
     machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
-    edit.map(|edit| edit.finish(context)).transpose()?;
-    Ok(UploadOutcome::Taken { merged, rotation_owed_since })
+    edit.finish(context)?;
+    Ok(outcome)
 }
 
 /// Adds the waiting confirmations to their run once there are many, and drops runs that they make too old.
@@ -257,7 +299,11 @@ pub(crate) fn join<S: State>(
     let changes = lookup::compliance_changes(context.state, from)?;
     let mut stored = Vec::new();
     if let Some(ComplianceRecord { report, .. }) = lookup::compliance(context.state, from)? {
-        stored = store(context, into, vec![MachineReport { machine: into.clone(), ..report }], None)?;
+        let reports = vec![MachineReport { machine: into.clone(), ..report }];
+        stored = match legacy::NO_ASSIGNMENTS.holds(context.state)? {
+            true => earlier::store(context, into, reports)?,
+            false => store(context, into, reports, None)?,
+        };
     }
     agents::join(context, from, into, agents::is_newest(&stored))?;
     let mut last = lookup::last_report(context.state, into)?;

@@ -63,12 +63,12 @@ pub(crate) fn make_place<S: State>(
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {
     let has_room = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
-    let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
-        return Ok(has_room(keys));
-    };
     if legacy::FIXED_NUMBER_OF_KEYS.holds(context.state)? {
         return Ok(has_room(keys));
     }
+    let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
+        return Ok(has_room(keys));
+    };
     let id = first.machine.clone();
     let known: Result<Vec<MachineKeyState>, _> =
         keys.iter().map(|row| key_of(context.state, row.key_id)).collect();

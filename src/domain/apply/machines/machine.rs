@@ -1,14 +1,15 @@
 //! Storing what is heard of machines: contacts, names and users.
 
+use super::earlier;
 use crate::access::MachineAccess;
 use crate::access::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
 };
 use crate::apply::ApplyContext;
 use crate::legacy;
+use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::{ComplianceRecord, LastContact, LastReport};
-use crate::machines::{MachineRecord, UserMachine};
+use crate::machines::reported::{LastContact, LastReport};
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
@@ -23,16 +24,17 @@ pub(crate) fn known_or_new<S: State>(
     if let Some(known) = known {
         return Ok(known);
     }
-    // A name without a domain goes to no new machine while another has it.
-    if !id.parts().1.is_empty() && !legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
+    if legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
+        return earlier::new_machine(context, id, at);
+    }
+    // A name without a domain stays with the machine that had it first.
+    if !id.parts().1.is_empty() {
         let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
         if earlier_namesakes > 0 {
             context.state.put(&MachineAccess { earlier_namesakes, ..MachineAccess::none(id.clone()) });
         }
     }
-    if let Some(name) = id.name()
-        && !legacy::EXACT_MACHINE_NAMES.holds(context.state)?
-    {
+    if let Some(name) = id.name() {
         context.state.put_new(&name);
     }
     Ok(MachineRecord::first_heard_of(id.clone(), at))
@@ -113,7 +115,8 @@ pub(crate) fn note_contact<S: State>(
     Ok(())
 }
 
-/// Stores a machine, known or not, and the users seen on it. This is no contact of its device.
+/// Stores a machine, known or not, without updating its last contact. Only [earlier levels](earlier) pass users in
+/// `seen`; today they are assignments.
 pub(crate) fn note_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     known: Option<MachineRecord>,
@@ -122,46 +125,11 @@ pub(crate) fn note_machine<S: State>(
 ) -> Result<(), StateError> {
     let before = known.clone();
     let mut machine = known_or_new(context, known, id, context.at)?;
-    note_users(context, &mut machine, seen);
+    earlier::note_users(context, &mut machine, seen);
     if before.as_ref() != Some(&machine) {
         context.state.put(&machine);
     }
     Ok(())
-}
-
-/// Adds users to a machine, with the rows by which they are found. The caller writes the machine's record. Only for
-/// feature levels without assignments, as is [`forget_users`].
-pub(crate) fn note_users<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &mut MachineRecord,
-    seen: Vec<(UserName, Timestamp)>,
-) {
-    for (user, at) in seen {
-        if !machine.users.contains(&user) {
-            context.state.put_new(&UserMachine { user: user.clone(), machine: machine.id.clone() });
-        }
-        if let Some(forgotten) = machine.saw(&user, at) {
-            context.state.delete::<UserMachine>(&UserMachine::row_key(&forgotten, &machine.id));
-        }
-    }
-}
-
-/// Takes all users off a machine, until a report, an escrow or an import names them again.
-pub(crate) fn forget_users<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-) -> Result<(), StateError> {
-    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
-    for user in &machine.users {
-        context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
-    }
-    context.state.put(&MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine });
-    // The stored report would bring its users back.
-    if let Some(mut record) = context.state.row::<ComplianceRecord>(&id.row_key())? {
-        record.report.users.clear();
-        context.state.put(&record);
-    }
-    ask_for_whole_report(context, id)
 }
 
 /// Has the next report stored whole, even if it is the same as the last one.

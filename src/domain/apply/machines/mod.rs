@@ -1,6 +1,7 @@
 //! The commands that import, correct and erase machines.
 
 pub(super) mod correction;
+pub(super) mod earlier;
 pub(super) mod erase;
 pub(super) mod imports;
 pub(super) mod inventory;

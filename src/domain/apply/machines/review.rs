@@ -8,7 +8,7 @@
 //! stays; then everything else, with an audit record. Repeating a step changes nothing, so the migration may
 //! stop anywhere and begin again.
 
-use super::{labels, machine};
+use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
 use crate::access::names::{self, MachineName};
 use crate::apply::access::AccessEdit;
@@ -141,29 +141,45 @@ pub(crate) fn join_rest<S: State>(
     from: MachineRecord,
     into: &MachineId,
 ) -> Result<(), StateError> {
-    let id = from.id.clone();
-    let domain = names::domain_of(context.state, &id)?;
-    for name in names_of(context.state, &id)? {
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::join_rest(context, from, into);
+    }
+    let domain = delete_names(context, &from.id)?;
+    let machine: MachineRecord = context.state.required(&into.row_key())?;
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    let theirs = MachineAccess::read(context.state, &from, context.at)?;
+    move_labels(context, &theirs, into)?;
+    // One computer is in use if either of its records is.
+    if theirs.life.retirement().is_none() {
+        super::life::bring_back(context, &mut edit, false);
+    }
+    edit.access.absorb(theirs);
+    context.state.delete::<MachineAccess>(&from.id.row_key());
+    join_records(context, (from, &domain), machine)?;
+    edit.finish(context)
+}
+
+/// Deletes the rows by which a machine is found under its names, and returns its domain.
+pub(super) fn delete_names<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<String, StateError> {
+    let domain = names::domain_of(context.state, id)?;
+    for name in names_of(context.state, id)? {
         context.state.delete::<MachineName>(&name.key());
     }
-    let mut machine: MachineRecord = context.state.required(&into.row_key())?;
-    let has_assignments = !legacy::NO_ASSIGNMENTS.holds(context.state)?;
-    let mut edit = has_assignments.then(|| AccessEdit::without_caller(context, &machine)).transpose()?;
-    if let Some(edit) = &mut edit {
-        let theirs = MachineAccess::read(context.state, &from, context.at)?;
-        move_labels(context, &theirs, into)?;
-        // One computer is in use if either of its records is.
-        if theirs.life.retirement().is_none() {
-            super::life::bring_back(context, edit, false);
-        }
-        edit.access.absorb(theirs);
-        context.state.delete::<MachineAccess>(&id.row_key());
-    }
+    Ok(domain)
+}
+
+/// Moves the reports, the inventory, the exemption and the `domain` of `from` to `machine`, and deletes `from`.
+pub(super) fn join_records<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (from, domain): (MachineRecord, &str),
+    mut machine: MachineRecord,
+) -> Result<(), StateError> {
+    let (id, into) = (from.id, &machine.id.clone());
     for user in &from.users {
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, &id));
-    }
-    if edit.is_none() {
-        machine::note_users(context, &mut machine, from.users.into_iter().zip(from.users_seen_at).collect());
     }
     machine.first_seen = machine.first_seen.min(from.first_seen);
     let owed = [machine.rotation_owed_since, from.rotation_owed_since];
@@ -184,9 +200,8 @@ pub(crate) fn join_rest<S: State>(
             context.state.put(&Exemption { machine: into.clone(), ..theirs });
         }
     }
-    machine::note_domain(context, into, &domain)?;
+    machine::note_domain(context, into, domain)?;
     names_of(context.state, into)?.iter().for_each(|name| context.state.put(name));
-    edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(())
 }
 

@@ -15,6 +15,7 @@
 
 pub(super) mod changes;
 mod devices;
+mod earlier;
 mod machines;
 mod people;
 mod policy;
@@ -226,7 +227,7 @@ fn keep<S: State>(
     context: &mut ApplyContext<'_, S>,
     salvaged: &SalvagedKey,
 ) -> Result<SalvageOutcome, ApplyError> {
-    let SalvagedKey { key, history, seen, instead_of } = salvaged;
+    let SalvagedKey { key, seen, instead_of, .. } = salvaged;
     match presence(context.state, key.id, &key.fingerprint, sealed::package_bytes(&key.sealed_package))? {
         Presence::Kept => return Ok(SalvageOutcome::KnownBefore),
         Presence::Differs => return Ok(SalvageOutcome::Differs),
@@ -244,66 +245,67 @@ fn keep<S: State>(
     if !capacity::make_place(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
-    let known = lookup::machine(context.state, &key.machine)?;
-    let edit = AccessEdit::begin(context, &key.machine, known.as_ref())?;
-    // Clocks differ, and no stored key may be from the future.
-    let escrowed_at = key.escrowed_at.min(context.at);
-    context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
-    let (machine, key_id, fingerprint) = (key.machine.clone(), key.id, key.fingerprint);
-    context.state.put_new(&MachineKey { machine, key_id, fingerprint });
-    if let Some(history) = history {
-        context.state.put(&KeyHistory { key_id, ..history.clone() });
-    }
-    keep_machine(context, key, seen, known, edit)?;
-    if !legacy::NO_INDEX_OF_SECRETS.holds(context.state)? {
-        copies::note(context, key_id, fingerprint)?;
-        if let Some(id) = *instead_of {
-            copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
-        }
-        if let Some(seen_at) = history.as_ref().and_then(|history| history.disclosed_at) {
-            copies::disclose(context, key, seen_at)?;
-        }
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        earlier::store(context, salvaged)?;
+    } else {
+        store(context, salvaged)?;
     }
     context.audit(AuditEvent::KeySalvaged {
-        key_id,
+        key_id: key.id,
         machine: key.machine.clone(),
-        escrowed_at,
+        escrowed_at: key.escrowed_at.min(context.at),
         position: key.position,
         instead_of: *instead_of,
     });
     Ok(SalvageOutcome::Kept)
 }
 
-/// Stores the machine of a salvaged key. This is no contact of its device.
-fn keep_machine<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-    seen: &[(UserName, Timestamp)],
-    known: Option<MachineRecord>,
-    edit: Option<AccessEdit>,
-) -> Result<(), StateError> {
-    let is_new = known.is_none();
-    let mut machine = machine::known_or_new(context, known, &key.machine, key.escrowed_at.min(context.at))?;
-    let now = context.at;
-    let seen = seen.iter().map(|(user, at)| (user.clone(), (*at).min(now)));
-    if edit.is_none() {
-        machine::note_users(context, &mut machine, seen.clone().collect());
-    }
-    machine.rotation_owed_since =
-        match (machine.rotation_owed_since, rotation::still_owed(context, &machine)?) {
-            (Some(known), Some(owed)) => Some(known.min(owed)),
-            (known, owed) => known.or(owed),
-        };
+/// Stores a salvaged key with its machine and its users. The key is withheld, because it may be of another disk.
+fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) -> Result<(), StateError> {
+    let SalvagedKey { key, history, instead_of, .. } = salvaged;
+    let (known, now) = (lookup::machine(context.state, &key.machine)?, context.at);
+    let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, known.as_ref())?, known.is_none());
+    let machine = put_key(context, salvaged, known)?;
     context.state.put(&machine);
-    let Some(mut edit) = edit else { return Ok(()) };
     if is_new {
         note_domain(context, key)?;
     }
     edit.access.withhold(&[key.id]);
-    seen.for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
+    users_until(salvaged, now).for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
     edit.access.check_volume_again();
     edit.access.life.got_key(now);
-    edit.finish(context)
+    edit.finish(context)?;
+    copies::note(context, key.id, key.fingerprint)?;
+    if let Some(id) = *instead_of {
+        copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
+    }
+    let seen_at = history.as_ref().and_then(|history| history.disclosed_at);
+    seen_at.map_or(Ok(()), |seen_at| copies::disclose(context, key, seen_at))
+}
+
+/// Writes the rows of a salvaged key, and returns the record of its machine, which the caller writes. This does not
+/// update the last contact.
+fn put_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    SalvagedKey { key, history, .. }: &SalvagedKey,
+    known: Option<MachineRecord>,
+) -> Result<MachineRecord, StateError> {
+    // Clocks differ, and no stored key may be from the future.
+    let (key_id, escrowed_at) = (key.id, key.escrowed_at.min(context.at));
+    context.state.put_new(&KeyRecord { escrowed_at, ..key.clone() });
+    context.state.put_new(&MachineKey { machine: key.machine.clone(), key_id, fingerprint: key.fingerprint });
+    if let Some(history) = history {
+        context.state.put(&KeyHistory { key_id, ..history.clone() });
+    }
+    let mut machine = machine::known_or_new(context, known, &key.machine, escrowed_at)?;
+    let owed = [machine.rotation_owed_since, rotation::still_owed(context, &machine)?];
+    machine.rotation_owed_since = owed.into_iter().flatten().min();
+    Ok(machine)
+}
+
+/// The users that came with a key, each with a time that is not after `now`.
+fn users_until(salvaged: &SalvagedKey, now: Timestamp) -> impl Iterator<Item = (UserName, Timestamp)> {
+    salvaged.seen.iter().map(move |(user, at)| (user.clone(), (*at).min(now)))
 }
 
 /// Stores the domain in the certificate of the agent that escrowed `key`. Otherwise a namesake in another domain could

@@ -1,6 +1,8 @@
 //! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::access::enrolment) has the reasons for
 //! the rules.
 
+mod earlier;
+
 use data_encoding::HEXLOWER;
 
 use super::{computers, denials, edit};
@@ -11,7 +13,6 @@ use crate::access::enrolment::{
     PublicKeyHash, devices_of, is_enrolled,
 };
 use crate::access::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
-use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
@@ -42,9 +43,7 @@ pub(crate) fn apply<S: State>(
         EnrolmentAction::EnrolComputer { certificate, public_key } => {
             computers::enrol(context, certificate, public_key)?
         }
-        EnrolmentAction::RevokeDevice { machine } => {
-            revoke_device(context, device_to_revoke(context, machine)?)?;
-        }
+        EnrolmentAction::RevokeDevice { machine } => revoke(context, machine)?,
     }
     Ok(Reply::EnrolmentChanged)
 }
@@ -107,42 +106,50 @@ pub(crate) fn revoke_key<S: State>(
     Ok(())
 }
 
-/// The row of a replaced device must not pass for that of its successor, which would keep its access.
+fn revoke<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::revoke(context, machine);
+    }
+    let device = device_to_revoke(context, machine, &namesakes(context, machine)?)?;
+    Ok(revoke_device(context, device)?)
+}
+
+/// The device that is enrolled as `machine`. If it was replaced under another form of the name, the command is refused.
+/// Otherwise it would seem to succeed, while the successor keeps its access.
 fn device_to_revoke<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
+    namesakes: &[DeviceRecord],
 ) -> Result<DeviceRecord, ApplyError> {
     let named: Option<DeviceRecord> = context.state.row(&DeviceRecord::row_key(machine))?;
-    let advice = match (named, namesakes(context, machine)?.iter().find(|other| !other.is_revoked)) {
+    let advice = match (named, namesakes.iter().find(|other| !other.is_revoked)) {
         (Some(named), other) if !named.is_revoked || other.is_none() => return Ok(named),
         (_, other) => other.map(|other| format!("; one is as {}", other.machine)).unwrap_or_default(),
     };
     Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
 }
 
-/// The device may have been a stranger's, so the users that it named must lose the keys of the machine. Without
-/// assignments they cannot be told from the others.
+/// Revokes a device, and ends the assignments that it made: it may have been a stranger's.
 pub(crate) fn revoke_device<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: DeviceRecord,
 ) -> Result<(), StateError> {
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        if !legacy::USERS_OUTLAST_DEVICES.holds(context.state)? {
-            machine::forget_users(context, &resolve(context.state, &device.machine, "")?.id())?;
-        }
-    } else if let Some(machine) = machine_of(context, &device)? {
+    if let Some(machine) = machine_of(context, &device)? {
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
             access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
             access.check_volume_again();
         })?;
     }
-    if device.is_revoked {
-        return Ok(());
-    }
-    context.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
-    context.state.put(&DeviceRecord { is_revoked: true, ..device });
+    mark_revoked(context, device);
     Ok(())
+}
+
+fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecord) {
+    if !device.is_revoked {
+        context.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
+        context.state.put(&DeviceRecord { is_revoked: true, ..device });
+    }
 }
 
 /// A device that an officer names in the place of the real one is a new installation. A stranger's device that it
@@ -175,39 +182,27 @@ fn enrol<S: State>(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::enrol(context, id, machine, public_key);
+    }
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
-    let key = known_key(context, id)?;
-    let namesakes = namesakes(context, machine)?;
-    let denied = denial(context, &key, machine, public_key, &namesakes)?;
-    let event = AuditEvent::DeviceEnrolled {
-        machine: machine.clone(),
-        public_key: HEXLOWER.encode(public_key),
-        enrolment_key: id,
-        key_created_by: key.created_by.clone(),
-        denied: denied.clone(),
-    };
-    if let Some(why) = denied {
-        denials::record(context, event)?;
-        return Err(Refusal::Denied(why).into());
-    }
-    let is_named =
-        matches!(key.scope, EnrolmentScope::Machine(_)) && !legacy::NO_ASSIGNMENTS.holds(context.state)?;
+    let (key, namesakes) = (known_key(context, id)?, namesakes(context, machine)?);
+    let advice = format!(
+        "if this is that computer, reinstalled, it needs an enrolment key that was made with --machine {machine}; if \
+         it is another computer, give it a name of its own (`machine = \"NAME\"` in the agent's settings), because \
+         such a key would revoke the first one"
+    );
+    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
+    let is_named = matches!(key.scope, EnrolmentScope::Machine(_));
     for replaced in namesakes {
         if is_named && replaced.public_key != *public_key {
             replace_computer(context, &replaced)?;
         }
         revoke_device(context, replaced)?;
     }
-    context.state.put(&DeviceRecord {
-        machine: machine.clone(),
-        public_key: *public_key,
-        enrolment_key: id,
-        enrolled_at: context.at,
-        is_revoked: false,
-    });
-    context.state.put(&EnrolmentKeyRecord { enrolled: key.enrolled + 1, ..key });
+    register(context, key, machine, public_key);
     // The same key pair may have called under this name before.
     if is_named
         && let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
@@ -218,13 +213,51 @@ fn enrol<S: State>(
     Ok(())
 }
 
-/// Why `key` may not enrol `machine` with `public_key`.
+/// Returns the audit event of an enrolment that `key` allows. Otherwise it audits the denial, and refuses.
+fn check_enrolment<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &EnrolmentKeyRecord,
+    (machine, public_key): (&MachineId, &PublicKeyHash),
+    namesakes: &[DeviceRecord],
+    advice: &str,
+) -> Result<AuditEvent, ApplyError> {
+    let denied = denial(context, key, (machine, public_key), namesakes, advice)?;
+    let event = AuditEvent::DeviceEnrolled {
+        machine: machine.clone(),
+        public_key: HEXLOWER.encode(public_key),
+        enrolment_key: key.id,
+        key_created_by: key.created_by.clone(),
+        denied: denied.clone(),
+    };
+    let Some(why) = denied else { return Ok(event) };
+    denials::record(context, event)?;
+    Err(Refusal::Denied(why).into())
+}
+
+/// Stores the device, and counts it against `key`.
+fn register<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: EnrolmentKeyRecord,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+) {
+    context.state.put(&DeviceRecord {
+        machine: machine.clone(),
+        public_key: *public_key,
+        enrolment_key: key.id,
+        enrolled_at: context.at,
+        is_revoked: false,
+    });
+    context.state.put(&EnrolmentKeyRecord { enrolled: key.enrolled + 1, ..key });
+}
+
+/// Why `key` may not enrol `machine` with `public_key`. If the name is taken, the text ends with `advice`.
 fn denial<S: State>(
     context: &ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
-    machine: &MachineId,
-    public_key: &PublicKeyHash,
+    (machine, public_key): (&MachineId, &PublicKeyHash),
     namesakes: &[DeviceRecord],
+    advice: &str,
 ) -> Result<Option<String>, StateError> {
     if let Some(end) = key.end(context.at) {
         return Ok(Some(format!("the enrolment key is {end}")));
@@ -238,13 +271,6 @@ fn denial<S: State>(
         }
         // A revoked enrolment key frees the names of its devices, so that one new key brings a fleet back.
         is_taken |= other.is_revoked || other.has_access(context.state)?;
-    }
-    let mut advice = format!("it needs an enrolment key that was made with --machine {machine}");
-    if !legacy::SHORT_ENROLMENT_ADVICE.holds(context.state)? {
-        advice = format!(
-            "if this is that computer, reinstalled, {advice}; if it is another computer, give it a name of its own \
-             (`machine = \"NAME\"` in the agent's settings), because such a key would revoke the first one"
-        );
     }
     Ok(match &key.scope {
         EnrolmentScope::Machine(only) => (DeviceRecord::row_key(only) != DeviceRecord::row_key(machine))
@@ -263,12 +289,23 @@ pub(crate) fn namesakes<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<Vec<DeviceRecord>, ApplyError> {
+    // Enrolled devices get only half the slots of a host name, so that they cannot push an imported machine out.
+    let mut namesakes = namesakes_by_host(context, machine, CALLED_MAX / 2)?;
+    let mut by_serial = devices_of(context.state, &resolve(context.state, machine, "")?.id())?;
+    by_serial.retain(|device| !namesakes.contains(device));
+    namesakes.extend(by_serial);
+    Ok(namesakes)
+}
+
+/// The namesakes that have the host name of `machine`. Refuses a further name if `most` devices have that host name.
+fn namesakes_by_host<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+    most: usize,
+) -> Result<Vec<DeviceRecord>, ApplyError> {
     let devices: Vec<DeviceRecord> = context.state.rows(&DeviceRecord::prefix(machine), None, CALLED_MAX)?;
     let is_same_row =
         |device: &DeviceRecord| DeviceRecord::row_key(&device.machine) == DeviceRecord::row_key(machine);
-    // Enrolled devices must not push an imported namesake out of the machines that a name is looked up in.
-    let is_by_host_only = legacy::NAMESAKES_BY_HOST_ONLY.holds(context.state)?;
-    let most = if is_by_host_only { CALLED_MAX } else { CALLED_MAX / 2 };
     if devices.len() >= most && !devices.iter().any(is_same_row) {
         return Err(Refusal::Conflict(format!(
             "{most} devices have the host name of {machine}, which is the most"
@@ -286,11 +323,6 @@ pub(crate) fn namesakes<S: State>(
         {
             namesakes.push(device);
         }
-    }
-    if !is_by_host_only {
-        let by_serial =
-            devices_of(context.state, &meant)?.into_iter().filter(|device| !namesakes.contains(device));
-        namesakes.extend(by_serial.collect::<Vec<_>>());
     }
     Ok(namesakes)
 }

@@ -5,6 +5,8 @@
 //! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
 //! not accept, leaves no record.
 
+mod earlier;
+
 use super::{approval, denials};
 use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
 use crate::apply::compliance::agents;
@@ -60,10 +62,7 @@ pub(crate) fn apply<S: State>(
     };
     let (decision, denial) = disclosure::judge(context.state, &grounds, &asked)?;
     let (refusal, machine, is_no_fault) = match decision {
-        Disclosure::Granted(granted) => {
-            count(context, context.by(), context.at)?;
-            return grant(context, reveal, reason, *granted);
-        }
+        Disclosure::Granted(granted) => return grant(context, reveal, reason, *granted),
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
             return Ok(approval::ask_again(context, *waiting));
         }
@@ -100,12 +99,7 @@ fn repeatable<S: State>(
 ) -> Result<Option<Reply>, ApplyError> {
     let (shown, limit) = match requests::answered(context)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
-        // From before the upgrade.
-        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(context.state)? => {
-            let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
-            let policy_version = policy.map_or(0, |policy| policy.version);
-            (shown.clone(), RepeatLimit { shown_at: shown.at, approved_until: None, policy_version })
-        }
+        Some(Reply::Revealed(shown)) => return Ok(earlier::repeat(context, asked, shown)?),
         other => return Ok(other),
     };
     Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
@@ -131,6 +125,10 @@ fn grant<S: State>(
     granted: Granted,
 ) -> Result<Reply, ApplyError> {
     let Granted { key, approval, .. } = granted;
+    if legacy::NO_TALLIES.holds(context.state)? {
+        return earlier::grant(context, reveal, reason, key);
+    }
+    count(context, context.by(), context.at)?;
     let limit = RepeatLimit {
         shown_at: context.at,
         approved_until: approval.as_ref().map(|approval| approval.expires_at),
@@ -155,9 +153,6 @@ pub(crate) fn count<S: State>(
     by: &Identity,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if legacy::NO_TALLIES.holds(context.state)? {
-        return Ok(());
-    }
     for person in [Some(by.person()), None] {
         let mut tally = lookup::reveals(context.state, person)?;
         tally.slots.count_late(shown_at, context.at);
@@ -183,16 +178,25 @@ fn record<S: State>(
     })
 }
 
-/// Notes that a person saw the key at `shown_at`, and that its device must replace it. Not if it was replaced or put
-/// aside before: such a key opens nothing in use, and its debt could never be settled.
+/// Notes that a person saw the key at `shown_at`, and that its device must replace it.
 pub(crate) fn mark_seen<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    let mut key: KeyRecord = context.state.required(&id.row_key())?;
-    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
+    let key: KeyRecord = context.state.required(&id.row_key())?;
     rotation::note_disclosure(context, &key, shown_at)?;
+    require_rotation(context, key, shown_at)
+}
+
+/// Marks `key` as disclosed, and its machine as due for a rotation. No rotation is due for a key that is replaced,
+/// disputed or withdrawn: it opens nothing in use, so no rotation could ever retire it.
+fn require_rotation<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut key: KeyRecord,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
     if key.state == KeyState::Active {
         key.state = KeyState::Disclosed;
         context.state.put(&key);

@@ -1,6 +1,8 @@
 //! Confirmation that a device uses a key, which retires older ones. [`rotation`](crate::keys::rotation)
 //! describes the whole procedure.
 
+pub(in crate::apply) mod earlier;
+
 use crate::access::names::speaks_for;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
@@ -37,46 +39,74 @@ pub(crate) fn apply<S: State>(
         let why = format!("no key {} of machine {} is kept", confirm.key_id, confirm.machine);
         return Err(Refusal::NotFound(why).into());
     }
-    let mut confirmed = key_of(context.state, confirm.key_id)?;
-    let mut machine: MachineRecord = context.state.required(&confirm.machine.row_key())?;
-    let mut edit = AccessEdit::begin(context, &machine.id, Some(&machine))?;
-    let is_of_clone = edit.as_mut().is_some_and(|edit| is_of_clone(edit, &confirmed, context.at));
+    let (confirmed, machine) =
+        (key_of(context.state, confirm.key_id)?, context.state.required(&confirm.machine.row_key())?);
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return earlier::confirm_key(context, confirmed, machine);
+    }
+    confirm_key(context, confirmed, machine)
+}
+
+fn confirm_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut confirmed: MachineKeyState,
+    machine: MachineRecord,
+) -> Result<Reply, ApplyError> {
+    let mut edit = AccessEdit::of(context, &machine.id, Some(&machine))?;
+    let is_of_clone = is_of_clone(&mut edit, &confirmed, context.at);
     if let Some(newer) = confirmed.history.replaced_by.filter(|_| !is_of_clone) {
-        edit.map(|edit| edit.finish(context)).transpose()?;
-        return Err(replaced(confirm.key_id, newer).into());
+        edit.finish(context)?;
+        return Err(replaced(confirmed.key.id, newer).into());
     }
     let was_replaced = confirmed.history.replaced_by.take().is_some();
-    let on_clones: Vec<KeyId> = edit.iter().flat_map(|edit| edit.access.used_again(context.at)).collect();
-    let holds = |key: &KeyRecord| may_retire(edit.as_ref(), key);
-    let (is_own, was_unconfirmed) =
-        (holds(&confirmed.key), holds(&confirmed.key) && (was_replaced || confirmed.is_unconfirmed()));
+    let on_clones: Vec<KeyId> = edit.access.used_again(context.at).collect();
+    let is_own = may_retire(Some(&edit), &confirmed.key);
+    let was_unconfirmed = is_own && (was_replaced || confirmed.is_unconfirmed());
     if was_unconfirmed {
         bring_into_use(context, &mut confirmed);
     }
     let volumes = reported_volumes(context, &machine)?;
-    let volume = confirmed.key.volume.clone();
-    let is_elsewhere =
-        |key: &KeyRecord| volumes.iter().any(|other| !other.volume.is_same(&volume) && other.lists(key.id));
+    let volume = &confirmed.key.volume;
     // A clone replaces a key that was seen. If another clone has it too, that one brings it back.
-    let is_kept =
-        |key: &KeyRecord| is_elsewhere(key) || (key.state == KeyState::Active && on_clones.contains(&key.id));
-    let may_go = |key: &KeyRecord| is_own && holds(key) && !is_kept(key);
+    let is_kept = |key: &KeyRecord| {
+        is_on_other_volume(&volumes, volume, key)
+            || (key.state == KeyState::Active && on_clones.contains(&key.id))
+    };
+    let may_go = |key: &KeyRecord| is_own && may_retire(Some(&edit), key) && !is_kept(key);
     let mut keys = keys_of(context.state, &machine)?;
-    let replaced = retire_older(context, &confirmed, (&machine, &mut keys), &volume, may_go)?;
+    let replaced = replaced_keys(&confirmed, (&machine, &keys), (volume, is_same_volume), may_go);
+    retire(context, &mut keys, &replaced, confirmed.key.id);
     let is_new = was_unconfirmed || !replaced.is_empty();
-    if is_new {
-        record(context, (&mut machine, &keys), confirmed.key.id, replaced.clone());
-    }
-    let reply = Reply::KeyConfirmed(KeyConfirmed {
-        key_id: confirmed.key.id,
-        state: confirmed.key.state,
-        replaced,
-        rotation_owed_since: machine.rotation_owed_since,
-    });
-    let last_report = lookup::last_report(context.state, &machine.id)?;
-    machine::note_contact(context, Some(machine), &confirm.machine, Vec::new(), last_report)?;
-    edit.map(|edit| edit.finish(context)).transpose()?;
+    let reply = answer(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
+    edit.finish(context)?;
     if is_new { requests::remember(context, reply) } else { Ok(reply) }
+}
+
+/// Whether the reported `volumes` list `key` on another volume than `volume`.
+fn is_on_other_volume(volumes: &[VolumeReport], volume: &VolumeId, key: &KeyRecord) -> bool {
+    volumes.iter().any(|other| !other.volume.is_same(volume) && other.lists(key.id))
+}
+
+/// Audits a confirmation if it `is_new`, notes the contact of the device, and returns the reply.
+fn answer<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    confirmed: &KeyRecord,
+    (mut machine, keys): (MachineRecord, &[MachineKeyState]),
+    replaced: Vec<KeyId>,
+    is_new: bool,
+) -> Result<Reply, StateError> {
+    if is_new {
+        record(context, (&mut machine, keys), confirmed.id, replaced.clone());
+    }
+    let rotation_owed_since = machine.rotation_owed_since;
+    let last_report = lookup::last_report(context.state, &machine.id)?;
+    machine::note_contact(context, Some(machine), &confirmed.machine, Vec::new(), last_report)?;
+    Ok(Reply::KeyConfirmed(KeyConfirmed {
+        key_id: confirmed.id,
+        state: confirmed.state,
+        replaced,
+        rotation_owed_since,
+    }))
 }
 
 /// Notes a key that is or was replaced, and is in use all the same. Returns whether that has happened to another key of
@@ -120,17 +150,23 @@ pub(crate) fn displace<S: State>(
     escrow: &Escrow,
     edit: Option<&AccessEdit>,
 ) -> Result<(), StateError> {
+    let Some(edit) = edit else { return earlier::displace(context, keys, escrow) };
+    let is_rival = |key: &KeyRecord| {
+        key.volume.is_same(&escrow.volume) && key.kind == escrow.kind && may_retire(Some(edit), key)
+    };
+    retire_oldest_pending(context, keys, is_rival)
+}
+
+/// Retires the oldest pending keys that `is_rival` selects, until one more fits.
+fn retire_oldest_pending<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[MachineKey],
+    is_rival: impl Fn(&KeyRecord) -> bool,
+) -> Result<(), StateError> {
     let mut pending = Vec::new();
-    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(context.state)?;
-    let is_of_volume =
-        |volume: &VolumeId| if is_exact { *volume == escrow.volume } else { volume.is_same(&escrow.volume) };
     for row in keys {
         let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
-        if key.state == KeyState::Pending
-            && is_of_volume(&key.volume)
-            && key.kind == escrow.kind
-            && may_retire(edit, &key)
-        {
+        if key.state == KeyState::Pending && is_rival(&key) {
             pending.push(key);
         }
     }
@@ -150,7 +186,7 @@ pub(crate) fn note_disclosure<S: State>(
     key: &KeyRecord,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if key.state == KeyState::Disclosed || legacy::NO_REVEAL_TIME_OF_KEYS.holds(context.state)? {
+    if key.state == KeyState::Disclosed {
         return Ok(());
     }
     let history = lookup::history(context.state, key.id)?;
@@ -185,9 +221,6 @@ fn reported_volumes<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Vec<VolumeReport>, StateError> {
-    if legacy::ROTATION_IGNORES_REPORTS.holds(context.state)? {
-        return Ok(Vec::new());
-    }
     let report = lookup::compliance(context.state, &machine.id)?;
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
@@ -196,10 +229,22 @@ fn reported_volumes<S: State>(
 /// alone, since the device may be about to use them.
 pub(crate) fn settle_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
-    mut machine: MachineRecord,
+    machine: MachineRecord,
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
-    if machine.rotation_owed_since.is_none() || edit.is_some_and(|edit| !edit.is_reporter()) {
+    if edit.is_some_and(|edit| !edit.is_reporter()) {
+        return Ok(machine);
+    }
+    settle_by_volumes(context, machine, |key| may_retire(edit, key), is_same_volume)
+}
+
+fn settle_by_volumes<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut machine: MachineRecord,
+    may_retire: impl Fn(&KeyRecord) -> bool,
+    is_same: fn(&VolumeId, &VolumeId) -> bool,
+) -> Result<MachineRecord, StateError> {
+    if machine.rotation_owed_since.is_none() {
         return Ok(machine);
     }
     let volumes = reported_volumes(context, &machine)?;
@@ -210,20 +255,19 @@ pub(crate) fn settle_by_report<S: State>(
     let all_listed = volumes.iter().all(|volume| volume.recovery_keys.is_some());
     let is_gone = |key: &KeyRecord| {
         key.state != KeyState::Pending
-            && may_retire(edit, key)
+            && may_retire(key)
             && !volumes.iter().any(|volume| volume.lists(key.id))
             && (all_listed || !key.volume.is_of_directory())
     };
     for VolumeReport { volume, recovery_keys, .. } in &volumes {
         let there = recovery_keys.as_deref().unwrap_or_default();
         let there = keys.iter().enumerate().filter(|(_, known)| {
-            there.contains(&known.key.id)
-                && known.history.replaced_by.is_none()
-                && may_retire(edit, &known.key)
+            there.contains(&known.key.id) && known.history.replaced_by.is_none() && may_retire(&known.key)
         });
         let Some((place, newest)) = there.max_by_key(|(_, known)| known.key.position) else { continue };
         let newest = newest.clone();
-        let replaced = retire_older(context, &newest, (&machine, &mut keys), volume, is_gone)?;
+        let replaced = replaced_keys(&newest, (&machine, &keys), (volume, is_same), is_gone);
+        retire(context, &mut keys, &replaced, newest.key.id);
         if replaced.is_empty() {
             continue;
         }
@@ -235,48 +279,46 @@ pub(crate) fn settle_by_report<S: State>(
     Ok(machine)
 }
 
-/// Retires the keys that `confirmed` replaces on `volume`, as far as `may_go` allows, and returns their ids. `known` are
-/// the keys of `machine`, and are kept equal to the stored ones.
+/// Whether both name one volume. The agent changes `removable-GUID` to `data-GUID` when a drive turns out to be built in.
+fn is_same_volume(one: &VolumeId, other: &VolumeId) -> bool {
+    one.is_same(other) || one.data_guid().is_some_and(|guid| other.data_guid() == Some(guid))
+}
+
+/// The keys that `confirmed` replaces on `volume`, as far as `may_go` allows. `known` are the keys of `machine`.
 ///
-/// A directory's name for a volume does not say which volume it is. A key under such a name counts as one of
-/// this volume if a rotation is owed for it, since that debt must end, or if there is nothing else that it
-/// could belong to.
-fn retire_older<S: State>(
-    context: &mut ApplyContext<'_, S>,
+/// A directory's name for a volume does not say which volume it is. A key under such a name counts as a key of this
+/// volume in two cases: its rotation is due, which could otherwise never end; or it can belong to no other volume.
+fn replaced_keys(
     confirmed: &MachineKeyState,
-    (machine, known): (&MachineRecord, &mut [MachineKeyState]),
-    volume: &VolumeId,
+    (machine, known): (&MachineRecord, &[MachineKeyState]),
+    (volume, is_same): (&VolumeId, fn(&VolumeId, &VolumeId) -> bool),
     may_go: impl Fn(&KeyRecord) -> bool,
-) -> Result<Vec<KeyId>, StateError> {
-    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(context.state)?;
-    // The agent changes the prefix when a drive turns out to be its computer's.
-    let guid =
-        if legacy::TWO_NAMES_OF_DATA_VOLUMES.holds(context.state)? { None } else { volume.data_guid() };
+) -> Vec<KeyId> {
     let older = || known.iter().filter(|other| confirmed.follows(other));
     let has_named = older().any(|other| other.key.volume.is_same(volume));
     let mut unnamed = older().map(|other| &other.key.volume).filter(|volume| volume.is_of_directory());
     let is_only_one =
         !has_named && unnamed.next().is_some_and(|first| unnamed.all(|other| other.is_same(first)));
-    let is_replaced = |other: &MachineKeyState| {
-        let key = &other.key;
-        if is_exact {
-            return key.volume == *volume && may_go(key);
-        }
-        let is_of_volume = key.volume.is_same(volume)
-            || (guid.is_some() && key.volume.data_guid() == guid)
-            || (key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one));
-        is_of_volume && may_go(key)
+    let is_of_volume = |other: &MachineKeyState| {
+        is_same(&other.key.volume, volume)
+            || (other.key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one))
     };
-    let mut retired = Vec::new();
-    for older in known.iter_mut().filter(|other| confirmed.follows(other) && is_replaced(other)) {
-        let MachineKeyState { key, history } = older;
-        retired.push(key.id);
+    older().filter(|other| is_of_volume(other) && may_go(&other.key)).map(|other| other.key.id).collect()
+}
+
+/// Retires the `replaced` keys in favour of `successor`, both in the state and in `known`.
+fn retire<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    known: &mut [MachineKeyState],
+    replaced: &[KeyId],
+    successor: KeyId,
+) {
+    for MachineKeyState { key, history } in known.iter_mut().filter(|old| replaced.contains(&old.key.id)) {
         history.retired_at.get_or_insert(context.at);
-        (key.state, history.replaced_by) = (KeyState::Retired, Some(confirmed.key.id));
+        (key.state, history.replaced_by) = (KeyState::Retired, Some(successor));
         context.state.put(history);
         context.state.put(key);
     }
-    Ok(retired)
 }
 
 /// Since when the machine owes a rotation for its remaining keys.

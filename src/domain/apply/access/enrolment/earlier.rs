@@ -1,0 +1,51 @@
+//! Enrolment at feature levels 10 and 11. Devices prove no keys and make no assignments. They may fill all slots of a
+//! host name, and are not found by a serial number.
+
+use super::{check_enrolment, device_to_revoke, known_key, mark_revoked, namesakes_by_host, register};
+use crate::access::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
+use crate::access::names::{CALLED_MAX, resolve};
+use crate::apply::machines::earlier::forget_users;
+use crate::apply::{ApplyContext, ApplyError};
+use crate::legacy;
+use crate::state::{State, StateError};
+use crate::values::ids::{EnrolmentKeyId, MachineId};
+
+pub(super) fn enrol<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: EnrolmentKeyId,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+) -> Result<(), ApplyError> {
+    if is_enrolled(context.state, machine, public_key)? {
+        return Ok(());
+    }
+    let (key, namesakes) = (known_key(context, id)?, namesakes_by_host(context, machine, CALLED_MAX)?);
+    let advice = format!("it needs an enrolment key that was made with --machine {machine}");
+    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
+    for replaced in namesakes {
+        revoke_device(context, replaced)?;
+    }
+    register(context, key, machine, public_key);
+    context.audit(event);
+    Ok(())
+}
+
+pub(super) fn revoke<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<(), ApplyError> {
+    let device = device_to_revoke(context, machine, &namesakes_by_host(context, machine, CALLED_MAX)?)?;
+    Ok(revoke_device(context, device)?)
+}
+
+/// The users that the device named cannot be told from the others, so the machine loses all its users.
+fn revoke_device<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    device: DeviceRecord,
+) -> Result<(), StateError> {
+    if !legacy::USERS_OUTLAST_DEVICES.holds(context.state)? {
+        forget_users(context, &resolve(context.state, &device.machine, "")?.id())?;
+    }
+    mark_revoked(context, device);
+    Ok(())
+}

@@ -1,0 +1,40 @@
+//! Reveals that were granted at feature levels 1 to 11.
+
+use super::{record, require_rotation};
+use crate::access::disclosure::{RepeatLimit, RevealRequest};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Reply, Reveal, Revealed};
+use crate::keys::KeyRecord;
+use crate::legacy;
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+
+/// Grants a reveal at level 1 or 2. These levels have no limits and no approvals, and store the time of a reveal only
+/// with the machine.
+pub(super) fn grant<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    reveal: &Reveal,
+    reason: &str,
+    key: KeyRecord,
+) -> Result<Reply, ApplyError> {
+    let audit_sequence = record(context, reveal, reason, Some(key.machine.clone()), None);
+    let shown = Revealed { key_id: key.id, audit_sequence, at: context.at, position: context.position };
+    require_rotation(context, key, context.at)?;
+    requests::remember(context, Reply::Revealed(shown))
+}
+
+/// The answer to the repetition of a reveal that was remembered without a limit; `None` if it must be decided again.
+/// After an upgrade, the reveal gets the limit that it would have today.
+pub(super) fn repeat<S: State>(
+    context: &ApplyContext<'_, S>,
+    asked: &RevealRequest<'_>,
+    shown: Revealed,
+) -> Result<Option<Reply>, StateError> {
+    if legacy::UNLIMITED_REPEATS.holds(context.state)? {
+        return Ok(Some(Reply::Revealed(shown)));
+    }
+    let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
+    let policy_version = policy.map_or(0, |policy| policy.version);
+    let limit = RepeatLimit { shown_at: shown.at, approved_until: None, policy_version };
+    Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
+}

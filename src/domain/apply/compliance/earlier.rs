@@ -1,0 +1,52 @@
+//! Reports at feature levels 4 to 11. Every sender is trusted, and the users in a report go into the machine's list.
+
+use super::{MergedReports, merge, note_agents_domain, settle_confirmations, taken};
+use crate::apply::ApplyContext;
+use crate::apply::keys::rotation::earlier::settle_by_report;
+use crate::apply::machines::machine;
+use crate::command::UploadOutcome;
+use crate::legacy;
+use crate::machines::MachineRecord;
+use crate::machines::reported::{LastReport, MachineReport, Merged};
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+use crate::values::ids::MachineId;
+
+pub(super) fn receive<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    domain: &str,
+    reports: Vec<MachineReport>,
+) -> Result<Vec<UploadOutcome>, StateError> {
+    if !legacy::REPORTS_STORE_NO_DOMAIN.holds(context.state)? {
+        note_agents_domain(context, machine, domain)?;
+    }
+    store(context, machine, reports)
+}
+
+pub(super) fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    reports: Vec<MachineReport>,
+) -> Result<Vec<UploadOutcome>, StateError> {
+    let machine = lookup::machine(context.state, id)?;
+    let MergedReports { outcomes, last, seen } = merge(context, (id, machine.as_ref()), reports, None)?;
+    let machine = machine.map(|known| settle_by_report(context, known)).transpose()?;
+    let outcomes = outcomes.into_iter().map(|merged| taken(merged, machine.as_ref())).collect();
+    machine::note_contact(context, machine, id, seen, last)?;
+    Ok(outcomes)
+}
+
+/// Stores that a device has confirmed its `last` report.
+pub(super) fn confirm<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (id, machine): (&MachineId, Option<MachineRecord>),
+    mut last: LastReport,
+    merged: Merged,
+) -> Result<UploadOutcome, StateError> {
+    settle_confirmations(context, id, &mut last)?;
+    let machine = machine.map(|known| settle_by_report(context, known)).transpose()?;
+    let outcome = taken(merged, machine.as_ref());
+    machine::note_contact(context, machine, id, Vec::new(), Some(last))?;
+    Ok(outcome)
+}

@@ -1,0 +1,63 @@
+//! Rotation at feature levels 3 to 11. A device may confirm and retire every key of its machine, and clones are not
+//! noticed. `data-GUID` and `removable-GUID` are two volumes, even with the same GUID.
+
+use super::{
+    answer, bring_into_use, is_on_other_volume, replaced, replaced_keys, reported_volumes, retire,
+    retire_oldest_pending, settle_by_volumes,
+};
+use crate::apply::{ApplyContext, ApplyError, requests};
+use crate::command::{Escrow, Reply};
+use crate::keys::rotation::{MachineKeyState, keys_of};
+use crate::keys::{KeyRecord, MachineKey};
+use crate::legacy;
+use crate::machines::MachineRecord;
+use crate::state::{State, StateError};
+use crate::values::ids::{KeyId, VolumeId};
+
+pub(super) fn confirm_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut confirmed: MachineKeyState,
+    machine: MachineRecord,
+) -> Result<Reply, ApplyError> {
+    if let Some(newer) = confirmed.history.replaced_by {
+        return Err(replaced(confirmed.key.id, newer).into());
+    }
+    let was_unconfirmed = confirmed.is_unconfirmed();
+    if was_unconfirmed {
+        bring_into_use(context, &mut confirmed);
+    }
+    let (mut keys, volume) = (keys_of(context.state, &machine)?, &confirmed.key.volume);
+    let replaced: Vec<KeyId> = if legacy::EXACT_VOLUME_NAMES.holds(context.state)? {
+        let older = keys.iter().filter(|other| confirmed.follows(other) && other.key.volume == *volume);
+        older.map(|other| other.key.id).collect()
+    } else {
+        let volumes = reported_volumes(context, &machine)?;
+        let may_go = |key: &KeyRecord| !is_on_other_volume(&volumes, volume, key);
+        replaced_keys(&confirmed, (&machine, &keys), (volume, VolumeId::is_same), may_go)
+    };
+    retire(context, &mut keys, &replaced, confirmed.key.id);
+    let is_new = was_unconfirmed || !replaced.is_empty();
+    let reply = answer(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
+    if is_new { requests::remember(context, reply) } else { Ok(reply) }
+}
+
+pub(super) fn displace<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    keys: &[MachineKey],
+    escrow: &Escrow,
+) -> Result<(), StateError> {
+    let is_exact = legacy::EXACT_VOLUME_NAMES.holds(context.state)?;
+    let is_of_volume =
+        |volume: &VolumeId| if is_exact { *volume == escrow.volume } else { volume.is_same(&escrow.volume) };
+    retire_oldest_pending(context, keys, |key| is_of_volume(&key.volume) && key.kind == escrow.kind)
+}
+
+pub(crate) fn settle_by_report<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: MachineRecord,
+) -> Result<MachineRecord, StateError> {
+    if machine.rotation_owed_since.is_none() || legacy::EXACT_VOLUME_NAMES.holds(context.state)? {
+        return Ok(machine);
+    }
+    settle_by_volumes(context, machine, |_| true, VolumeId::is_same)
+}

@@ -1,0 +1,99 @@
+//! Machines at feature levels 1 to 11. A machine has a plain list of users, and no row of access.
+
+use super::{inventory, machine, review};
+use crate::apply::ApplyContext;
+use crate::command::ImportOutcome;
+use crate::legacy;
+use crate::machines::inventory::ImportedMachine;
+use crate::machines::reported::ComplianceRecord;
+use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX, UserMachine};
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+use crate::values::ids::{MachineId, Timestamp, UserName};
+
+/// The time at which imported users count as seen: before all users that a device or an escrow named.
+const NEVER_SEEN: Timestamp = Timestamp(0);
+
+/// The record of a machine that is first seen at `at`. The caller writes it.
+pub(super) fn new_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    at: Timestamp,
+) -> Result<MachineRecord, StateError> {
+    if let Some(name) = id.name()
+        && !legacy::EXACT_MACHINE_NAMES.holds(context.state)?
+    {
+        context.state.put_new(&name);
+    }
+    Ok(MachineRecord::first_heard_of(id.clone(), at))
+}
+
+/// Stores a row of an import. Its users are added to the list as long as that has space.
+pub(super) fn import_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    imported: &ImportedMachine,
+) -> Result<ImportOutcome, StateError> {
+    let known = lookup::machine(context.state, id)?;
+    let (says_more, is_new) = (inventory::describe(context, id, imported)?, known.is_none());
+    let mut machine = machine::known_or_new(context, known, id, context.at)?;
+    let users_before = machine.users.len();
+    for user in imported.users.iter().rev() {
+        if machine.users.len() < USERS_PER_MACHINE_MAX && !machine.users.contains(user) {
+            machine.users.insert(0, user.clone());
+            machine.users_seen_at.insert(0, NEVER_SEEN);
+            context.state.put_new(&UserMachine { user: user.clone(), machine: id.clone() });
+        }
+    }
+    let has_changed = is_new || machine.users.len() > users_before;
+    if has_changed {
+        context.state.put(&machine);
+    }
+    Ok(if says_more || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
+}
+
+/// Moves all but the keys of a machine, and deletes it.
+pub(super) fn join_rest<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: MachineRecord,
+    into: &MachineId,
+) -> Result<(), StateError> {
+    let domain = review::delete_names(context, &from.id)?;
+    let mut machine: MachineRecord = context.state.required(&into.row_key())?;
+    note_users(context, &mut machine, from.users.iter().cloned().zip(from.users_seen_at.clone()).collect());
+    review::join_records(context, (from, &domain), machine)
+}
+
+/// Adds users to a machine, with the rows by which they are found. The caller writes the machine's record.
+pub(crate) fn note_users<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &mut MachineRecord,
+    seen: Vec<(UserName, Timestamp)>,
+) {
+    for (user, at) in seen {
+        if !machine.users.contains(&user) {
+            context.state.put_new(&UserMachine { user: user.clone(), machine: machine.id.clone() });
+        }
+        if let Some(forgotten) = machine.saw(&user, at) {
+            context.state.delete::<UserMachine>(&UserMachine::row_key(&forgotten, &machine.id));
+        }
+    }
+}
+
+/// Takes all users off a machine, until a report, an escrow or an import names them again.
+pub(crate) fn forget_users<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<(), StateError> {
+    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
+    for user in &machine.users {
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
+    }
+    context.state.put(&MachineRecord { users: Vec::new(), users_seen_at: Vec::new(), ..machine });
+    // The stored report would bring its users back.
+    if let Some(mut record) = context.state.row::<ComplianceRecord>(&id.row_key())? {
+        record.report.users.clear();
+        context.state.put(&record);
+    }
+    machine::ask_for_whole_report(context, id)
+}

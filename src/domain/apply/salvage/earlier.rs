@@ -1,0 +1,19 @@
+//! Salvage at feature levels 5 to 11. A key is not withheld, and its users go into the machine's list.
+
+use super::{put_key, users_until};
+use crate::apply::ApplyContext;
+use crate::apply::machines::earlier::note_users;
+use crate::command::SalvagedKey;
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+
+pub(super) fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    salvaged: &SalvagedKey,
+) -> Result<(), StateError> {
+    let known = lookup::machine(context.state, &salvaged.key.machine)?;
+    let mut machine = put_key(context, salvaged, known)?;
+    note_users(context, &mut machine, users_until(salvaged, context.at).collect());
+    context.state.put(&machine);
+    Ok(())
+}
