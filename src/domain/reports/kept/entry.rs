@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use super::mark::Mark;
-use super::turns::turning_points;
+use super::recheck_times::turning_points;
 use crate::compliance::CompliancePolicy;
 use crate::machines::reported::history::HISTORY_MAX_DAYS;
 use crate::policy::document::Policy;

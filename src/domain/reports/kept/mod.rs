@@ -14,17 +14,17 @@
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
 //! | `changes`, `keeper` | the changes of the state, and following them |
 
+mod bloom;
 mod changes;
 mod entry;
 mod keeper;
 mod list;
 pub(super) mod mark;
+mod recheck_times;
 mod rows;
 mod segment;
 mod select;
-mod signature;
 mod totals;
-mod turns;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
@@ -33,6 +33,7 @@ use std::sync::Arc;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
+use self::bloom::{of_parts, of_whole};
 pub use self::changes::ChangedRows;
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
@@ -40,7 +41,6 @@ pub use self::list::ListPage;
 pub use self::rows::KeptRows;
 pub use self::segment::Segment;
 pub use self::select::Selection;
-use self::signature::{of_parts, of_whole};
 use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;

@@ -5,9 +5,9 @@ use lz4_flex::block;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
+use super::bloom::{Signature, of_parts, of_whole};
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, past_marks, who_cells};
 use super::mark::Mark;
-use super::signature::{Signature, of_parts, of_whole};
 use crate::reports::census::{LineOrder, name_key};
 use crate::values::ids::Timestamp;
 

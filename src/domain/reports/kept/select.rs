@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use super::KeptCensus;
+use super::bloom::{of_parts, of_whole};
 use super::entry::{TextKind, day_of, who_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
-use super::signature::{of_parts, of_whole};
 use super::totals::Counts;
 use crate::access::scope::Scope;
 use crate::reports::enterprise::Overview;

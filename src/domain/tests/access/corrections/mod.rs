@@ -1,5 +1,6 @@
 //! Mistakes and their corrections, and the end of a machine.
 
+mod archived;
 mod costs;
 mod disputes;
 mod erasing;
@@ -7,7 +8,6 @@ mod imports;
 mod machines;
 mod property;
 mod row_order;
-mod set_aside;
 
 use super::*;
 use crate::audit::AuditEvent;
