@@ -132,7 +132,7 @@ impl Assignment {
     }
 
     /// Since when its user has had the machine. An import says that by the dates of its keys.
-    pub(super) fn began(&self) -> Timestamp {
+    pub(super) fn held_since(&self) -> Timestamp {
         if self.source.is_import() { self.first } else { self.rights_from }
     }
 
@@ -144,15 +144,15 @@ impl Assignment {
     }
 
     /// Whether an officer ended it, and its source still names the user.
-    fn is_held_off(&self) -> bool {
+    fn is_blocked_by_officer(&self) -> bool {
         self.is_still_named && self.ended_by_officer().is_some()
     }
 
     /// Whether it keeps `source` from naming its user again. After a removal, another kind of source is news.
-    pub(crate) fn holds_off(&self, source: &AssignedBy) -> bool {
+    pub(crate) fn blocks_reassignment(&self, source: &AssignedBy) -> bool {
         let is_against_all = matches!(self.source, AssignedBy::Officer(_))
             || matches!(self.end, Some((_, EndCause::Released)));
-        self.is_held_off() && (is_against_all || self.source.is_import() == source.is_import())
+        self.is_blocked_by_officer() && (is_against_all || self.source.is_import() == source.is_import())
     }
 
     pub(super) fn is_undone(&self) -> bool {
@@ -164,7 +164,7 @@ impl Assignment {
     }
 
     /// Whether its first time is the date of an imported key. A later row without a date does not change that.
-    pub(super) fn began_by_date(&self) -> bool {
+    pub(super) fn starts_at_key_date(&self) -> bool {
         self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
     }
 
@@ -175,8 +175,14 @@ impl Assignment {
 
 impl MachineAccess {
     /// Notes that `device` saw `user` at the time `seen`, and says so at the time `now`.
-    pub(crate) fn saw(&mut self, device: Option<DeviceId>, user: &UserName, seen: Timestamp, now: Timestamp) {
-        if !self.may_name(device, user) {
+    pub(crate) fn note_user(
+        &mut self,
+        device: Option<DeviceId>,
+        user: &UserName,
+        seen: Timestamp,
+        now: Timestamp,
+    ) {
+        if !self.may_assign(device, user) {
             return;
         }
         let source = AssignedBy::Device(device);
@@ -191,8 +197,8 @@ impl MachineAccess {
         }
     }
 
-    /// As [`MachineAccess::saw`], for a report that arrives after a newer one. It brings back nobody.
-    pub(crate) fn saw_earlier(
+    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It brings back nobody.
+    pub(crate) fn note_user_of_late_report(
         &mut self,
         device: Option<DeviceId>,
         user: &UserName,
@@ -201,17 +207,17 @@ impl MachineAccess {
     ) {
         let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
         if seen >= self.new_volume_at && latest.is_none_or(|own| own.end.is_none()) {
-            self.saw(device, user, seen, now);
+            self.note_user(device, user, seen, now);
         }
     }
 
     /// Notes that `device` names only `users` now. If it names another one again later, that is news.
-    pub(crate) fn saw_only(&mut self, device: Option<DeviceId>, users: &[UserName]) {
-        let speaks = self.speaks(device);
+    pub(crate) fn note_omitted_users(&mut self, device: Option<DeviceId>, users: &[UserName]) {
+        let is_authoritative = self.is_authoritative(device);
         for other in
             self.assignments.iter_mut().filter(|other| !users.is_empty() && !users.contains(&other.user))
         {
-            if other.source == AssignedBy::Device(device) || (speaks && !other.source.is_import()) {
+            if other.source == AssignedBy::Device(device) || (is_authoritative && !other.source.is_import()) {
                 other.is_still_named = false;
             }
         }
@@ -220,17 +226,18 @@ impl MachineAccess {
     /// Whether a call of `device` that names `user` would make an assignment.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
         let is_known = |own: &Assignment| own.user == *user && own.source == AssignedBy::Device(device);
-        self.may_name(device, user) && !self.current().any(is_known)
+        self.may_assign(device, user) && !self.current().any(is_known)
     }
 
-    fn may_name(&self, device: Option<DeviceId>, user: &UserName) -> bool {
-        let holds_off = |old: &Assignment| old.user == *user && old.holds_off(&AssignedBy::Device(device));
-        !self.is_rejected(device) && !self.assignments.iter().any(holds_off)
+    fn may_assign(&self, device: Option<DeviceId>, user: &UserName) -> bool {
+        let blocks_reassignment =
+            |old: &Assignment| old.user == *user && old.blocks_reassignment(&AssignedBy::Device(device));
+        !self.is_rejected(device) && !self.assignments.iter().any(blocks_reassignment)
     }
 
     /// Notes the users of an imported row, and ends those of older imports. Of two rows with dates, the one with the
     /// newer key counts, in whatever order they are imported.
-    pub(super) fn imported(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
+    pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
         let named = || self.assignments.iter().filter(|old| old.is_still_named && old.is_dated());
         let is_outdated = made_at.is_some_and(|made_at| named().any(|old| old.last > made_at));
@@ -246,15 +253,16 @@ impl MachineAccess {
             }
         }
         for user in users {
-            self.imported_one(user, row, is_outdated, now);
+            self.import_user(user, row, is_outdated, now);
         }
     }
 
-    fn imported_one(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
+    fn import_user(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
         let (seen, is_dated) = (row.made_at.unwrap_or(now), row.made_at.is_some());
         let source = AssignedBy::Import { run: row.run, is_dated };
-        let is_overruled =
-            |old: &Assignment| old.holds_off(&source) || old.ended_by_officer().is_some_and(|at| seen <= at);
+        let is_overruled = |old: &Assignment| {
+            old.blocks_reassignment(&source) || old.ended_by_officer().is_some_and(|at| seen <= at)
+        };
         if self
             .assignments
             .iter()
@@ -279,7 +287,7 @@ impl MachineAccess {
                 own.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
                 own.is_still_named = true;
                 let is_news = seen > own.last && (is_dated || row.has_new_key || own.is_dated());
-                if !is_news || own.is_held_off() {
+                if !is_news || own.is_blocked_by_officer() {
                     own.source = AssignedBy::Import { run: row.run, is_dated: own.is_dated() };
                     return;
                 }
@@ -340,15 +348,16 @@ impl MachineAccess {
 
     /// Ends the assignments that have lapsed by the time `at`. The policy is read only if one could have.
     pub(crate) fn end_lapsed<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
-        let followed: Vec<_> = self.assignments.iter().map(|assignment| self.followed(assignment)).collect();
-        if followed.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
+        let lapse_times: Vec<_> =
+            self.assignments.iter().map(|assignment| self.lapse_times(assignment)).collect();
+        if lapse_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
             return Ok(());
         }
         let rules =
             lookup::policy_record(rows)?.map(|record| UserRules::stored(&record.policy)).transpose()?;
         let period = u64::from(rules.unwrap_or_default().lapse_days()) * DAY_MS;
-        for (assignment, followed) in self.assignments.iter_mut().zip(followed) {
-            if let Some((last, next)) = followed.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
+        for (assignment, lapse_times) in self.assignments.iter_mut().zip(lapse_times) {
+            if let Some((last, next)) = lapse_times.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
                 assignment.end = Some((Timestamp(last.0 + period).max(next).min(at), EndCause::Lapsed));
             }
         }
@@ -356,11 +365,11 @@ impl MachineAccess {
     }
 
     /// If the assignment can lapse: when its user was last seen, and since when a device has another user.
-    fn followed(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
+    fn lapse_times(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
         if assignment.end.is_some() || matches!(assignment.source, AssignedBy::Officer(_)) {
             return None;
         }
-        let counts = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.overrules(device, assignment));
+        let counts = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.may_end_assignment(device, assignment));
         let reported = || self.assignments.iter().filter(counts);
         let own = reported().filter(|other| other.user == assignment.user);
         let last = own.map(|other| other.last).fold(assignment.last, Timestamp::max);
@@ -379,7 +388,7 @@ impl MachineAccess {
             }
             let weight = |own: &Assignment| match &own.source {
                 AssignedBy::Officer(_) if own.end.is_none() => 3,
-                _ if own.is_held_off() => 2,
+                _ if own.is_blocked_by_officer() => 2,
                 _ if own.end.is_some() || is_self_named(self, own) => 0,
                 _ => 1,
             };

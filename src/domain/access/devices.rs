@@ -13,6 +13,7 @@ use super::enrolment::{DeviceRecord, EnrolmentScope};
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::mutation::Mutation;
+pub use crate::released::names::devices::*;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
@@ -35,7 +36,7 @@ pub struct KnownDevice {
     /// The identity with which it calls.
     pub identity: Identity,
     /// How far it is believed.
-    pub standing: Standing,
+    pub standing: TrustLevel,
     /// Its first call.
     pub first_seen: Timestamp,
     /// The keys whose secrets it has sent.
@@ -44,7 +45,7 @@ pub struct KnownDevice {
 
 /// How far a device is believed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum TrustLevel {
     /// It has only claimed the name. It changes nothing that others have said.
     Unproved,
     /// Nobody else has stored a key of the machine.
@@ -57,7 +58,7 @@ pub enum Standing {
     Rejected,
 }
 
-named!(Standing:
+named!(TrustLevel:
     Unproved = "unproved",
     Alone = "alone",
     Proved = "proved",
@@ -73,34 +74,34 @@ impl MachineAccess {
 
     /// Whether `device` is trusted with all keys of the machine.
     pub fn is_trusted(&self, device: Option<DeviceId>) -> bool {
-        self.standing(device) == Standing::Accepted
+        self.trust_level(device) == TrustLevel::Accepted
     }
 
     /// Whether what `device` says about the machine's users, disks and names counts for everybody.
-    pub fn speaks(&self, device: Option<DeviceId>) -> bool {
-        !matches!(self.standing(device), Standing::Unproved | Standing::Rejected)
+    pub fn is_authoritative(&self, device: Option<DeviceId>) -> bool {
+        !matches!(self.trust_level(device), TrustLevel::Unproved | TrustLevel::Rejected)
             || Mutation::BelieveAnyDevice.is_active()
     }
 
     /// Whether what `device` reports can end `assignment`. Between two devices that only claim the name, the first
     /// caller may be the stranger.
-    pub(super) fn overrules(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
+    pub(super) fn may_end_assignment(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
         assignment.source == AssignedBy::Device(device)
             || self.is_trusted(device)
-            || (self.speaks(device) && self.speaks(assignment.source.device()))
+            || (self.is_authoritative(device) && self.is_authoritative(assignment.source.device()))
     }
 
     /// Whether `device` may confirm or retire `key`.
-    pub fn holds(&self, device: Option<DeviceId>, key: KeyId) -> bool {
+    pub fn may_confirm_or_retire(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         self.is_trusted(device) || self.has_proved(device, key)
     }
 
     pub(crate) fn is_rejected(&self, device: Option<DeviceId>) -> bool {
-        self.standing(device) == Standing::Rejected
+        self.trust_level(device) == TrustLevel::Rejected
     }
 
     /// Whether the users that `source` names get `key`.
-    pub(super) fn reaches(&self, source: &AssignedBy, key: KeyId) -> bool {
+    pub(super) fn source_grants_key(&self, source: &AssignedBy, key: KeyId) -> bool {
         let device = source.device();
         // An accepted device whose keys are still withheld has yet to report which disk it has.
         let waits = || self.withheld.iter().any(|key| self.has_proved(device, *key));
@@ -119,16 +120,16 @@ impl MachineAccess {
     }
 
     /// Gives a device a standing in which it is believed.
-    pub(crate) fn believe(&mut self, id: DeviceId, standing: Standing) {
+    pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
         self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = standing);
         // If the stored report is that of a namesake, only its next one tells whether it has a new disk.
         if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
-            self.share_keys(Some(id));
+            self.release_keys_of(Some(id));
         }
     }
 
     /// Lets the keys of a device that is believed go to all users.
-    pub(crate) fn share_keys(&mut self, id: Option<DeviceId>) {
+    pub(crate) fn release_keys_of(&mut self, id: Option<DeviceId>) {
         if let Some(device) = self.devices.iter().find(|device| Some(device.id) == id) {
             self.withheld.retain(|key| !device.proved.contains(key));
         }
@@ -136,7 +137,10 @@ impl MachineAccess {
 
     /// Stops believing a device for good. `keys` are those that it has stored.
     pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
-        self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = Standing::Rejected);
+        self.devices
+            .iter_mut()
+            .filter(|own| own.id == id)
+            .for_each(|own| own.standing = TrustLevel::Rejected);
         self.withhold(&keys);
         self.end(now, EndCause::DeviceGone, |own| own.source.device() == Some(id));
     }
@@ -150,38 +154,38 @@ impl MachineAccess {
 
     /// Whether `key` is withheld although no listed device has sent it, as a salvaged key is. Other withheld keys follow
     /// the standing of their device.
-    pub(crate) fn is_returned(&self, key: KeyId) -> bool {
+    pub(crate) fn is_withheld_without_sender(&self, key: KeyId) -> bool {
         self.withheld.contains(&key) && !self.devices.iter().any(|device| device.proved.contains(&key))
     }
 
-    /// Gives `key` to the users of the machine, if it [has come back](Self::is_returned). Returns whether it had.
-    pub(crate) fn release_returned(&mut self, key: KeyId) -> bool {
-        let is_returned = self.is_returned(key);
-        self.withheld.retain(|withheld| !is_returned || *withheld != key);
-        is_returned
+    /// Gives `key` to the users of the machine, if it [has come back](Self::is_withheld_without_sender). Returns whether it had.
+    pub(crate) fn release_if_without_sender(&mut self, key: KeyId) -> bool {
+        let is_withheld_without_sender = self.is_withheld_without_sender(key);
+        self.withheld.retain(|withheld| !is_withheld_without_sender || *withheld != key);
+        is_withheld_without_sender
     }
 
     /// Whether only a device can release `key`: it has come back, and an import knows nothing of the users and disks that
     /// devices have reported.
     pub(crate) fn waits_for_device(&self, key: &KeyRecord) -> bool {
         let has_reports = self.reporter.is_some() || self.system_volume.is_some();
-        self.is_returned(key.id) && (has_reports || key.escrowed_by.role != Role::Importer)
+        self.is_withheld_without_sender(key.id) && (has_reports || key.escrowed_by.role != Role::Importer)
     }
 
-    pub(super) fn standing(&self, device: Option<DeviceId>) -> Standing {
-        device.map_or(Standing::Accepted, |id| {
-            self.device(id).map_or(Standing::Unproved, |known| known.standing)
+    pub(super) fn trust_level(&self, device: Option<DeviceId>) -> TrustLevel {
+        device.map_or(TrustLevel::Accepted, |id| {
+            self.device(id).map_or(TrustLevel::Unproved, |known| known.standing)
         })
     }
 
     /// Notes another call of a known device. Returns whether it is known.
-    pub(crate) fn hear_again(&mut self, id: DeviceId) -> bool {
+    pub(crate) fn note_known_caller(&mut self, id: DeviceId) -> bool {
         let place = self.devices.iter().position(|device| device.id == id);
         place.map(|place| self.devices[place..].rotate_left(1)).is_some()
     }
 
     /// Notes the first call of a device of the machine, which has `keys`.
-    pub(crate) fn meet<R: Rows>(
+    pub(crate) fn add_device<R: Rows>(
         &mut self,
         rows: &R,
         (id, identity): (DeviceId, &Identity),
@@ -193,9 +197,9 @@ impl MachineAccess {
             Err(_) => None,
         };
         let enrolled = enrolled.filter(|enrolled| enrolled.id() == id);
-        let mut proved = earlier_keys(rows, identity, enrolled.as_ref(), keys)?;
+        let mut proved = keys_stored_before_proofs(rows, identity, enrolled.as_ref(), keys)?;
         // A key that has come back may be of a later owner.
-        proved.retain(|key| !self.is_returned(*key));
+        proved.retain(|key| !self.is_withheld_without_sender(*key));
         let is_named = match &enrolled {
             Some(enrolled) => enrolled
                 .enrolled_with(rows)?
@@ -205,15 +209,15 @@ impl MachineAccess {
         // Closed keys count too: between two disks, a stranger would be the only caller.
         let is_alone = keys.iter().all(|known| !is_in_use(&known.key) || proved.contains(&known.key.id));
         let standing = match (is_named, is_alone) {
-            (true, _) => Standing::Accepted,
-            (_, true) => Standing::Alone,
-            _ => Standing::Unproved,
+            (true, _) => TrustLevel::Accepted,
+            (_, true) => TrustLevel::Alone,
+            _ => TrustLevel::Unproved,
         };
         let identity = identity.clone();
         self.devices.push(KnownDevice { id, identity, standing, first_seen: now, proved });
         while self.devices.len() > DEVICES_MAX {
             let earlier = &self.devices[..DEVICES_MAX];
-            let place = earlier.iter().position(|device| device.standing != Standing::Accepted);
+            let place = earlier.iter().position(|device| device.standing != TrustLevel::Accepted);
             let gone = self.devices.remove(place.unwrap_or(0)).id;
             self.end(now, EndCause::DeviceGone, |own| own.source.device() == Some(gone));
         }
@@ -221,30 +225,32 @@ impl MachineAccess {
     }
 
     /// Notes that `device` has stored a new key.
-    pub(crate) fn stored_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
-        let speaks = self.speaks(device);
+    pub(crate) fn note_new_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
+        let is_authoritative = self.is_authoritative(device);
         if let Some(known) = self.devices.iter_mut().find(|known| Some(known.id) == device) {
             // A fleet key calls under a serial number. If the users have a key of it already, this is their Mac.
             let is_known = known.is_fleet() && known.proved.iter().any(|own| !self.withheld.contains(own));
-            remember(&mut known.proved, key.id);
-            if !speaks && !is_known {
+            remember_key(&mut known.proved, key.id);
+            if !is_authoritative && !is_known {
                 self.withhold(&[key.id]);
             }
         }
-        if speaks && key.kind.opens_volume() {
-            self.doubt_devices(|other| !other.proved.contains(&key.id));
+        if is_authoritative && key.kind.opens_volume() {
+            self.demote_sole_devices(|other| !other.proved.contains(&key.id));
         }
-        self.check_volume_again();
+        self.request_volume_check();
     }
 
     /// Stops believing those devices that were only the first to call. They may have taken the name before the real
     /// machine came, so their keys are withheld as if they had come second.
-    pub(crate) fn doubt_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
+    pub(crate) fn demote_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
         let mut keys = Vec::new();
-        for device in
-            self.devices.iter_mut().filter(|device| device.standing == Standing::Alone && is_doubted(device))
+        for device in self
+            .devices
+            .iter_mut()
+            .filter(|device| device.standing == TrustLevel::Alone && is_doubted(device))
         {
-            device.standing = Standing::Unproved;
+            device.standing = TrustLevel::Unproved;
             if !device.is_fleet() {
                 keys.extend(&device.proved);
             }
@@ -255,14 +261,14 @@ impl MachineAccess {
     /// Whether it is news that `device` has the secret of the stored `key`.
     pub fn is_new_proof(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         let doubts = |other: &KnownDevice| {
-            Some(other.id) != device && other.standing.can_rise() && other.proved.contains(&key)
+            Some(other.id) != device && other.standing.can_be_promoted() && other.proved.contains(&key)
         };
         (device.is_some() && !self.has_proved(device, key))
             || (self.is_trusted(device) && (self.withheld.contains(&key) || self.devices.iter().any(doubts)))
     }
 
     /// Notes that `device` has sent the secret of `key`, which is one of the stored `keys`.
-    pub(crate) fn sent_again<R: Rows>(
+    pub(crate) fn note_resent_key<R: Rows>(
         &mut self,
         rows: &R,
         device: Option<DeviceId>,
@@ -283,7 +289,9 @@ impl MachineAccess {
         }
         // The key of a device that is not believed yet is shared with that device's other keys, once it is.
         let is_awaited = |known: &KnownDevice| {
-            Some(known.id) != device && known.standing != Standing::Rejected && known.proved.contains(&key.id)
+            Some(known.id) != device
+                && known.standing != TrustLevel::Rejected
+                && known.proved.contains(&key.id)
         };
         if is_trusted && !self.devices.iter().any(is_awaited) {
             self.withheld.retain(|withheld| copies().all(|copy| copy.key.id != *withheld));
@@ -292,34 +300,34 @@ impl MachineAccess {
         for known in &mut self.devices {
             let is_sender = Some(known.id) == device;
             if is_sender {
-                copies().for_each(|copy| remember(&mut known.proved, copy.key.id));
+                copies().for_each(|copy| remember_key(&mut known.proved, copy.key.id));
             }
             let is_confirmed = is_sender || (is_trusted && known.proved.contains(&key.id));
-            if is_confirmed && is_evidence && known.standing.can_rise() {
+            if is_confirmed && is_evidence && known.standing.can_be_promoted() {
                 confirmed.push(known.id);
             }
         }
         for id in confirmed {
-            self.believe(id, Standing::Proved);
+            self.promote_device(id, TrustLevel::Proved);
         }
-        self.doubt_devices(|other| is_evidence && !other.proved.contains(&key.id));
+        self.demote_sole_devices(|other| is_evidence && !other.proved.contains(&key.id));
         Ok(())
     }
 
     /// The current keys that the last self-named caller has not proved. Each is a finding.
     pub fn unproved_keys<'a>(&'a self, keys: &'a [MachineKeyState]) -> Vec<&'a KeyRecord> {
-        let last = self.devices.iter().rfind(|device| device.standing != Standing::Rejected);
-        let Some(device) = last.filter(|device| device.standing != Standing::Accepted) else {
+        let last = self.devices.iter().rfind(|device| device.standing != TrustLevel::Rejected);
+        let Some(device) = last.filter(|device| device.standing != TrustLevel::Accepted) else {
             return Vec::new();
         };
         let proved = || keys.iter().filter(|known| device.proved.contains(&known.key.id));
         let is_explained = |key: &KeyRecord| {
             if self.withheld.contains(&key.id) {
                 let mut holders = self.devices.iter().filter(|other| other.proved.contains(&key.id));
-                return holders.all(|other| other.standing == Standing::Rejected);
+                return holders.all(|other| other.standing == TrustLevel::Rejected);
             }
             // Imports bring the earlier keys of a volume too.
-            device.standing == Standing::Proved && proved().any(|own| own.key.volume.is_same(&key.volume))
+            device.standing == TrustLevel::Proved && proved().any(|own| own.key.volume.is_same(&key.volume))
         };
         let current = self.current_keys(keys).map(|known| &known.key);
         current.filter(|key| !device.proved.contains(&key.id) && !is_explained(key)).collect()
@@ -329,19 +337,19 @@ impl MachineAccess {
 impl KnownDevice {
     /// Whether it is a fleet key that nobody has rejected.
     fn is_fleet(&self) -> bool {
-        self.identity.role == Role::Importer && self.standing != Standing::Rejected
+        self.identity.role == Role::Importer && self.standing != TrustLevel::Rejected
     }
 }
 
-impl Standing {
-    fn can_rise(self) -> bool {
+impl TrustLevel {
+    fn can_be_promoted(self) -> bool {
         matches!(self, Self::Unproved | Self::Alone)
     }
 }
 
 /// The keys that a device stored before the cluster recorded proofs. Those of a device with a certificate of another CA
 /// cannot be told from those of a namesake, so it must send them again.
-fn earlier_keys<R: Rows>(
+fn keys_stored_before_proofs<R: Rows>(
     rows: &R,
     identity: &Identity,
     enrolled: Option<&DeviceRecord>,
@@ -351,13 +359,13 @@ fn earlier_keys<R: Rows>(
     let mut proved = Vec::new();
     // A fleet key is the only credential of its identity.
     if identity.role == Role::Importer {
-        own().for_each(|key| remember(&mut proved, key.id));
+        own().for_each(|key| remember_key(&mut proved, key.id));
     } else if let Some(enrolled) = enrolled.filter(|_| own().next().is_some()) {
         let (level, since): (FeatureLevelRecord, _) = (rows.required(ONLY_ROW)?, proofs_since(rows)?);
         let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
         let earlier =
             own().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
-        earlier.for_each(|key| remember(&mut proved, key.id));
+        earlier.for_each(|key| remember_key(&mut proved, key.id));
     }
     Ok(proved)
 }
@@ -368,7 +376,7 @@ pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
     Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))
 }
 
-pub(super) fn remember(keys: &mut Vec<KeyId>, key: KeyId) {
+pub(super) fn remember_key(keys: &mut Vec<KeyId>, key: KeyId) {
     if !keys.contains(&key) {
         keys.push(key);
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::imports::dated_users;
-use crate::keys::rotation::{MachineKeyState, keys_of, older_keys_of};
+use crate::keys::rotation::{MachineKeyState, archived_keys_of, keys_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey, lookup};
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::VolumeKind;
@@ -22,7 +22,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
 
 /// Most keys that were set aside, and are read for a first report, or for a change of owner in an import.
-const OLDER_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
+const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
 
 /// The system volume in a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,12 +89,13 @@ fn keys_with_reported<'a, R: Rows>(
 ) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = keys_of(rows, machine)?;
     if is_first {
-        let older = older_keys_of(rows, &machine.id, OLDER_KEYS_READ_MAX)?;
+        let older = archived_keys_of(rows, &machine.id, ARCHIVED_KEYS_READ_MAX)?;
         keys.extend(older.into_iter().filter(|known| is_in_use(&known.key)));
     }
     let mut known: BTreeSet<KeyId> = keys.iter().map(|known| known.key.id).collect();
     for id in reported.filter(|id| known.insert(**id)) {
-        let key = lookup::key(rows, *id)?.filter(|key| key.machine == machine.id && !key.state.is_aside());
+        let key = lookup::key(rows, *id)?
+            .filter(|key| key.machine == machine.id && !key.state.is_disputed_or_withdrawn());
         keys.extend(key.map(|key| MachineKeyState::of(rows, key)).transpose()?);
     }
     Ok(keys)
@@ -120,7 +121,7 @@ impl<'a> ReportedUsers<'a> {
         self.domains.have(self.users, &assignment.user)
     }
 
-    /// Whether there are some, and none of them had the machine before the time `began`.
+    /// Whether there are some, and none of them had the machine before the time `held_since`.
     fn are_new_since(&self, access: &MachineAccess, began: Timestamp) -> bool {
         !self.users.is_empty() && !access.current().any(|own| self.has(own) && own.rights_from < began)
     }
@@ -152,7 +153,7 @@ impl MachineAccess {
     }
 
     /// Makes the next report compare the system volume with the stored keys, even if it repeats the last one.
-    pub(crate) fn check_volume_again(&mut self) {
+    pub(crate) fn request_volume_check(&mut self) {
         if let Some(system) = &mut self.system_volume {
             system.is_checked = false;
         }
@@ -181,7 +182,7 @@ impl MachineAccess {
         let is_listed = |key: KeyId| report.volumes.iter().any(|volume| volume.lists(key));
         // Anybody may know the id of a key.
         let listed = self.closed_keys.iter().map(|closed| closed.key_id).filter(|key| is_listed(*key));
-        let held: Vec<KeyId> = listed.filter(|key| self.holds(device, *key)).collect();
+        let held: Vec<KeyId> = listed.filter(|key| self.may_confirm_or_retire(device, *key)).collect();
         held.into_iter().for_each(|key| self.reopen(key));
         if self.is_trusted(device) {
             self.withheld.retain(|key| !is_listed(*key));
@@ -277,7 +278,7 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Closes the keys from before the time `began` whose volumes a `report` of a new system volume lacks.
+    /// Closes the keys from before the time `held_since` whose volumes a `report` of a new system volume lacks.
     fn close_missing_volumes<R: Rows>(
         &mut self,
         rows: &R,
@@ -306,8 +307,8 @@ impl MachineAccess {
         }
         let (keys, mut dated) = (keys_of(rows, &rows.required(&self.machine.row_key())?)?, Vec::new());
         // These need no closing, but one of them may be the first key of an owner.
-        let older = older_keys_of(rows, &self.machine, OLDER_KEYS_READ_MAX)?;
-        let all = keys.iter().chain(older.iter().filter(|known| !known.key.state.is_aside()));
+        let older = archived_keys_of(rows, &self.machine, ARCHIVED_KEYS_READ_MAX)?;
+        let all = keys.iter().chain(older.iter().filter(|known| !known.key.state.is_disputed_or_withdrawn()));
         for known in all.filter(|known| known.key.kind.opens_volume()) {
             // A withheld key may be a stranger's, unless an import has dated it.
             if !self.withheld.contains(&known.key.id) || lookup::origin(rows, known.key.id)?.is_some() {
@@ -325,7 +326,7 @@ impl MachineAccess {
             }
         }
         // If some keys were not read, any volume may have got a new one at each change.
-        let unread = if older.len() < OLDER_KEYS_READ_MAX { &[][..] } else { changes };
+        let unread = if older.len() < ARCHIVED_KEYS_READ_MAX { &[][..] } else { changes };
         let skipped: BTreeSet<KeyId> = older.iter().map(|known| known.key.id).collect();
         let mut closings = BTreeMap::new();
         for (old, made) in dated.iter().filter(|(old, _)| !skipped.contains(&old.id)) {
@@ -347,7 +348,7 @@ impl MachineAccess {
     }
 
     /// Works out again which keys the imports close, after a correction.
-    pub(crate) fn close_keys_again<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+    pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
         // A change that a later row has moved or hidden keeps keys closed, but closes none that a report has opened.
@@ -368,7 +369,7 @@ impl MachineAccess {
             let earlier = dated_users(&self.imports).filter(|(_, users)| !users.contains(&new.user));
             Some((others.chain(earlier.map(|(at, _)| at).filter(|at| *at < new.first)).min()?, new.first))
         };
-        self.assignments.iter().filter(|own| own.began_by_date()).filter_map(period).collect()
+        self.assignments.iter().filter(|own| own.starts_at_key_date()).filter_map(period).collect()
     }
 
     /// Ends the assignments of those who were last seen in the time of the `old` disk.
@@ -378,7 +379,7 @@ impl MachineAccess {
         }
         let is_of_old_disk = |own: &&Assignment| {
             let is_reported = own.source == AssignedBy::Device(reported.device) && reported.has(own);
-            old.contains(&own.last) && !is_reported && self.overrules(reported.device, own)
+            old.contains(&own.last) && !is_reported && self.may_end_assignment(reported.device, own)
         };
         let ended: Vec<Assignment> = self.current().filter(is_of_old_disk).cloned().collect();
         self.end(now, EndCause::NewVolume, |own| ended.contains(own));
@@ -386,10 +387,10 @@ impl MachineAccess {
     }
 
     fn close(&mut self, key_id: KeyId, at: Timestamp) {
-        self.close_as(ClosedKey { key_id, at, by_import: false });
+        self.add_closed_key(ClosedKey { key_id, at, by_import: false });
     }
 
-    pub(super) fn close_as(&mut self, new: ClosedKey) {
+    pub(super) fn add_closed_key(&mut self, new: ClosedKey) {
         match self.closed_keys.iter_mut().find(|old| old.key_id == new.key_id) {
             Some(old) => (old.at, old.by_import) = (old.at.min(new.at), old.by_import && new.by_import),
             None => self.closed_keys.push(new),

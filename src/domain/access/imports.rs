@@ -34,11 +34,11 @@ pub struct ImportStatement {
 }
 
 impl ImportStatement {
-    fn of_nobody(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
+    fn without_users(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
         Self { import, at, users: Vec::new(), made_at, has_new_key: false, overrules: false }
     }
 
-    fn is_of_forgotten(&self) -> bool {
+    fn is_of_forgotten_person(&self) -> bool {
         self.import == FORGOTTEN
     }
 
@@ -48,20 +48,20 @@ impl ImportStatement {
     }
 
     fn says_the_same(&self, other: &Self) -> bool {
-        (&self.users, self.is_of_forgotten()) == (&other.users, other.is_of_forgotten())
+        (&self.users, self.is_of_forgotten_person()) == (&other.users, other.is_of_forgotten_person())
             && (self.users.is_empty() || self.made_at == other.made_at)
     }
 
     /// Whether `others` name the same users for an older key and for a newer one.
-    fn is_within<'a>(&self, others: impl Iterator<Item = &'a Self> + Clone) -> bool {
+    fn is_enclosed_by<'a>(&self, others: impl Iterator<Item = &'a Self> + Clone) -> bool {
         let mut dates = others.filter(|other| other.users == self.users).filter_map(|other| other.made_at);
         self.made_at.is_some_and(|own| dates.clone().any(|at| at < own) && dates.any(|at| at > own))
     }
 
     /// Whether a replay needs it once newer imports are undone: it overrules, or the key before it is somebody else's.
-    fn is_a_turn(&self, all: &[Self]) -> bool {
+    fn is_needed_for_replay(&self, all: &[Self]) -> bool {
         // Overruled statements count again after an undo.
-        let signs = all.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten());
+        let signs = all.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten_person());
         let older = signs.filter(|other| other.made_at.is_some() && other.made_at < self.made_at);
         self.overrules
             || older.max_by_key(|other| other.made_at).is_none_or(|other| other.users != self.users)
@@ -69,15 +69,15 @@ impl ImportStatement {
 }
 
 /// The statements since the last import that overrules.
-fn counted(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> {
+fn in_effect(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> {
     let overruling = all.iter().rfind(|own| own.overrules && !own.users.is_empty());
     all.iter().skip_while(move |own| overruling.is_some_and(|last| last.import != own.import))
 }
 
 /// The date of each key for which a counted statement names users, and those users; none for a forgotten person.
 pub(super) fn dated_users(all: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
-    let forgotten = all.iter().filter(|own| own.is_of_forgotten());
-    let named = counted(all).filter(|own| !own.users.is_empty());
+    let forgotten = all.iter().filter(|own| own.is_of_forgotten_person());
+    let named = in_effect(all).filter(|own| !own.users.is_empty());
     forgotten.chain(named).filter_map(|own| Some((own.made_at?, &own.users[..])))
 }
 
@@ -89,12 +89,12 @@ impl MachineAccess {
 
     /// The import of each statement about the machine.
     pub(crate) fn named_by(&self) -> impl Iterator<Item = RequestId> {
-        self.imports.iter().filter(|own| !own.is_of_forgotten()).map(|own| own.import)
+        self.imports.iter().filter(|own| !own.is_of_forgotten_person()).map(|own| own.import)
     }
 
     /// Notes that the machine was known before its first recorded import, with the users that it has now.
-    pub(crate) fn predates_imports(&mut self, first_seen: Timestamp) {
-        let none = ImportStatement::of_nobody(UNRECORDED, first_seen, None);
+    pub(crate) fn note_state_before_imports(&mut self, first_seen: Timestamp) {
+        let none = ImportStatement::without_users(UNRECORDED, first_seen, None);
         let imported = self.current().filter(|own| own.source.is_import());
         let users = imported.map(|own| ImportStatement {
             at: own.rights_from,
@@ -107,7 +107,7 @@ impl MachineAccess {
     }
 
     /// Takes in a row of an import.
-    pub(crate) fn take_statement(&mut self, new: ImportStatement) {
+    pub(crate) fn apply_statement(&mut self, new: ImportStatement) {
         // The same file has the same id. If another import came between, the file counts as new.
         if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
             self.imports.retain(|old| old.import != new.import);
@@ -116,11 +116,11 @@ impl MachineAccess {
         let is_known = own.any(|old| new.users.is_empty() || old.says_the_same(&new));
         let replays = new.overrules && !new.users.is_empty();
         if !replays {
-            self.imported(new.row(), new.at);
+            self.apply_import_row(new.row(), new.at);
         }
         if !is_known {
             let now = new.at;
-            self.keep_statement(new);
+            self.store_statement(new);
             if replays {
                 self.replay_imports(now);
                 self.closed_keys.retain(|closed| !closed.by_import);
@@ -129,7 +129,7 @@ impl MachineAccess {
         self.begin_after_other_owners();
     }
 
-    fn keep_statement(&mut self, new: ImportStatement) {
+    fn store_statement(&mut self, new: ImportStatement) {
         let same: Vec<usize> =
             (0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(&new)).collect();
         if same.len() >= REPETITIONS_MAX {
@@ -144,13 +144,16 @@ impl MachineAccess {
             // A long row of keys must not push out the only sign of the owner before. An undo takes a whole import, so
             // neighbours in the same one are the safer stand-ins.
             let all = &self.imports;
-            let in_its_import =
-                |own: &ImportStatement| own.is_within(all.iter().filter(|other| other.import == own.import));
+            let in_its_import = |own: &ImportStatement| {
+                own.is_enclosed_by(all.iter().filter(|other| other.import == own.import))
+            };
             let in_all = |own: &ImportStatement| {
-                !own.is_of_forgotten() && own.is_within(all.iter()) && !own.is_a_turn(all)
+                !own.is_of_forgotten_person()
+                    && own.is_enclosed_by(all.iter())
+                    && !own.is_needed_for_replay(all)
             };
             let needless = all.iter().position(in_its_import).or_else(|| all.iter().position(in_all));
-            let place = needless.or_else(|| all.iter().position(|own| !own.is_of_forgotten()));
+            let place = needless.or_else(|| all.iter().position(|own| !own.is_of_forgotten_person()));
             self.imports.remove(place.unwrap_or(0));
         }
     }
@@ -158,7 +161,7 @@ impl MachineAccess {
     /// Lets a user who has got the machine back begin after the owner in between, whose keys are not theirs.
     fn begin_after_other_owners(&mut self) {
         let dated: Vec<_> = dated_users(&self.imports).collect();
-        for own in self.assignments.iter_mut().filter(|own| own.end.is_none() && own.began_by_date()) {
+        for own in self.assignments.iter_mut().filter(|own| own.end.is_none() && own.starts_at_key_date()) {
             let user = &own.user;
             let times = |is_named: bool| {
                 let rows = dated.iter().filter(move |(_, users)| users.contains(user) == is_named);
@@ -171,7 +174,7 @@ impl MachineAccess {
         }
     }
 
-    /// Forgets what `import` has said. The keys must then be [closed again](Self::close_keys_again).
+    /// Forgets what `import` has said. The keys must then be [closed again](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
         self.imports.retain(|old| old.import != import);
@@ -184,8 +187,8 @@ impl MachineAccess {
     /// The assignments that the statements alone make. `look` sees them after each statement.
     pub(super) fn replayed(&self, mut look: impl FnMut(&Self)) -> Self {
         let mut replayed = Self { new_volume_at: self.new_volume_at, ..Self::none(self.machine.clone()) };
-        for own in counted(&self.imports) {
-            replayed.imported(own.row(), own.at);
+        for own in in_effect(&self.imports) {
+            replayed.apply_import_row(own.row(), own.at);
             look(&replayed);
         }
         replayed
@@ -195,7 +198,7 @@ impl MachineAccess {
     fn replay_imports(&mut self, now: Timestamp) {
         let mut replayed = self.replayed(|_| ());
         for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
-            new.end = self.lasting_end(new);
+            new.end = self.inherited_end(new);
         }
         let is_replayed = |old: &Assignment| replayed.assignments.iter().any(|new| new.user == old.user);
         self.assignments.retain(|old| !old.source.is_import() || !is_replayed(old));
@@ -212,7 +215,7 @@ impl MachineAccess {
     }
 
     /// The end that a replayed assignment inherits from those of its user.
-    fn lasting_end(&self, new: &Assignment) -> Option<(Timestamp, EndCause)> {
+    fn inherited_end(&self, new: &Assignment) -> Option<(Timestamp, EndCause)> {
         let same = || self.assignments.iter().filter(|old| old.user == new.user && !old.is_undone());
         let still_counts = |old: &Assignment| match old.source {
             AssignedBy::Import { run, .. } => old.end.is_none() && self.is_named_by(run),
@@ -239,7 +242,7 @@ impl MachineAccess {
         self.assignments.retain(|own| !names.contains(&own.user));
         self.forget_statements(names);
         for at in times.iter().min().into_iter().chain(times.iter().max()) {
-            let sign = ImportStatement::of_nobody(FORGOTTEN, Timestamp(0), Some(*at));
+            let sign = ImportStatement::without_users(FORGOTTEN, Timestamp(0), Some(*at));
             if !self.imports.contains(&sign) {
                 self.imports.insert(0, sign);
             }

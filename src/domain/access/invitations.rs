@@ -221,11 +221,11 @@ impl InvitationRecord {
         ];
         ends.into_iter()
             .find_map(|(applies, end)| applies.then_some(end))
-            .map_or_else(|| self.overtaken(rows), |end| Ok(Some(end)))
+            .map_or_else(|| self.ending_event(rows), |end| Ok(Some(end)))
     }
 
     /// The event that has ended the invitation, and the seats that it gave, if there was one.
-    fn overtaken<S: Rows>(&self, rows: &S) -> Result<Option<&'static str>, StateError> {
+    fn ending_event<S: Rows>(&self, rows: &S) -> Result<Option<&'static str>, StateError> {
         if rows.required::<ClusterRecord>(ONLY_ROW)?.id != self.cluster {
             return Ok(Some("ended by a restore"));
         }
@@ -260,7 +260,7 @@ impl NodeKeyRecord {
         let is_valid = match &self.joining {
             Some(joining) if lookup::node(rows, self.id)?.is_none() => {
                 match rows.row::<InvitationRecord>(&joining.invitation.row_key())? {
-                    Some(invitation) => at < joining.expires_at && invitation.overtaken(rows)?.is_none(),
+                    Some(invitation) => at < joining.expires_at && invitation.ending_event(rows)?.is_none(),
                     None => false,
                 }
             }

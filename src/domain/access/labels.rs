@@ -103,12 +103,12 @@ impl MachineLabel {
 impl MachineAccess {
     /// Whether a `label` from `device` would change anything.
     pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
-        let is_new_serial = label.serial.as_ref().is_some_and(|serial| self.takes_serial(device, serial));
+        let is_new_serial = label.serial.as_ref().is_some_and(|serial| self.accepts_serial(device, serial));
         let is_first_call = device.is_some_and(|id| self.device(id).is_none());
         is_first_call
             || is_new_serial
-            || self.takes_name(device, &label.name)
-            || self.takes_tpm(device, label.tpm)
+            || self.accepts_name(device, &label.name)
+            || self.accepts_tpm(device, label.tpm)
             || (!label.unit.is_empty() && label.unit != self.unit)
     }
 
@@ -118,20 +118,20 @@ impl MachineAccess {
     }
 
     /// Whether `tpm` from `device` replaces the stored state.
-    pub(crate) fn takes_tpm(&self, device: Option<DeviceId>, tpm: TpmState) -> bool {
-        ![TpmState::Unknown, self.tpm].contains(&tpm) && self.speaks(device)
+    pub(crate) fn accepts_tpm(&self, device: Option<DeviceId>, tpm: TpmState) -> bool {
+        ![TpmState::Unknown, self.tpm].contains(&tpm) && self.is_authoritative(device)
     }
 
     /// Whether `serial` from `device` replaces the stored one.
-    pub(crate) fn takes_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
+    pub(crate) fn accepts_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
         match &self.serial {
-            None => self.speaks(device),
+            None => self.is_authoritative(device),
             Some(known) => self.is_trusted(device) && !is_same(known, serial),
         }
     }
 
-    fn takes_name(&self, device: Option<DeviceId>, name: &str) -> bool {
-        self.is_new_name(name) && (self.speaks(device) || !has(&self.claimed_names, name))
+    fn accepts_name(&self, device: Option<DeviceId>, name: &str) -> bool {
+        self.is_new_name(name) && (self.is_authoritative(device) || !has(&self.claimed_names, name))
     }
 
     /// Adds a name that a device gives the machine while it is not believed.

@@ -95,7 +95,7 @@ impl MachineLife {
     }
 
     /// Notes a new key. Otherwise a key could be moved to a machine that is due, and be purged without the wait.
-    pub(crate) fn got_key(&mut self, now: Timestamp) {
+    pub(crate) fn restart_purge_wait(&mut self, now: Timestamp) {
         if self.retirement().is_some() {
             (self.last_key_at, self.purge_request) = (now, None);
         }

@@ -1,7 +1,7 @@
 //! What is noted about single keys of a machine, and how that follows a key to another id or machine.
 
 use super::MachineAccess;
-use super::devices::{Standing, remember};
+use super::devices::{TrustLevel, remember_key};
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KeyRecord, KeyState};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
@@ -25,7 +25,7 @@ impl MachineAccess {
 
     /// Whether imports alone may take `key` back: no device has sent its secret, believed or not.
     pub fn rests_on_imports(&self, key: &KeyRecord) -> bool {
-        let mut devices = self.devices.iter().filter(|device| device.standing != Standing::Rejected);
+        let mut devices = self.devices.iter().filter(|device| device.standing != TrustLevel::Rejected);
         self.is_only_imported(key) && !devices.any(|device| device.proved.contains(&key.id))
     }
 
@@ -37,14 +37,14 @@ impl MachineAccess {
                 && key.state == KeyState::Active
                 && self.has_proved(device, key.id)
         };
-        matches!(self.standing(device), Standing::Accepted | Standing::Proved)
+        matches!(self.trust_level(device), TrustLevel::Accepted | TrustLevel::Proved)
             || (!self.is_rejected(device) && keys.iter().any(|known| is_proof(&known.key)))
     }
 
     /// Notes that `device` has sent the secret of `key`.
     pub(crate) fn confirm(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
-        if self.speaks(device) && key.escrowed_by.role == Role::Importer {
-            remember(&mut self.confirmed, key.id);
+        if self.is_authoritative(device) && key.escrowed_by.role == Role::Importer {
+            remember_key(&mut self.confirmed, key.id);
         }
     }
 
@@ -55,7 +55,7 @@ impl MachineAccess {
     }
 
     /// Notes that a device uses `key`, which is or was replaced.
-    pub(crate) fn use_again(&mut self, key: KeyId, now: Timestamp) {
+    pub(crate) fn note_reuse(&mut self, key: KeyId, now: Timestamp) {
         self.used_again.retain(|(old, _)| *old != key);
         self.used_again.push((key, now));
         self.used_again.drain(..self.used_again.len().saturating_sub(USED_AGAIN_MAX));
@@ -72,7 +72,7 @@ impl MachineAccess {
 
     /// Forgets the proofs of a key that goes to another machine, since its id may come back with another secret. Its
     /// restrictions stay, for the case that the move is taken back.
-    pub(crate) fn lose_key(&mut self, key: KeyId) {
+    pub(crate) fn forget_proofs_of(&mut self, key: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         proofs.chain([&mut self.confirmed, &mut self.shared]).for_each(|keys| keys.retain(|own| *own != key));
     }
@@ -83,17 +83,17 @@ impl MachineAccess {
             self.withhold(&[key]);
         }
         if let Some(closed) = other.closed_keys.iter().find(|closed| closed.key_id == key) {
-            self.close_as(closed.clone());
+            self.add_closed_key(closed.clone());
         }
     }
 
     /// Gives `key` the proofs of `copy`, which has the same secret.
     pub(crate) fn copy_proofs(&mut self, copy: &KeyRecord, key: KeyId) {
         for device in self.devices.iter_mut().filter(|device| device.proved.contains(&copy.id)) {
-            remember(&mut device.proved, key);
+            remember_key(&mut device.proved, key);
         }
         if !self.is_only_imported(copy) && !self.withheld.contains(&copy.id) {
-            remember(&mut self.confirmed, key);
+            remember_key(&mut self.confirmed, key);
         }
     }
 }

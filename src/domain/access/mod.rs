@@ -53,7 +53,7 @@ use self::life::MachineLife;
 pub(crate) use self::marks::counts_as_clone_until;
 use self::people::UserNames;
 use crate::keys::KeyState;
-use crate::keys::rotation::{MachineKeyState, is_listed};
+use crate::keys::rotation::{MachineKeyState, is_archived};
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
@@ -190,9 +190,9 @@ impl MachineAccess {
         known: &'a MachineKeyState,
     ) -> Result<Vec<&'a Assignment>, StateError> {
         let (mut holders, key): (Vec<_>, _) = (self.holders(known).collect(), &known.key);
-        if !holders.is_empty() && !is_listed(rows, key)? {
+        if !holders.is_empty() && is_archived(rows, key)? {
             let made = disks::made_at(rows, key)?;
-            holders.retain(|assignment| assignment.began() <= made);
+            holders.retain(|assignment| assignment.held_since() <= made);
         }
         Ok(holders)
     }
@@ -205,14 +205,14 @@ impl MachineAccess {
         let closed_at = self.closed_at(key.key.id);
         self.current().filter(move |assignment| {
             retired_at.is_none_or(|retired_at| assignment.rights_from < retired_at)
-                && closed_at.is_none_or(|closed_at| assignment.began() < closed_at)
+                && closed_at.is_none_or(|closed_at| assignment.held_since() < closed_at)
                 && match key.key.state {
                     KeyState::Withdrawn => false,
                     // It may be the drive of a colleague, or of the last user.
                     _ if key.key.volume.is_removable() => false,
                     // It may be the key of another machine, unless their own device has sent it.
                     KeyState::Disputed => self.has_proved(assignment.source.device(), key.key.id),
-                    _ => self.reaches(&assignment.source, key.key.id),
+                    _ => self.source_grants_key(&assignment.source, key.key.id),
                 }
         })
     }
@@ -234,13 +234,13 @@ impl MachineAccess {
         self.imports.extend(other.imports);
         self.imports.sort_by_key(|statement| statement.at);
         self.bound_statements();
-        other.confirmed.into_iter().for_each(|key| devices::remember(&mut self.confirmed, key));
+        other.confirmed.into_iter().for_each(|key| devices::remember_key(&mut self.confirmed, key));
         self.shared.extend(other.shared);
         self.assignments.extend(other.assignments);
         let new_devices = other.devices.into_iter().filter(|device| self.device(device.id).is_none());
         self.devices.extend(new_devices.collect::<Vec<_>>());
         self.withhold(&other.withheld);
-        other.closed_keys.into_iter().for_each(|closed| self.close_as(closed));
+        other.closed_keys.into_iter().for_each(|closed| self.add_closed_key(closed));
         self.claimed_names.extend(other.claimed_names);
         other.names.iter().for_each(|name| self.note_name(name));
         self.serial = self.serial.take().or(other.serial);

@@ -25,7 +25,7 @@ pub mod unapplied;
 pub use self::access::computers::CERTIFICATE_NAME_MAX_BYTES;
 pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
 pub use self::access::reveal::{REASON_MAX_BYTES, check_reason};
-pub use self::access::revocation::check_room as check_list_fits;
+pub use self::access::revocation::check_list_fits;
 pub use self::access::sign_in::SIGN_INS_PER_HOUR_MAX;
 pub use self::audit::reconcile::check as check_entry;
 pub use self::cluster::feature_level::too_new;

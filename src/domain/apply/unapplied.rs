@@ -162,7 +162,7 @@ fn may_be_of_purged_machine<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, 
 
 /// The state of an uncertain key. A withdrawn key stays withdrawn.
 pub fn disputed(state: KeyState) -> KeyState {
-    if state.is_aside() { state } else { KeyState::Disputed }
+    if state.is_disputed_or_withdrawn() { state } else { KeyState::Disputed }
 }
 
 #[cfg(test)]

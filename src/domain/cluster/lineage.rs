@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::lookup;
 use crate::legacy;
+pub use crate::released::names::lineage::*;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{ClusterId, NodeId, RequestId, Timestamp};
@@ -94,7 +95,7 @@ impl Lineage {
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
-pub fn may_speak_for_kin<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateError> {
+pub fn may_represent_related_cluster<R: Rows>(rows: &R, node: NodeId) -> Result<bool, StateError> {
     let Some(departed) = lookup::departed(rows)?.into_iter().find(|gone| gone.id == node) else {
         return Ok(true);
     };

@@ -60,7 +60,7 @@ impl FeatureLevel {
             | Action::DecideExemption(_)
             | Action::SetCompliancePolicy(_) => Self::COMPLIANCE,
             Action::EscrowMany(_) | Action::ImportMachines(_) => Self::BULK,
-            Action::Salvage(keys) if keys.iter().any(|found| found.key.state.is_aside()) => Self::VERSION_0_2,
+            Action::Salvage(keys) if keys.iter().any(|found| found.key.state.is_disputed_or_withdrawn()) => Self::VERSION_0_2,
             Action::Salvage(_) => Self::SALVAGE,
             Action::ImportKeys(_) | Action::Review(_) => Self::MACHINES,
         }

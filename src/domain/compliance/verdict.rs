@@ -67,7 +67,7 @@ impl KeyFacts {
     pub fn of(key: &KeyRecord, state: KeyState) -> Option<Self> {
         let in_use = matches!(state, KeyState::Active | KeyState::Disclosed);
         let may_open = in_use || state == KeyState::Pending;
-        (key.kind.opens_volume() && !state.is_aside()).then(|| Self {
+        (key.kind.opens_volume() && !state.is_disputed_or_withdrawn()).then(|| Self {
             id: key.id,
             volume: key.volume.clone(),
             in_use,

@@ -49,7 +49,7 @@ named!(KeyState, "state":
 
 impl KeyState {
     /// Whether the key is kept aside: it counts for no volume, and no rotation concerns it.
-    pub fn is_aside(self) -> bool {
+    pub fn is_disputed_or_withdrawn(self) -> bool {
         matches!(self, Self::Disputed | Self::Withdrawn)
     }
 }

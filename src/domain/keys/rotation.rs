@@ -83,7 +83,7 @@ impl MachineKeyState {
     /// `machine` has the time for keys that were revealed before the cluster recorded it with the key.
     pub fn owes_since(&self, machine: &MachineRecord) -> Option<Timestamp> {
         let Self { key, history } = self;
-        if history.replaced_by.is_some() || key.state.is_aside() {
+        if history.replaced_by.is_some() || key.state.is_disputed_or_withdrawn() {
             return None;
         }
         let of_old = || machine.rotation_owed_since.filter(|_| key.state == KeyState::Disclosed);
@@ -96,7 +96,7 @@ impl MachineKeyState {
         new.kind == old.kind
             && old.position < new.position
             && other.history.replaced_by.is_none()
-            && !(old.state.is_aside() || new.state.is_aside())
+            && !(old.state.is_disputed_or_withdrawn() || new.state.is_disputed_or_withdrawn())
     }
 }
 
@@ -141,7 +141,7 @@ pub fn status_with<R: Rows>(
 /// [`StateError`] if the storage fails or a key is missing.
 pub fn keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
-    keys.retain(|known| !known.key.state.is_aside());
+    keys.retain(|known| !known.key.state.is_disputed_or_withdrawn());
     Ok(keys)
 }
 
@@ -160,13 +160,13 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
 /// As [`keys_of`].
 pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
-    keys.extend(older_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
+    keys.extend(archived_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
     keys.sort_by_key(|known| known.key.id);
     Ok(keys)
 }
 
 /// The last `limit` keys of `machine` that were set aside, in any state.
-pub(crate) fn older_keys_of<R: Rows>(
+pub(crate) fn archived_keys_of<R: Rows>(
     rows: &R,
     machine: &MachineId,
     limit: usize,
@@ -176,8 +176,8 @@ pub(crate) fn older_keys_of<R: Rows>(
 }
 
 /// Whether `key` is among the [recent keys](recent_keys_of) of its machine. Otherwise it was set aside.
-pub(crate) fn is_listed<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
-    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_some())
+pub(crate) fn is_archived<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_none())
 }
 
 /// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.

@@ -6,6 +6,7 @@
 pub mod audit;
 pub mod command;
 pub mod disclosure;
+pub mod names;
 pub mod paths;
 mod reports;
 pub mod source;

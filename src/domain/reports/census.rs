@@ -11,12 +11,13 @@ use crate::compliance::{CompliancePolicy, Finding, FindingKind, ReasonKind, Stat
 use crate::keys::{KeyRecord, KeyState};
 use crate::machines::inventory::Description;
 use crate::machines::reported::MachineState;
+pub use crate::released::names::census::*;
 use crate::values::ids::{MachineId, Timestamp, UserName};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
 
 /// Weeks that the course of the fleet goes back.
-pub const COURSE_WEEKS: u64 = 12;
+pub const TREND_WEEKS: u64 = 12;
 /// The findings, the most urgent first. Silence is the last.
 pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [
     FindingKind::RecoveryKeyMissing,
@@ -123,7 +124,7 @@ impl MachineQuery {
 impl Census {
     /// An empty census.
     pub fn new(query: &MachineQuery, policy: CompliancePolicy) -> Self {
-        let before = (1..=COURSE_WEEKS)
+        let before = (1..=TREND_WEEKS)
             .rev()
             .map(|weeks| MachineQuery::of_all(Some(query.weeks_before(weeks)), query.at));
         let course = before.chain([query.clone()]).map(|week| (week, BTreeMap::new())).collect();

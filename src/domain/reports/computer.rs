@@ -108,8 +108,10 @@ fn error_cell(judged: &JudgedMachine<'_>) -> Cell {
 fn keys_in_escrow(judged: &JudgedMachine<'_>, volume: &VolumeId) -> Cell {
     let keys = judged.bundle.keys.iter().filter(|known| known.key.volume == *volume);
     Cell::list(keys.filter_map(|known| {
-        let state =
-            judged.query.key_state(known).filter(|state| *state != KeyState::Retired && !state.is_aside())?;
+        let state = judged
+            .query
+            .key_state(known)
+            .filter(|state| *state != KeyState::Retired && !state.is_disputed_or_withdrawn())?;
         Some(format!("{} {state}", known.key.id))
     }))
 }

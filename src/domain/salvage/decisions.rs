@@ -129,7 +129,9 @@ impl<'a> Subject<'a> {
                 vec![Self::Enrolment(machine)]
             }
             Some(DeviceSettled { device, accepted: true, .. }) => vec![Self::Device(*device)],
-            Some(KeyStateChanged { key_id, state, .. }) if !state.is_aside() => vec![Self::Key(*key_id)],
+            Some(KeyStateChanged { key_id, state, .. }) if !state.is_disputed_or_withdrawn() => {
+                vec![Self::Key(*key_id)]
+            }
             Some(KeyMoved { key_id, .. }) => vec![Self::Key(*key_id)],
             // A thief may start the computer.
             Some(MachineReactivated { machine }) if role != Role::Officer => vec![Self::Retirement(machine)],

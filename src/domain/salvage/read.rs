@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Change, LostChange, RETURNED_PART_BYTES};
 use crate::access::assignments::Assignment;
 use crate::access::credential::SessionGeneration;
-use crate::access::devices::Standing;
+use crate::access::devices::TrustLevel;
 use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
 use crate::access::names::resolve;
@@ -226,7 +226,7 @@ fn of_event<R: Rows>(
             .filter(|last| matches!(last, Change::Device { device, .. } if device.is_revoked))
             .or(Some(Change::DeviceRevoked { machine })),
         DeviceSettled { machine, device, accepted: false } => access(&machine)?
-            .filter(|access| access.device(device).is_none_or(|own| own.standing == Standing::Rejected))
+            .filter(|access| access.device(device).is_none_or(|own| own.standing == TrustLevel::Rejected))
             .map(|_| Change::DeviceRejected { machine, device }),
         EnrolmentKeyRevoked { enrolment_key: id, with_devices } => {
             Some(Change::EnrolmentKeyRevoked { id, with_devices })

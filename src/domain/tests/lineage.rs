@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::cluster::KeyringRecord;
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
-use crate::cluster::lineage::{Lineage, PREDECESSORS_MAX, may_speak_for_kin};
+use crate::cluster::lineage::{Lineage, PREDECESSORS_MAX, may_represent_related_cluster};
 use crate::command::{Action, AdmitNode, BackupAction, RecoverCluster, RemoveNode, Reply};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
@@ -62,6 +62,9 @@ fn a_node_that_was_left_behind_is_heard_and_a_removed_one_is_not() {
     });
     change(&mut replica, Role::Operator, admit(4));
     change(&mut replica, Role::Operator, remove(4));
-    assert_eq!([2, 3, 4].map(|node| may_speak_for_kin(&replica.state, node).unwrap()), [true, false, false]);
+    assert_eq!(
+        [2, 3, 4].map(|node| may_represent_related_cluster(&replica.state, node).unwrap()),
+        [true, false, false]
+    );
     assert_eq!(ancestors(&replica), [1]);
 }

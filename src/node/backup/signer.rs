@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use strongroom_domain::access::invitations::NodeKeyRecord;
-use strongroom_domain::cluster::lineage::{Lineage, may_speak_for_kin};
+use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;
@@ -121,7 +121,7 @@ impl BackupContents {
             if record.is_some_and(|record| record.public_key.is_none() && record.joining.is_none()) {
                 return Ok(Some(format!("its signer, node {node}, was revoked")));
             }
-            if !may_speak_for_kin(&witness.rows, node)? {
+            if !may_represent_related_cluster(&witness.rows, node)? {
                 return Ok(Some(format!("its signer, node {node}, was removed")));
             }
         }

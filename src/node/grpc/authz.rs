@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use strongroom_domain::cluster::lineage::may_speak_for_kin;
+use strongroom_domain::cluster::lineage::may_represent_related_cluster;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use tonic::Request;
@@ -121,7 +121,7 @@ impl Service {
         }
         let Some(own) = self.node.origin()? else { return Ok(()) };
         let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
-        if is_predecessor && may_speak_for_kin(&self.node.view()?, id)? {
+        if is_predecessor && may_represent_related_cluster(&self.node.view()?, id)? {
             let why = format!("this node belongs to cluster {}, which was restored from yours", own.cluster);
             return Err(ServiceError::failed_precondition(why));
         }

@@ -16,7 +16,7 @@ pub(super) fn assigned_since(policy: &Policy, machine: &MachineRecord, user: &Us
 }
 
 /// Whether a reveal of `key` needs a second person.
-pub(super) fn is_guarded<R: Rows>(
+pub(super) fn needs_second_person<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,

@@ -238,11 +238,13 @@ pub fn judge<R: Rows>(
     if let Some(denial) = denial {
         return denied(denial, Some(key.machine));
     }
-    if !grounds.always_approve && !is_guarded_under(rows, (grounds.policy, grounds.level), &key, asked.at)? {
+    if !grounds.always_approve
+        && !needs_second_person_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
+    {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
     let approval: Option<Approval> = rows.row(&Approval::row_key(key.id, &asked.by.person()))?;
-    let decision = match approval.filter(|approval| is_for(approval, asked)) {
+    let decision = match approval.filter(|approval| approval_matches(approval, asked)) {
         Some(approval) if grounds.policy.grants(&approval) => {
             Disclosure::Granted(Box::new(Granted { key, machine, approval: Some(approval) }))
         }
@@ -257,7 +259,9 @@ fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, S
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
     for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
         ids.extend(
-            keys::lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine),
+            keys::lookup::key(rows, copy)?
+                .filter(|copy| !copy.state.is_disputed_or_withdrawn())
+                .map(|copy| copy.machine),
         );
     }
     ids.iter().filter_map(|id| machines::lookup::machine(rows, id).transpose()).collect()
@@ -302,19 +306,23 @@ fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
 }
 
 /// Whether a reveal of `key` needs a second person.
-pub(crate) fn is_guarded<R: Rows>(rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
-    is_guarded_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
+pub(crate) fn needs_second_person<R: Rows>(
+    rows: &R,
+    key: &KeyRecord,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
 }
 
 /// The policy may list a machine under any of its names.
-fn is_guarded_under<R: Rows>(
+fn needs_second_person_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
     if legacy::APPROVAL_BY_ID.holds_at(level) {
-        return earlier::is_guarded(rows, (policy, level), key);
+        return earlier::needs_second_person(rows, (policy, level), key);
     }
     let patterns = PatternSet::new(policy.approval_patterns());
     let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
@@ -328,7 +336,7 @@ fn is_guarded_under<R: Rows>(
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
 /// too.
-pub(crate) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
+pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
     approval.expires_at > asked.at
         && approval.asked_by == *asked.by
         && approval.user.as_ref() == asked.user

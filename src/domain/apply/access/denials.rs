@@ -44,12 +44,12 @@ pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     // The name of a person has no space.
     let person = format!("{} without fault", context.by().person());
     let mut tally = lookup::denials(context.state, &person)?;
-    let has_room = limit_denials(&tally.slots, context.at).is_ok();
-    if has_room {
+    let is_within_limit = limit_denials(&tally.slots, context.at).is_ok();
+    if is_within_limit {
         tally.slots.count(context.at);
         context.state.put(&tally);
     }
-    Ok(has_room)
+    Ok(is_within_limit)
 }
 
 /// Counts a denial that was recorded.

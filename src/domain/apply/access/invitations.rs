@@ -90,7 +90,7 @@ fn invite<S: State>(
     }
     check_range("hours", hours, INVITATION_HOURS_MAX)?;
     check_invitee(context, invitee)?;
-    make_room(context)?;
+    delete_oldest_if_full(context)?;
     let expires_at = Timestamp(context.at.0.saturating_add(u64::from(hours) * HOUR_MS));
     let cluster = context.state.required::<ClusterRecord>(ONLY_ROW)?.id;
     context.state.put_new(&InvitationRecord {
@@ -138,7 +138,7 @@ fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> 
 }
 
 /// Deletes the oldest invitation that has ended, if the table is full. Until then its token gets a precise error.
-fn make_room<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let mut all: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
     if all.len() < INVITATIONS_MAX {
         return Ok(());

@@ -5,7 +5,7 @@ use super::{edit, enrolment};
 use crate::access::MachineAccess;
 use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
 use crate::access::changes::MachineChange;
-use crate::access::devices::Standing;
+use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::MachineName;
 use crate::access::people::UserNames;
@@ -41,8 +41,12 @@ pub(crate) fn apply<S: State>(
     match change {
         MachineChange::AddUser(user) => add_user(context, &machine()?, user)?,
         MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
-        MachineChange::AcceptDevice(device) => settle(context, &machine()?, *device, Standing::Accepted)?,
-        MachineChange::RejectDevice(device) => settle(context, &machine()?, *device, Standing::Rejected)?,
+        MachineChange::AcceptDevice(device) => {
+            set_trust_level(context, &machine()?, *device, TrustLevel::Accepted)?
+        }
+        MachineChange::RejectDevice(device) => {
+            set_trust_level(context, &machine()?, *device, TrustLevel::Rejected)?
+        }
         // A device may have enrolled and never called again.
         MachineChange::Release => release(context, id)?,
     }
@@ -110,11 +114,11 @@ fn remove_user<S: State>(
     Ok(())
 }
 
-pub(crate) fn settle<S: State>(
+pub(crate) fn set_trust_level<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     id: DeviceId,
-    standing: Standing,
+    standing: TrustLevel,
 ) -> Result<(), ApplyError> {
     let (access, at) = (MachineAccess::read(context.state, machine, context.at)?, context.at);
     let Some(device) = access.device(id) else {
@@ -132,15 +136,15 @@ pub(crate) fn settle<S: State>(
             && key.escrowed_at >= device.first_seen
     };
     let own = keys.iter().map(|known| &known.key).filter(is_own).map(|key| key.id).collect();
-    let accepted = standing == Standing::Accepted;
+    let accepted = standing == TrustLevel::Accepted;
     edit(context, machine, |access| {
         if accepted {
-            access.believe(id, standing);
-            access.doubt_devices(|_| true);
+            access.promote_device(id, standing);
+            access.demote_sole_devices(|_| true);
         } else {
             access.reject(id, own, at);
         }
-        access.check_volume_again();
+        access.request_volume_check();
     })?;
     context.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
     for enrolled in

@@ -72,9 +72,9 @@ impl AccessEdit {
             None => (None, MachineAccess::none(id.clone())),
         };
         let device = context.command.source.device();
-        if let Some(device) = device.filter(|device| !access.hear_again(*device)) {
+        if let Some(device) = device.filter(|device| !access.note_known_caller(*device)) {
             let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
-            access.meet(context.state, (device, context.by()), &keys, context.at)?;
+            access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
         Ok(Self { access, device, stored })
     }
@@ -90,7 +90,7 @@ impl AccessEdit {
     }
 
     /// Notes that the caller has sent the secret of `key`, which was stored before.
-    pub fn sent_again<S: State>(
+    pub fn note_resent_key<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
@@ -99,7 +99,12 @@ impl AccessEdit {
         let is_import = self.device.is_none() && context.by().role == Role::Importer;
         if !(is_import && self.access.waits_for_device(key)) && self.access.is_new_proof(self.device, key.id)
         {
-            self.access.sent_again(context.state, self.device, key, &keys_of(context.state, machine)?)?;
+            self.access.note_resent_key(
+                context.state,
+                self.device,
+                key,
+                &keys_of(context.state, machine)?,
+            )?;
         }
         Ok(())
     }
@@ -118,11 +123,12 @@ impl AccessEdit {
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         let Self { access, device, .. } = self;
-        access.saw_only(*device, &report.users);
-        in_order(&report.users, at).for_each(|(user, seen)| access.saw(*device, user, seen, context.at));
+        access.note_omitted_users(*device, &report.users);
+        in_order(&report.users, at)
+            .for_each(|(user, seen)| access.note_user(*device, user, seen, context.at));
         access.reporter = Some((*device, context.at));
-        if access.speaks(*device) {
-            access.share_keys(*device);
+        if access.is_authoritative(*device) {
+            access.release_keys_of(*device);
             access.note_name(&report.name);
             let new = MachineRecord::first_heard_of(access.machine.clone(), context.at);
             access.check_volume(
@@ -147,7 +153,7 @@ impl AccessEdit {
         };
         if now.0 == id
             && now.1 != was
-            && self.access.speaks(Some(id))
+            && self.access.is_authoritative(Some(id))
             && let Some(stored) = lookup::compliance(context.state, &self.access.machine)?
         {
             let machine = lookup::machine(context.state, &self.access.machine)?;
@@ -169,7 +175,7 @@ impl AccessEdit {
         if access.life.retirement().is_some() || id.is_stand_in() {
             access.end(context.at, EndCause::Retired, |_| true);
         }
-        let unshared = unshare(context, &mut access)?;
+        let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.bound_assignments();
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
@@ -190,12 +196,12 @@ impl AccessEdit {
         }
         context.state.put(&access);
         copy_users(context, &access)?;
-        unshared.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))
+        unshared.into_iter().try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))
     }
 }
 
 /// Takes the mark off shared keys that are no longer in use here, and returns their secrets.
-fn unshare<S: State>(
+fn unmark_unused_shared_keys<S: State>(
     context: &ApplyContext<'_, S>,
     access: &mut MachineAccess,
 ) -> Result<Vec<Fingerprint>, StateError> {

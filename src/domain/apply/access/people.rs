@@ -84,12 +84,12 @@ pub(crate) fn release<S: State>(
         return Ok(reply);
     }
     let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
-    let staying = staying_name(person.as_ref(), name);
+    let remaining = remaining_name(person.as_ref(), name);
     let forms = domains.names_of(name);
     let all = UserNames::of(context.state, &domains, name)?;
     let names: Vec<UserName> =
-        all.iter().filter(|own| staying.is_none() || forms.contains(own)).cloned().collect();
-    let machines = if keeps_machines { 0 } else { end_assignments(context, &names, staying.is_none())? };
+        all.iter().filter(|own| remaining.is_none() || forms.contains(own)).cloned().collect();
+    let machines = if keeps_machines { 0 } else { end_assignments(context, &names, remaining.is_none())? };
     if machines > 0 || person.is_some() {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
@@ -108,31 +108,31 @@ pub(crate) fn release<S: State>(
             );
         }
         None => {}
-        Some(person) => take_names(context, person, &names, staying)?,
+        Some(person) => remove_names(context, person, &names, remaining)?,
     }
     requests::remember(context, Reply::AccessChanged)
 }
 
 /// The name that the holder of `name` goes on signing in with, if that is another one.
-pub(crate) fn staying_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
+pub(crate) fn remaining_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
     let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
-    person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|staying| staying != name)
+    person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|remaining| remaining != name)
 }
 
-/// Takes `names` from `person`, whose account goes on under `staying`, or is no longer bound.
-pub(crate) fn take_names<S: State>(
+/// Takes `names` from `person`, whose account goes on under `remaining`, or is no longer bound.
+pub(crate) fn remove_names<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut person: Person,
     names: &[UserName],
-    staying: Option<UserName>,
+    remaining: Option<UserName>,
 ) -> Result<(), StateError> {
     if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
         end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
     }
     person.names.retain(|own| !names.contains(&own.name));
-    person.binding = person.binding.zip(staying).map(|(mut binding, staying)| {
+    person.binding = person.binding.zip(remaining).map(|(mut binding, remaining)| {
         if names.contains(&binding.name) {
-            binding.name = staying;
+            binding.name = remaining;
         }
         binding
     });

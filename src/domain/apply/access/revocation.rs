@@ -27,7 +27,7 @@ pub(crate) fn apply<S: State>(
         return Ok(Reply::Unfinished);
     }
     if part.place == 0 {
-        check_room(&ListRecord::all(context.state)?, list)?;
+        check_list_fits(&ListRecord::all(context.state)?, list)?;
         delete_parts(context, record.arriving.take().map(|other| other.heading));
     }
     context.state.put(part);
@@ -56,7 +56,7 @@ fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {
 }
 
 /// Checks that `list` fits beside the lists of other scopes.
-pub fn check_room(records: &[ListRecord], list: &ListHeading) -> Result<(), Refusal> {
+pub fn check_list_fits(records: &[ListRecord], list: &ListHeading) -> Result<(), Refusal> {
     let others = || records.iter().filter(|other| other.scope != list.scope);
     let headings = || {
         others().flat_map(|other| other.stored.iter().chain(other.arriving.iter().map(|own| &own.heading)))

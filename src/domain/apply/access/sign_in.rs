@@ -26,13 +26,13 @@ pub(crate) fn apply<S: State>(
     }
     // A tally of its own, so that sign-ins block no request. The name of a person has no space.
     let mut tally = lookup::denials(context.state, &format!("{} signing in", context.by().person()))?;
-    let has_room = tally.slots.within(HOUR_MS, context.at) < SIGN_INS_PER_HOUR_MAX;
-    tally.unrecorded += u64::from(!has_room);
-    if has_room || is_power_of_ten(tally.unrecorded) {
+    let is_within_limit = tally.slots.within(HOUR_MS, context.at) < SIGN_INS_PER_HOUR_MAX;
+    tally.unrecorded += u64::from(!is_within_limit);
+    if is_within_limit || is_power_of_ten(tally.unrecorded) {
         let NoteSignIn { way, roles, at } = note.clone();
         context.audit(AuditEvent::SignedIn { way, roles, signed_in_at: at, over_limit: tally.unrecorded });
     }
-    if has_room {
+    if is_within_limit {
         tally.slots.count(context.at);
         tally.unrecorded = 0;
     }

@@ -25,10 +25,11 @@ pub(crate) fn report<S: State>(
         let id = machine::addressed(context, &report.machine, domain_by(context.by(), &report.domain))?;
         let device = context.command.source.device();
         // Or a stranger who claims the name could hide a change, or raise an alarm.
-        let is_believed = lookup::access(context.state, &id)?.is_none_or(|access| access.speaks(device));
+        let is_authoritative =
+            lookup::access(context.state, &id)?.is_none_or(|access| access.is_authoritative(device));
         let now = context.at;
         edit(context, &id, |record| {
-            let own = AgentReport { changed_at: own.changed_at.filter(|_| is_believed), ..own.clone() };
+            let own = AgentReport { changed_at: own.changed_at.filter(|_| is_authoritative), ..own.clone() };
             let known = record.report.replace(own.clone()).and_then(|known| known.changed_at);
             // The age is taken once. The clock of the device may be set afterwards.
             match own.changed_at.filter(|at| known != Some(*at)) {

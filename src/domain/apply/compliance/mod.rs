@@ -88,7 +88,7 @@ fn receive<S: State>(
     {
         life::bring_back(context, &mut edit, false);
     }
-    if !edit.access.speaks(edit.device) {
+    if !edit.access.is_authoritative(edit.device) {
         reports.iter().for_each(|report| edit.access.claim_name(&report.name));
         keep_names(context, machine, &mut reports)?;
     }
@@ -218,8 +218,9 @@ fn merge<S: State>(
         if outcome != Merged::Superseded {
             edit.reported(context, machine, (&report, last.at))?;
         } else if credible_time(report.at, stamp) == report.at {
-            in_order(&report.users, report.at)
-                .for_each(|(user, seen)| edit.access.saw_earlier(edit.device, user, seen, context.at));
+            in_order(&report.users, report.at).for_each(|(user, seen)| {
+                edit.access.note_user_of_late_report(edit.device, user, seen, context.at)
+            });
         }
     }
     let ReportMerger { mut last, seen, record, name_before, is_replaced, history, .. } = merger;

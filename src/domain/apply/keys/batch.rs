@@ -16,15 +16,15 @@ use crate::values::ids::MachineId;
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]
 pub(crate) struct BatchNotes {
-    /// The free places of machines with many keys: see [`take_place`](super::capacity::take_place).
-    pub free_places: BTreeMap<MachineId, usize>,
+    /// The free places of machines with many keys: see [`reserve_slot`](super::capacity::reserve_slot).
+    pub free_slots: BTreeMap<MachineId, usize>,
     /// The machines that wait for the end of the command. `None` in a command that settles each change at once.
-    unsettled: Option<BTreeMap<MachineId, MachineNews>>,
+    postponed: Option<BTreeMap<MachineId, PostponedWork>>,
 }
 
 /// What has changed about a machine.
 #[derive(Default)]
-struct MachineNews {
+struct PostponedWork {
     /// A key has another place or state.
     has_other_keys: bool,
     /// Each change of owner that a row has shown since. A later row may move or hide one, which must not open a key.
@@ -37,10 +37,10 @@ pub(crate) fn run<'a, S: State, T, E: From<StateError>>(
     context: &mut ApplyContext<'a, S>,
     work: impl FnOnce(&mut ApplyContext<'a, S>) -> Result<T, E>,
 ) -> Result<T, E> {
-    context.batch.unsettled = Some(BTreeMap::new());
+    context.batch.postponed = Some(BTreeMap::new());
     let result = work(context);
-    for (id, news) in context.batch.unsettled.take().unwrap_or_default() {
-        work_out(context, &id, news)?;
+    for (id, work) in context.batch.postponed.take().unwrap_or_default() {
+        recompute(context, &id, work)?;
     }
     result
 }
@@ -51,9 +51,9 @@ pub(crate) fn owners_changed<S: State>(
     edit: &mut AccessEdit,
 ) -> Result<(), StateError> {
     let changes = edit.access.changes_of_owner();
-    match &mut context.batch.unsettled {
-        Some(unsettled) if !changes.is_empty() => {
-            unsettled.entry(edit.access.machine.clone()).or_default().owners.extend(changes);
+    match &mut context.batch.postponed {
+        Some(postponed) if !changes.is_empty() => {
+            postponed.entry(edit.access.machine.clone()).or_default().owners.extend(changes);
             Ok(())
         }
         _ => edit.access.close_keys_at(context.state, &changes),
@@ -65,37 +65,37 @@ pub(crate) fn keys_changed<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<(), StateError> {
-    let Some(unsettled) = &mut context.batch.unsettled else {
-        return work_out(context, id, MachineNews { has_other_keys: true, owners: BTreeSet::new() });
+    let Some(postponed) = &mut context.batch.postponed else {
+        return recompute(context, id, PostponedWork { has_other_keys: true, owners: BTreeSet::new() });
     };
-    unsettled.entry(id.clone()).or_default().has_other_keys = true;
+    postponed.entry(id.clone()).or_default().has_other_keys = true;
     Ok(())
 }
 
 /// Does the postponed work of a machine now. Call it before keys are set aside or the machine is merged: the work needs
 /// the keys and users as they are. No [`AccessEdit`] may be open.
-pub(crate) fn settle<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
-    let news = context.batch.unsettled.as_mut().and_then(|unsettled| unsettled.remove(id));
-    news.map_or(Ok(()), |news| work_out(context, id, news))
+pub(crate) fn flush<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
+    let work = context.batch.postponed.as_mut().and_then(|postponed| postponed.remove(id));
+    work.map_or(Ok(()), |work| recompute(context, id, work))
 }
 
-fn work_out<S: State>(
+fn recompute<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    news: MachineNews,
+    work: PostponedWork,
 ) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&id.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    if news.has_other_keys {
-        let rotation_owed_since = rotation::still_owed(context, &machine)?;
+    if work.has_other_keys {
+        let rotation_owed_since = rotation::rotation_due_since(context, &machine)?;
         if rotation_owed_since != machine.rotation_owed_since {
             context.state.put(&MachineRecord { rotation_owed_since, ..machine });
         }
-        edit.access.check_volume_again();
-        edit.access.close_keys_again(context.state)?;
+        edit.access.request_volume_check();
+        edit.access.recompute_closed_keys(context.state)?;
     }
-    let mut owners = news.owners;
-    if !news.has_other_keys || !owners.is_empty() {
+    let mut owners = work.owners;
+    if !work.has_other_keys || !owners.is_empty() {
         owners.extend(edit.access.changes_of_owner());
     }
     edit.access.close_keys_at(context.state, &Vec::from_iter(owners))?;

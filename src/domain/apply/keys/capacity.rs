@@ -19,13 +19,13 @@ use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::tally::DAY_MS;
 
 /// How many keys are added between two looks for replaced ones.
-const KEYS_PER_LOOK: usize = 32;
+const ARCHIVE_INTERVAL_KEYS: usize = 32;
 /// Most keys of a machine that are set aside within a day. Beyond it, the machine has space for
 /// [`KEYS_PER_MACHINE_MAX`] more, and then for none until the day is over.
-const SET_ASIDE_PER_DAY_MAX: u64 = 4_096;
+const ARCHIVED_PER_DAY_MAX: u64 = 4_096;
 
 /// The keys of a machine that are not set aside.
-pub(crate) fn listed<S: State>(
+pub(crate) fn unarchived<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<Vec<MachineKey>, StateError> {
@@ -34,68 +34,68 @@ pub(crate) fn listed<S: State>(
 
 /// Takes a place for one more key of a machine, and returns whether there was one. A command counts the keys of a large
 /// machine once, and again only when it has used up the free places. So all its keys must get their places here.
-pub(crate) fn take_place<S: State>(
+pub(crate) fn reserve_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<bool, StateError> {
-    let free = match context.batch.free_places.remove(id) {
+    let free = match context.batch.free_slots.remove(id) {
         Some(free) => free,
         None => {
-            let mut keys = listed(context, id)?;
-            if keys.len() < KEYS_PER_LOOK {
+            let mut keys = unarchived(context, id)?;
+            if keys.len() < ARCHIVE_INTERVAL_KEYS {
                 return Ok(true);
             }
-            batch::settle(context, id)?;
-            make_place(context, &mut keys)?;
+            batch::flush(context, id)?;
+            free_slot(context, &mut keys)?;
             KEYS_PER_MACHINE_MAX - keys.len()
         }
     };
     // After the last place, the next key sets old ones aside. A zero stands for a machine where that has failed.
     if free != 1 {
-        context.batch.free_places.insert(id.clone(), free.saturating_sub(1));
+        context.batch.free_slots.insert(id.clone(), free.saturating_sub(1));
     }
     Ok(free > 0)
 }
 
 /// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
-pub(crate) fn make_place<S: State>(
+pub(crate) fn free_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {
-    let has_room = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
+    let has_free_slot = |keys: &Vec<MachineKey>| keys.len() < KEYS_PER_MACHINE_MAX;
     if legacy::FIXED_NUMBER_OF_KEYS.holds(context.state)? {
-        return Ok(has_room(keys));
+        return Ok(has_free_slot(keys));
     }
-    let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(KEYS_PER_LOOK)) else {
-        return Ok(has_room(keys));
+    let Some(first) = keys.first().filter(|_| keys.len().is_multiple_of(ARCHIVE_INTERVAL_KEYS)) else {
+        return Ok(has_free_slot(keys));
     };
     let id = first.machine.clone();
     let known: Result<Vec<MachineKeyState>, _> =
         keys.iter().map(|row| key_of(context.state, row.key_id)).collect();
-    let (mut older, mut others): (Vec<_>, Vec<_>) =
+    let (mut to_archive, mut others): (Vec<_>, Vec<_>) =
         known?.into_iter().partition(|known| known.history.replaced_by.is_some());
-    if older.is_empty() && !has_room(keys) {
+    if to_archive.is_empty() && !has_free_slot(keys) {
         // Keys that a person saw come last, since the machine owes a rotation for them.
         others.sort_by_key(|known| (known.history.disclosed_at.is_some(), known.key.position));
         others.truncate(KEYS_PER_MACHINE_MAX / 4);
-        older = others;
+        to_archive = others;
     }
-    older.sort_by_key(|known| known.key.position);
-    for MachineKeyState { key, .. } in older {
-        if is_too_many(context, &id)? {
+    to_archive.sort_by_key(|known| known.key.position);
+    for MachineKeyState { key, .. } in to_archive {
+        if has_reached_daily_limit(context, &id)? {
             break;
         }
-        set_aside(context, &id, key.id)?;
+        archive(context, &id, key.id)?;
         let place = keys.iter().position(|row| row.key_id == key.id);
         if let Some(row) = place.map(|place| keys.remove(place)) {
             context.state.delete::<MachineKey>(&row.key());
         }
     }
-    Ok(has_room(keys))
+    Ok(has_free_slot(keys))
 }
 
 /// Moves a key of a machine to the index that no escrow looks at.
-pub(crate) fn set_aside<S: State>(
+pub(crate) fn archive<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     key_id: KeyId,
@@ -111,9 +111,12 @@ fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Resul
 }
 
 /// Whether the limit per day is reached.
-fn is_too_many<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<bool, StateError> {
+fn has_reached_daily_limit<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<bool, StateError> {
     let Some(number) =
-        (last_number(context, id)? + 1).checked_sub(SET_ASIDE_PER_DAY_MAX).filter(|number| *number > 0)
+        (last_number(context, id)? + 1).checked_sub(ARCHIVED_PER_DAY_MAX).filter(|number| *number > 0)
     else {
         return Ok(false);
     };

@@ -33,7 +33,7 @@ pub(crate) fn newest<S: State>(
 }
 
 /// The keys of `machine` that have a secret and are not set aside, in the order of their ids.
-pub(crate) fn listed_on<S: State>(
+pub(crate) fn unarchived_on<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
     fingerprint: Fingerprint,
@@ -43,7 +43,7 @@ pub(crate) fn listed_on<S: State>(
     let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
         || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
     {
-        capacity::listed(context, machine)?
+        capacity::unarchived(context, machine)?
     } else {
         keys.sort_unstable();
         let rows = keys.iter().map(|id| context.state.row(&MachineKey::row_key(machine, *id)));
@@ -68,7 +68,7 @@ pub(crate) fn note<S: State>(
     if let Some(seen_at) = secret.seen_at {
         reveal::mark_seen(context, id, seen_at)?;
     }
-    if is_new && secret.keys.len() > 1 { review(context, fingerprint) } else { Ok(()) }
+    if is_new && secret.keys.len() > 1 { update_shared_marks(context, fingerprint) } else { Ok(()) }
 }
 
 fn add(secret: &mut SecretRecord, id: KeyId) {
@@ -120,7 +120,7 @@ pub(crate) fn is_live(key: &KeyRecord) -> bool {
 }
 
 /// Marks the copies of a secret that are in use on two machines, and unmarks the others.
-pub(crate) fn review<S: State>(
+pub(crate) fn update_shared_marks<S: State>(
     context: &mut ApplyContext<'_, S>,
     fingerprint: Fingerprint,
 ) -> Result<(), StateError> {

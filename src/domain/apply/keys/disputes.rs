@@ -53,7 +53,7 @@ pub(crate) fn prepare<S: State>(
         Some(key) => {
             is_same(key, escrow)
                 && key.volume == escrow.volume
-                && !key.state.is_aside()
+                && !key.state.is_disputed_or_withdrawn()
                 && !offer.notes.overrules
         }
     };
@@ -68,13 +68,15 @@ pub(crate) fn prepare<S: State>(
     copies
         .extend(holder.filter(|key| key.fingerprint == escrow.fingerprint && !secret.keys.contains(&key.id)));
     copies.retain(|copy| copy.kind == escrow.kind);
-    for copy in copies.iter().filter(|copy| copy.machine != escrow.machine && !copy.state.is_aside()) {
+    for copy in
+        copies.iter().filter(|copy| copy.machine != escrow.machine && !copy.state.is_disputed_or_withdrawn())
+    {
         // An earlier copy may have taken this one along.
         let Some(copy) = lookup::key(context.state, copy.id)?.filter(|now| now.machine == copy.machine)
         else {
             continue;
         };
-        if let Some(reply) = meet_elsewhere(context, offer, &copy)? {
+        if let Some(reply) = resolve_copy_on_other_machine(context, offer, &copy)? {
             return Ok(Some(reply));
         }
     }
@@ -119,7 +121,9 @@ fn own_copies<S: State>(
 ) -> Result<Vec<KeyRecord>, StateError> {
     let mut copies = escrow::keys_with_secret(context, escrow)?;
     copies.retain(|key| key.kind == escrow.kind);
-    copies.sort_by_key(|key| (key.state.is_aside(), key.state == KeyState::Retired, key.position));
+    copies.sort_by_key(|key| {
+        (key.state.is_disputed_or_withdrawn(), key.state == KeyState::Retired, key.position)
+    });
     Ok(copies)
 }
 
@@ -132,7 +136,7 @@ fn same_key<S: State>(
 ) -> Result<Option<KeyRecord>, StateError> {
     let (escrow, access) = (offer.escrow, access_of(context, &offer.escrow.machine)?);
     // A key with an id of its own is another key, and stays aside if this one is.
-    own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_aside()));
+    own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_disputed_or_withdrawn()));
     let is_of_other_sort = |key: &KeyRecord| match access.is_only_imported(key) {
         true => offer.is_of_device(context),
         false => offer.import.is_some(),
@@ -166,8 +170,8 @@ fn take_over<S: State>(
         key = refile::to_place(context, &key, KeyPlace { volume: escrow.volume.clone(), ..key.place() })?;
     }
     let verdict = match offer.is_of_device(context) {
-        _ if !key.state.is_aside() || sources.stands_for.is_some() => None,
-        true if access.speaks(device) => Some(Verdict::InUse),
+        _ if !key.state.is_disputed_or_withdrawn() || sources.stands_for.is_some() => None,
+        true if access.is_authoritative(device) => Some(Verdict::InUse),
         // It is acknowledged, so the key must not stay withdrawn. But it may be on another computer of this name.
         true if matches!(sources.withdrawal, Some(Withdrawal::Undone(_))) => {
             let has_others =
@@ -193,7 +197,7 @@ fn is_wanted(offer: &Offer<'_>, sources: &KeySources) -> bool {
 }
 
 /// Handles a `copy` of the offered secret under another machine.
-fn meet_elsewhere<S: State>(
+fn resolve_copy_on_other_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     copy: &KeyRecord,
@@ -218,7 +222,7 @@ fn meet_elsewhere<S: State>(
     if copy.machine.is_stand_in() && is_same_id {
         if offer.import.is_some() {
             imports::claim_move(context, offer, copy, here)?;
-        } else if access_of(context, &escrow.machine)?.speaks(context.command.source.device()) {
+        } else if access_of(context, &escrow.machine)?.is_authoritative(context.command.source.device()) {
             refile::to_place(context, copy, here)?;
         }
         return Ok(None);
@@ -270,7 +274,7 @@ fn is_other_record<S: State>(
     let own = access_of(context, machine)?;
     let device = context.command.source.device();
     // A stranger must not give the keys of the other record to the users of a machine that is in use.
-    let is_believed = own.speaks(device) || lookup::last_contact(context.state, machine)?.is_none();
+    let is_believed = own.is_authoritative(device) || lookup::last_contact(context.state, machine)?.is_none();
     let has_name =
         other.names.iter().any(|name| MachineId::called(name).is_ok_and(|name| name.has_host_of(machine)));
     let serials_differ = own.serial.is_some() && other.serial.is_some() && own.serial != other.serial;
@@ -303,7 +307,7 @@ fn overrule<S: State>(
     import: RequestId,
 ) -> Result<(), StateError> {
     imports::keep_first_place(context, key)?;
-    refile::judge(
+    refile::change_state(
         context,
         key.id,
         Verdict::Withdrawn(Withdrawal::Overruled(import)),
@@ -358,7 +362,7 @@ fn contest<S: State>(
             ));
     if !wins {
         let Some(kept) =
-            is_own_import.then(|| keep_aside(context, offer, rival.clone())).transpose()?.flatten()
+            is_own_import.then(|| store_as_disputed(context, offer, rival.clone())).transpose()?.flatten()
         else {
             return Ok(None);
         };
@@ -374,7 +378,7 @@ fn contest<S: State>(
     match offer.import {
         _ if holder.state == KeyState::Withdrawn => {}
         Some(import) if overrules => overrule(context, &loser, import)?,
-        _ => refile::judge(context, loser.id, Verdict::Disputed, "another secret came for its id")?,
+        _ => refile::change_state(context, loser.id, Verdict::Disputed, "another secret came for its id")?,
     }
     if rival.is_some() {
         imports::revive(context, offer, escrow.key_id, Verdict::InUse)?;
@@ -416,7 +420,7 @@ pub(crate) fn refuse<S: State>(
         is_elsewhere && offer.is_of_device(context) && escrow.volume.data_guid().is_some() && !is_home;
     // A row that is refused assigns nobody.
     let nameless = Offer { escrow: &without_user(escrow), ..*offer };
-    let kept = if is_visiting { None } else { keep_aside(context, &nameless, rival)? };
+    let kept = if is_visiting { None } else { store_as_disputed(context, &nameless, rival)? };
     // A device must not learn the names of other machines.
     let is_named =
         holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
@@ -444,7 +448,7 @@ pub(crate) fn refuse<S: State>(
 }
 
 /// Stores the offer as a disputed key, unless it is stored as `rival`. `None` if its machine has too many of those.
-fn keep_aside<S: State>(
+fn store_as_disputed<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     rival: Option<KeyRecord>,
@@ -464,9 +468,11 @@ fn keep_aside<S: State>(
                 return Ok(None);
             }
             let offered = escrow::record_of(context, offer);
-            let aside =
-                refile::sealed_for(context, vec![(&offered, refile::place_aside(context, &offered)?)])?
-                    .remove(0);
+            let aside = refile::sealed_for(
+                context,
+                vec![(&offered, refile::place_under_free_id(context, &offered)?)],
+            )?
+            .remove(0);
             let KeyRecord { id: key_id, sealed, sealed_package, .. } = aside;
             let aside = Escrow { key_id, sealed, sealed_package, ..escrow.clone() };
             let Some(key) =
@@ -474,7 +480,7 @@ fn keep_aside<S: State>(
             else {
                 return Ok(None);
             };
-            refile::link(context, escrow.key_id, key_id)?;
+            refile::link_rival(context, escrow.key_id, key_id)?;
             (key, true)
         }
     };
@@ -498,7 +504,7 @@ pub(crate) fn finish<S: State>(
     let Some(import) = offer.import else { return Ok(()) };
     imports::claim(context, offer, &key, !kept.already_escrowed)?;
     // A correction also settles what earlier imports have disputed.
-    let settles = offer.notes.overrules && !key.state.is_aside();
+    let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
     for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
         let Some(rival) =
             lookup::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)

@@ -33,7 +33,7 @@ pub(crate) fn sealed_for<S: State>(
     let (mut moved, mut missing) = (Vec::new(), Vec::new());
     for (key, to) in moves {
         let mut copies = context.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
-        match copies.find_map(|copy| reseal::replaced(key.clone(), &copy.key, current)) {
+        match copies.find_map(|copy| reseal::with_new_sealing(key.clone(), &copy.key, current)) {
             Some(sealed) => {
                 moved.push(KeyRecord { id: to.key_id, machine: to.machine, volume: to.volume, ..sealed });
             }
@@ -53,12 +53,12 @@ pub(crate) fn to_place<S: State>(
         return Ok(key.clone());
     }
     let new = sealed_for(context, vec![(key, to)])?.remove(0);
-    move_alone(context, key, &new)?;
+    move_key(context, key, &new)?;
     Ok(new)
 }
 
 /// The place of `key` under an id that is free. Salvage looks for the secret there too.
-pub(crate) fn place_aside<S: State>(
+pub(crate) fn place_under_free_id<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<KeyPlace, StateError> {
@@ -76,24 +76,24 @@ pub(crate) fn displace<S: State>(
     holder: &KeyRecord,
     rival: Option<&KeyRecord>,
 ) -> Result<KeyRecord, ApplyError> {
-    let mut moves = vec![(holder, place_aside(context, holder)?)];
+    let mut moves = vec![(holder, place_under_free_id(context, holder)?)];
     moves.extend(rival.map(|rival| (rival, KeyPlace { key_id: holder.id, ..rival.place() })));
     let mut moved = sealed_for(context, moves)?;
     for (old, new) in [holder].into_iter().chain(rival).zip(&moved) {
-        move_alone(context, old, new)?;
+        move_key(context, old, new)?;
     }
     Ok(moved.remove(0))
 }
 
 /// Moves a key without its machine, on record.
-fn move_alone<S: State>(
+fn move_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
     let stays = old.machine == new.machine;
     edit_id(context, &old.machine, |access| {
-        if stays { access.rename_key(old.id, new.id) } else { access.lose_key(old.id) }
+        if stays { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
     })?;
     store(context, old, new)?;
     if stays && old.id == new.id {
@@ -109,7 +109,7 @@ fn move_alone<S: State>(
     });
     keys_changed(context, &old.machine)?;
     keys_changed(context, &new.machine)?;
-    copies::review(context, new.fingerprint)
+    copies::update_shared_marks(context, new.fingerprint)
 }
 
 /// Replaces the rows of `old` by those of `new`, which is the same key in another place.
@@ -125,11 +125,11 @@ pub(crate) fn store<S: State>(
     if old.machine != new.machine {
         let (known, now) = (lookup::machine(context.state, &new.machine)?, context.at);
         machine::note_machine(context, known, &new.machine, Vec::new())?;
-        edit_id(context, &new.machine, |access| access.life.got_key(now))?;
+        edit_id(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
     }
-    let was_set_aside = unlist(context, old)?;
-    if was_set_aside || !capacity::take_place(context, &new.machine)? {
-        capacity::set_aside(context, &new.machine, new.id)?;
+    let was_archived = detach_from_machine(context, old)?;
+    if was_archived || !capacity::reserve_slot(context, &new.machine)? {
+        capacity::archive(context, &new.machine, new.id)?;
     } else {
         context.state.put(&MachineKey {
             machine: new.machine.clone(),
@@ -148,7 +148,7 @@ pub(crate) fn store<S: State>(
 
 /// Takes a key off its machine, and ends the requests for it: they were approved for that place. Returns whether the key
 /// was among the older ones.
-pub(crate) fn unlist<S: State>(
+pub(crate) fn detach_from_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
@@ -158,7 +158,7 @@ pub(crate) fn unlist<S: State>(
     let listed = MachineKey::row_key(&key.machine, key.id);
     if context.state.row::<MachineKey>(&listed)?.is_some() {
         context.state.delete::<MachineKey>(&listed);
-        context.batch.free_places.remove(&key.machine);
+        context.batch.free_slots.remove(&key.machine);
         return Ok(false);
     }
     // A merge and a purge take the keys in the order of these rows, so the first page is short.
@@ -199,7 +199,7 @@ fn change_id<S: State>(
             refiled_at: context.position.index,
             ..KeySources::none(old.id)
         });
-        link(context, old.id, key_id)?;
+        link_rival(context, old.id, key_id)?;
     }
     copies::replace(context, old, Some(key_id))
 }
@@ -214,7 +214,7 @@ pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId
 }
 
 /// Notes that the key `rival` came with the id `id`.
-pub(crate) fn link<S: State>(
+pub(crate) fn link_rival<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     rival: KeyId,
@@ -238,7 +238,7 @@ pub(crate) enum Verdict {
 }
 
 /// Changes the state of a stored key, on record.
-pub(crate) fn judge<S: State>(
+pub(crate) fn change_state<S: State>(
     context: &mut ApplyContext<'_, S>,
     key_id: KeyId,
     verdict: Verdict,
@@ -268,5 +268,5 @@ pub(crate) fn judge<S: State>(
     let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
     context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
     keys_changed(context, &key.machine)?;
-    copies::review(context, key.fingerprint)
+    copies::update_shared_marks(context, key.fingerprint)
 }

@@ -56,8 +56,8 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) 
     pass.done = keys.len() < step.rows as usize;
     pass.after = keys.last().map(|key| key.id).or(pass.after);
     for key in keys.into_iter().filter(|key| !key.is_sealed_under(current)) {
-        let anew = step.keys.iter().find(|anew| anew.key_id == key.id);
-        match anew.and_then(|anew| replaced(key, anew, current)) {
+        let resealed = step.keys.iter().find(|resealed| resealed.key_id == key.id);
+        match resealed.and_then(|resealed| with_new_sealing(key, resealed, current)) {
             None => pass.left += 1,
             Some(key) => {
                 context.state.put(&key);
@@ -90,22 +90,26 @@ fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<Reseal
 }
 
 /// The key with the new sealing, if it can be the same secret.
-pub(crate) fn replaced(key: KeyRecord, anew: &ResealedKey, current: u32) -> Option<KeyRecord> {
-    if anew.was != sealed_digest(&key) {
+pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) -> Option<KeyRecord> {
+    if resealed.was != sealed_digest(&key) {
         return None;
     }
     let fits = |old: &Sealed, new: &Sealed| {
         new.key_version == current && new.ciphertext.len() == old.ciphertext.len()
     };
-    let package_fits = match (&key.sealed_package, &anew.sealed_package) {
+    let package_fits = match (&key.sealed_package, &resealed.sealed_package) {
         (None, None) => true,
         (Some(old), Some(new)) => fits(old, new),
         _ => false,
     };
-    if !fits(&key.sealed, &anew.sealed) || !package_fits {
+    if !fits(&key.sealed, &resealed.sealed) || !package_fits {
         return None;
     }
-    Some(KeyRecord { sealed: anew.sealed.clone(), sealed_package: anew.sealed_package.clone(), ..key })
+    Some(KeyRecord {
+        sealed: resealed.sealed.clone(),
+        sealed_package: resealed.sealed_package.clone(),
+        ..key
+    })
 }
 
 /// Drops older data keys, once a pass for the current one has looked at every key and left none.

@@ -42,7 +42,7 @@ pub(crate) fn apply<S: State>(
         }
         Correction::MoveKey { key_id, to } => move_key(context, &stored(context, *key_id)?, to)?,
         Correction::WithdrawKey { key_id, reason } => {
-            refile::judge(
+            refile::change_state(
                 context,
                 stored(context, *key_id)?.id,
                 Verdict::Withdrawn(Withdrawal::ByOfficer),
@@ -164,7 +164,7 @@ fn move_key<S: State>(
     imports::vouch(context, &moved)?;
     for copy in copies {
         edit_id(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
-        refile::judge(
+        refile::change_state(
             context,
             copy.id,
             Verdict::Withdrawn(Withdrawal::ByOfficer),
@@ -175,13 +175,13 @@ fn move_key<S: State>(
 }
 
 fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> Result<(), ApplyError> {
-    if !key.state.is_aside() {
+    if !key.state.is_disputed_or_withdrawn() {
         return restore_withheld(context, key);
     }
     if let Some(id) = KeySources::read(context.state, key.id)?.stands_for {
         if let Some(holder) = lookup::key(context.state, id)? {
             let loser = refile::displace(context, &holder, Some(&key))?;
-            refile::judge(
+            refile::change_state(
                 context,
                 loser.id,
                 Verdict::Withdrawn(Withdrawal::ByOfficer),
@@ -193,15 +193,15 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
         key = stored(context, id)?;
     }
     imports::vouch(context, &key)?;
-    edit(context, &known(context, &key.machine)?, |access| access.release_returned(key.id))?;
-    Ok(refile::judge(context, key.id, Verdict::InUse, "")?)
+    edit(context, &known(context, &key.machine)?, |access| access.release_if_without_sender(key.id))?;
+    Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
 /// Restores a key that is in use. That changes something only if it is withheld.
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let KeyRecord { id: key_id, machine, state, .. } = key;
     let mut edit = AccessEdit::without_caller(context, &known(context, &machine)?)?;
-    if edit.access.release_returned(key_id) {
+    if edit.access.release_if_without_sender(key_id) {
         edit.finish(context)?;
         let reason = "it is no longer withheld".to_owned();
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });

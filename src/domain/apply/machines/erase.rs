@@ -85,7 +85,7 @@ fn delete<S: State>(
     let (id, keys) = (&machine.id, first_keys_of(context.state, &machine.id, PURGED_PER_ENTRY_MAX)?);
     for key in &keys {
         let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
-        refile::unlist(context, key)?;
+        refile::detach_from_machine(context, key)?;
         refile::delete_rows(context, key.id);
         // The id may go to another secret while a reveal of this one can still be repeated.
         context.state.put(&KeySources {

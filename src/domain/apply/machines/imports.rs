@@ -84,11 +84,11 @@ pub(crate) fn state_users<S: State>(
         // The imports that made a machine may all be undone.
         && edit.access.life.retirements.is_empty()
     {
-        edit.access.predates_imports(machine.first_seen);
+        edit.access.note_state_before_imports(machine.first_seen);
     }
     life::note_source(context, edit, notes.is_retired)?;
     let (users, overrules) = (users.to_vec(), notes.overrules);
-    edit.access.take_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
+    edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
     batch::owners_changed(context, edit)
 }
 
@@ -112,11 +112,11 @@ pub(crate) fn claim<S: State>(
         copies::disclose(context, key, context.at)?;
     }
     if offer.notes.is_invalid
-        && (is_new || !key.state.is_aside())
+        && (is_new || !key.state.is_disputed_or_withdrawn())
         && !sources.is_vouched()
         && disputes::access_of(context, &key.machine)?.rests_on_imports(key)
     {
-        refile::judge(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
+        refile::change_state(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
         let (withdrawal, judged) =
             (offer.import.map(Withdrawal::Overruled), KeySources::read(context.state, key.id)?);
         context.state.put(&KeySources { withdrawal, ..judged });
@@ -136,7 +136,7 @@ pub(crate) fn revive<S: State>(
         sources.claim(claim_of(context, offer, &context.state.required(&id.row_key())?));
         context.state.put(&sources);
     }
-    refile::judge(context, id, verdict, "it was sent again")
+    refile::change_state(context, id, verdict, "it was sent again")
 }
 
 fn claim_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>, key: &KeyRecord) -> KeyClaim {

@@ -54,7 +54,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
         machine::note_machine(context, None, &id, Vec::new())?;
     }
     let name = if label.name.is_empty() && id != named { label.machine.as_str() } else { &label.name };
-    if !edit.access.speaks(edit.device) {
+    if !edit.access.is_authoritative(edit.device) {
         edit.access.claim_name(name);
     } else if !name.is_empty() {
         edit.access.note_name(name);
@@ -66,7 +66,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
             context.state.put(&InventoryRecord { machine: id.clone(), description });
         }
     }
-    if let Some(serial) = label.serial.as_ref().filter(|serial| edit.access.takes_serial(edit.device, serial))
+    if let Some(serial) =
+        label.serial.as_ref().filter(|serial| edit.access.accepts_serial(edit.device, serial))
     {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
@@ -81,7 +82,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
         let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
     }
-    if edit.access.takes_tpm(edit.device, label.tpm) {
+    if edit.access.accepts_tpm(edit.device, label.tpm) {
         edit.access.tpm = label.tpm;
     }
     if is_import && !label.unit.is_empty() && label.unit != edit.access.unit {

@@ -48,8 +48,8 @@ fn move_all<S: State>(
     is_rename: bool,
     keeps_name: bool,
 ) -> Result<(), ApplyError> {
-    batch::settle(context, from)?;
-    batch::settle(context, into)?;
+    batch::flush(context, from)?;
+    batch::flush(context, into)?;
     let mut fingerprints = Vec::new();
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?
@@ -85,7 +85,9 @@ fn move_all<S: State>(
     for id in disputes::access_of(context, into)?.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
-    Ok(fingerprints.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))?)
+    Ok(fingerprints
+        .into_iter()
+        .try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))?)
 }
 
 /// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.

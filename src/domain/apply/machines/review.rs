@@ -106,18 +106,18 @@ fn join<S: State>(
     let older: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(&machine.id), None, FIND_ROWS_MAX)?;
     let mut own: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(into), None, KEYS_PER_MACHINE_MAX)?;
-    for anew in keys {
-        let Some(key) = lookup::key(context.state, anew.key_id)?.filter(|key| key.machine == machine.id)
+    for resealed in keys {
+        let Some(key) = lookup::key(context.state, resealed.key_id)?.filter(|key| key.machine == machine.id)
         else {
             continue;
         };
-        let Some(key) = reseal::replaced(key, anew, current) else { continue };
+        let Some(key) = reseal::with_new_sealing(key, resealed, current) else { continue };
         context.state.delete::<MachineKey>(&MachineKey::row_key(&machine.id, key.id));
         for row in older.iter().filter(|row| row.key_id == key.id) {
             context.state.delete::<OlderKey>(&row.key());
         }
-        if older.iter().any(|row| row.key_id == key.id) || !capacity::make_place(context, &mut own)? {
-            capacity::set_aside(context, into, key.id)?;
+        if older.iter().any(|row| row.key_id == key.id) || !capacity::free_slot(context, &mut own)? {
+            capacity::archive(context, into, key.id)?;
         } else {
             let row = MachineKey { machine: into.clone(), key_id: key.id, fingerprint: key.fingerprint };
             context.state.put_new(&row);

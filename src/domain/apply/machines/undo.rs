@@ -88,7 +88,7 @@ fn check_stays_guarded<S: State>(
     };
     if machines.iter().any(|machine| *machine != key.machine)
         && disputes::access_of(context, &key.machine)?.rests_on_imports(&key)
-        && disclosure::is_guarded(context.state, &key, context.at)?
+        && disclosure::needs_second_person(context.state, &key, context.at)?
     {
         let why = format!(
             "key {id} would leave {}, whose keys need an approval: an officer can undo this import",
@@ -120,8 +120,8 @@ fn undo_key<S: State>(
             let is_gone = machine != key.machine
                 && !ruling.import.is_some_and(|import| known.is_named_by(import))
                 && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
-            if is_gone && !key.state.is_aside() {
-                refile::judge(
+            if is_gone && !key.state.is_disputed_or_withdrawn() {
+                refile::change_state(
                     context,
                     id,
                     Verdict::Disputed,
@@ -144,7 +144,7 @@ fn undo_key<S: State>(
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
         if sources.claims.is_empty() && is_free && sources.withdrawal != Some(Withdrawal::ByOfficer) {
             sources.withdrawal = Some(Withdrawal::Undone(import));
-            refile::judge(
+            refile::change_state(
                 context,
                 id,
                 Verdict::Withdrawn(Withdrawal::Undone(import)),
@@ -155,7 +155,7 @@ fn undo_key<S: State>(
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
         // If another key has its id, that is settled below.
         let verdict = if sources.stands_for.is_some() { Verdict::Disputed } else { Verdict::InUse };
-        refile::judge(context, id, verdict, "the import that overruled it is undone")?;
+        refile::change_state(context, id, verdict, "the import that overruled it is undone")?;
     }
     let id = sources.stands_for.unwrap_or(id);
     // The key that gets the id may have a claim of this import too, and the walk over the ids would miss it now.
@@ -175,7 +175,12 @@ pub(crate) fn withdraw_only<S: State>(
     let claims = KeySources::read(context.state, id)?.claims;
     let is_only_source = !claims.is_empty() && claims.iter().all(|claim| claim.import == Some(import));
     if is_only_source && disputes::access_of(context, &key.machine)?.rests_on_imports(&key) {
-        refile::judge(context, id, Verdict::Withdrawn(Withdrawal::Undone(import)), "its import is undone")?;
+        refile::change_state(
+            context,
+            id,
+            Verdict::Withdrawn(Withdrawal::Undone(import)),
+            "its import is undone",
+        )?;
     }
     Ok(())
 }
@@ -208,7 +213,7 @@ fn settle<S: State>(
         refile::displace(context, &holder, Some(only))?;
         // Unless its own source says that it is invalid.
         if KeySources::read(context.state, id)?.withdrawal.is_none() {
-            refile::judge(context, id, Verdict::InUse, "the other key of its id is withdrawn")?;
+            refile::change_state(context, id, Verdict::InUse, "the other key of its id is withdrawn")?;
         }
     }
     Ok(rivals.len() == 1)
@@ -228,7 +233,7 @@ fn undo_machine<S: State>(
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.access.undo_import(import, context.at);
-    edit.access.close_keys_again(context.state)?;
+    edit.access.recompute_closed_keys(context.state)?;
     let after = users(&edit);
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });

@@ -6,7 +6,7 @@
 use data_encoding::HEXLOWER;
 
 use super::machines;
-use crate::access::devices::{Standing, proofs_since};
+use crate::access::devices::{TrustLevel, proofs_since};
 use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
 use crate::apply::access::enrolment::{self, namesakes, replace_computer, revoke_device};
 use crate::apply::access::machine_change;
@@ -106,7 +106,7 @@ pub(super) fn reject<S: State>(
 ) -> Result<(), ApplyError> {
     let Some(machine) = machines::known(context, name)? else { return Ok(()) };
     if lookup::access(context.state, &machine.id)?.is_some_and(|access| access.device(device).is_some()) {
-        machine_change::settle(context, &machine, device, Standing::Rejected)?;
+        machine_change::set_trust_level(context, &machine, device, TrustLevel::Rejected)?;
     }
     Ok(())
 }

@@ -47,12 +47,13 @@ pub(super) fn end_assignment<S: State>(
     // A source that repeats itself does not undo the word of an officer. It does undo a lapse.
     let ends = |own: &Assignment| {
         (is_same(own) && (ended.ended_by_officer().is_some() || own.last <= at))
-            || (own.user == ended.user && ended.holds_off(&own.source))
+            || (own.user == ended.user && ended.blocks_reassignment(&own.source))
     };
-    let is_held_off = |own: &Assignment| own.user == ended.user && own.holds_off(&ended.source);
+    let is_blocked_by_officer =
+        |own: &Assignment| own.user == ended.user && own.blocks_reassignment(&ended.source);
     if access.current().any(ends) {
         edit(context, &machine, |access| access.end(at, cause, ends))?;
-    } else if is_held_off(ended) && !access.assignments.iter().any(is_held_off) {
+    } else if is_blocked_by_officer(ended) && !access.assignments.iter().any(is_blocked_by_officer) {
         // The cluster has lost the assignment too, and its source would make it again.
         let (first, last, rights_from) = (ended.first.min(at), ended.last.min(at), ended.rights_from.min(at));
         let kept = Assignment { first, last, rights_from, end: Some((at, cause)), ..ended.clone() };
@@ -143,7 +144,7 @@ pub(super) fn withdraw_key<S: State>(
     check(reason)?;
     let is_meant = |key: KeyRecord| key.fingerprint == fingerprint && key.state != KeyState::Withdrawn;
     if lookup::key(context.state, id)?.is_some_and(is_meant) {
-        refile::judge(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
+        refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
     }
     Ok(())
 }
@@ -166,7 +167,7 @@ pub(super) fn withhold<S: State>(
 ) -> Result<(), StateError> {
     let Some(key) = still_on(context, id, name)? else { return Ok(()) };
     edit_id(context, &key.machine, |access| {
-        access.lose_key(id);
+        access.forget_proofs_of(id);
         access.withhold(&[id]);
     })
 }

@@ -242,7 +242,7 @@ fn keep<S: State>(
     }
     let mut keys: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if !capacity::make_place(context, &mut keys)? {
+    if !capacity::free_slot(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
@@ -271,9 +271,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
         note_domain(context, key)?;
     }
     edit.access.withhold(&[key.id]);
-    users_until(salvaged, now).for_each(|(user, at)| edit.access.saw_earlier(None, &user, at, at));
-    edit.access.check_volume_again();
-    edit.access.life.got_key(now);
+    users_until(salvaged, now)
+        .for_each(|(user, at)| edit.access.note_user_of_late_report(None, &user, at, at));
+    edit.access.request_volume_check();
+    edit.access.life.restart_purge_wait(now);
     edit.finish(context)?;
     copies::note(context, key.id, key.fingerprint)?;
     if let Some(id) = *instead_of {
@@ -298,7 +299,7 @@ fn put_key<S: State>(
         context.state.put(&KeyHistory { key_id, ..history.clone() });
     }
     let mut machine = machine::known_or_new(context, known, &key.machine, escrowed_at)?;
-    let owed = [machine.rotation_owed_since, rotation::still_owed(context, &machine)?];
+    let owed = [machine.rotation_owed_since, rotation::rotation_due_since(context, &machine)?];
     machine.rotation_owed_since = owed.into_iter().flatten().min();
     Ok(machine)
 }

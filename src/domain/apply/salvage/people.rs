@@ -150,8 +150,8 @@ pub(super) fn release<S: State>(
 ) -> Result<(), StateError> {
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     let Some(person) = Person::named(context.state, name)?.filter(is_bound) else { return Ok(()) };
-    let staying = people::staying_name(Some(&person), name);
-    people::take_names(context, person, names, staying)?;
+    let remaining = people::remaining_name(Some(&person), name);
+    people::remove_names(context, person, names, remaining)?;
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())
 }

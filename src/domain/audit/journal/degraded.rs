@@ -9,7 +9,7 @@ use crate::access::approval::{Approval, DecideApproval, gone};
 use crate::access::disclosure::denial::Denial;
 use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{
-    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, is_for, limit_denials,
+    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches, limit_denials,
 };
 use crate::access::latest::Source;
 use crate::access::{self};
@@ -160,7 +160,8 @@ pub fn judge_reveal<R: Rows>(
         Disclosure::Denied { refusal, machine, .. } => return reveal(machine, Some(refusal), None),
     };
     let open = open_approvals(rows, pending.own, grounds.at)?;
-    let waiting = open.iter().find(|approval| approval.key_id == asked.key_id && is_for(approval, &asked));
+    let waiting =
+        open.iter().find(|approval| approval.key_id == asked.key_id && approval_matches(approval, &asked));
     if let Some(approval) = waiting.filter(|approval| grounds.policy.grants(approval)) {
         return reveal(Some(machine), None, Some(approval.id));
     }
@@ -294,7 +295,7 @@ impl JournalEvent {
                     && user.as_ref() == asked.user
                     && reason == asked.reason
             }
-            Self::ApprovalAsked(ask) => ask.is_for(asked),
+            Self::ApprovalAsked(ask) => ask.approval_matches(asked),
             Self::ApprovalDecided(_) => false,
         }
     }
@@ -308,7 +309,7 @@ impl JournalEvent {
 impl DegradedAsk {
     /// Whether this is the same request. The reason and the user must be the same, since they are approved
     /// too.
-    fn is_for(&self, asked: &RevealRequest<'_>) -> bool {
+    fn approval_matches(&self, asked: &RevealRequest<'_>) -> bool {
         self.by == *asked.by
             && self.key_id == asked.key_id
             && self.user.as_ref() == asked.user

@@ -10,9 +10,9 @@ const BITS: usize = 8_192;
 
 /// It has a bit for each run of three bytes, and three for each whole name. Each kind of text has other bits.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Signature(Bytes);
+pub(super) struct BloomFilter(Bytes);
 
-impl Signature {
+impl BloomFilter {
     pub fn of(places: impl Iterator<Item = usize>) -> Self {
         let mut bits = vec![0; BITS / 8];
         places.for_each(|place| bits[place / 8] |= 1 << (place % 8));
@@ -25,12 +25,12 @@ impl Signature {
 }
 
 /// The bits for finding `text`, or any part of it.
-pub(super) fn of_parts(kind: TextKind, text: &[u8]) -> impl Iterator<Item = usize> {
+pub(super) fn substring_bits(kind: TextKind, text: &[u8]) -> impl Iterator<Item = usize> {
     text.windows(3).map(move |run| (hash(kind, run) >> (u64::BITS - BITS.ilog2())) as usize)
 }
 
 /// The bits for finding `name` as a whole.
-pub(super) fn of_whole(kind: TextKind, name: &[u8]) -> [usize; 3] {
+pub(super) fn whole_name_bits(kind: TextKind, name: &[u8]) -> [usize; 3] {
     let hash = hash(kind, name);
     [2, 3, 4].map(|nth| (hash >> (u64::BITS - nth * BITS.ilog2())) as usize % BITS)
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use super::mark::Mark;
-use super::recheck_times::turning_points;
+use super::recheck_times::recheck_times;
 use crate::compliance::CompliancePolicy;
 use crate::machines::reported::history::HISTORY_MAX_DAYS;
 use crate::policy::document::Policy;
 use crate::policy::patterns::MachinePatterns;
-use crate::reports::census::COURSE_WEEKS;
+use crate::reports::census::TREND_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
 use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
@@ -23,17 +23,17 @@ use crate::values::tally::DAY_MS;
 pub(super) type Day = u32;
 
 /// Days for which the marks of a machine are kept: as long as its history, and the weeks before the first day of that.
-pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + COURSE_WEEKS * 7) as Day;
+pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + TREND_WEEKS * 7) as Day;
 /// The columns that filters read, in the order that they have in reports.
-const WHO: [&str; 4] = ["machine", "computer_name", "domain", "users"];
+const IDENTITY: [&str; 4] = ["machine", "computer_name", "domain", "users"];
 /// Ends a cell. No stored text has control characters.
 const CELL_END: u8 = 0x1f;
 
 /// The texts of a machine. Each kind is packed apart, so that a reader unpacks only what it needs.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum TextKind {
-    /// The cells of [`WHO`].
-    Who,
+    /// The cells of [`IDENTITY`].
+    Identity,
     /// The other cells of its row in the details.
     Details,
     /// Those of its rows in the report of findings.
@@ -79,7 +79,7 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub fn id(&self) -> &'a [u8] {
-        id_in(self.texts[TextKind::Who as usize])
+        id_in(self.texts[TextKind::Identity as usize])
     }
 }
 
@@ -97,8 +97,8 @@ impl NewEntry {
         let (mut entry, judged) = Self::judged(bundle, query, rules)?;
         if let Some(judged) = judged {
             let findings = findings(&judged, &[]);
-            entry.texts[TextKind::Details as usize] = without_who(DETAILS, vec![details_row(&judged)]);
-            entry.texts[TextKind::Findings as usize] = without_who(FINDINGS, findings);
+            entry.texts[TextKind::Details as usize] = without_identity(DETAILS, vec![details_row(&judged)]);
+            entry.texts[TextKind::Findings as usize] = without_identity(FINDINGS, findings);
         }
         [entry.texts[TextKind::Names as usize], entry.texts[TextKind::Users as usize]] = search_lines(bundle);
         Some(entry)
@@ -124,7 +124,7 @@ impl NewEntry {
         let known = description(bundle).unwrap_or_default();
         let [id, name, domain] = [bundle.machine.id.to_string(), known.name, known.domain].map(Cell::Text);
         let mut texts = <[Vec<u8>; TEXT_KINDS]>::default();
-        texts[TextKind::Who as usize] = joined([id, name, domain, Cell::list(&bundle.machine.users)]);
+        texts[TextKind::Identity as usize] = joined([id, name, domain, Cell::list(&bundle.machine.users)]);
         texts[TextKind::Times as usize] = times(bundle, query.at, &policy);
         let entry = Self {
             mark: mark_of(judged.as_ref()),
@@ -147,7 +147,7 @@ fn mark_of(judged: Option<&JudgedMachine<'_>>) -> Mark {
 
 /// The text [`TextKind::Times`]. The machine is judged once for each day with a turning point.
 fn times(bundle: &Bundle, now: Timestamp, policy: &CompliancePolicy) -> Vec<u8> {
-    let (passed, coming): (Vec<_>, _) = turning_points(bundle, policy).into_iter().partition(|at| *at <= now);
+    let (passed, coming): (Vec<_>, _) = recheck_times(bundle, policy).into_iter().partition(|at| *at <= now);
     let mut text = coming.iter().min().map_or(u64::MAX, |at| at.0).to_be_bytes().to_vec();
     let first = day_of(now).saturating_sub(KEPT_DAYS);
     let mut last = Mark::default();
@@ -182,9 +182,9 @@ pub(super) fn end_of(day: Day) -> Timestamp {
     Timestamp((u64::from(day) + 1) * DAY_MS - 1)
 }
 
-fn without_who(columns: &[Column], rows: Vec<Vec<Cell>>) -> Vec<u8> {
+fn without_identity(columns: &[Column], rows: Vec<Vec<Cell>>) -> Vec<u8> {
     let cells = rows.into_iter().flat_map(|row| columns.iter().zip(row));
-    joined(cells.filter(|(column, _)| !WHO.contains(&column.name)).map(|(_, cell)| cell))
+    joined(cells.filter(|(column, _)| !IDENTITY.contains(&column.name)).map(|(_, cell)| cell))
 }
 
 fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
@@ -207,15 +207,15 @@ fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The row key of the machine with this text [`TextKind::Who`].
-pub(super) fn id_in(who: &[u8]) -> &[u8] {
-    who.split(|byte| *byte == CELL_END).next().unwrap_or_default()
+/// The row key of the machine with this text [`TextKind::Identity`].
+pub(super) fn id_in(identity: &[u8]) -> &[u8] {
+    identity.split(|byte| *byte == CELL_END).next().unwrap_or_default()
 }
 
 /// The id, the name, the domain and the list of users.
-pub(super) fn who_cells(who: &[u8]) -> [&str; WHO.len()] {
-    let mut cells = cells(who);
-    WHO.map(|_| cells.next().unwrap_or_default())
+pub(super) fn identity_cells(identity: &[u8]) -> [&str; IDENTITY.len()] {
+    let mut cells = cells(identity);
+    IDENTITY.map(|_| cells.next().unwrap_or_default())
 }
 
 /// Joins the two parts of the rows of a report.
@@ -223,19 +223,17 @@ pub(super) struct RowJoiner(Vec<bool>);
 
 impl RowJoiner {
     pub fn new(columns: &[Column]) -> Self {
-        Self(columns.iter().map(|column| WHO.contains(&column.name)).collect())
+        Self(columns.iter().map(|column| IDENTITY.contains(&column.name)).collect())
     }
 
-    /// Adds the cells of all rows of a machine to `rows`. `others` is its text with those that are not in `who`.
-    pub fn join<'a>(&self, who: [&'a str; WHO.len()], others: &'a [u8], rows: &mut Vec<&'a str>) {
+    /// Adds the cells of all rows of a machine to `rows`. `others` is its text with those that are not in `identity`.
+    pub fn join<'a>(&self, identity: [&'a str; IDENTITY.len()], others: &'a [u8], rows: &mut Vec<&'a str>) {
         let mut others = cells(others).peekable();
         while others.peek().is_some() {
-            let mut who = who.into_iter();
-            rows.extend(
-                self.0
-                    .iter()
-                    .map(|is_who| if *is_who { who.next() } else { others.next() }.unwrap_or_default()),
-            );
+            let mut identity = identity.into_iter();
+            rows.extend(self.0.iter().map(|is_identity| {
+                if *is_identity { identity.next() } else { others.next() }.unwrap_or_default()
+            }));
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use super::entry::who_cells;
+use super::entry::identity_cells;
 use super::select::{Selection, admits};
 use crate::reports::census::{LineOrder, name_key};
 use crate::values::ids::MachineId;
@@ -98,12 +98,14 @@ impl Selection<'_> {
                 is_admitted.then(|| order.rank(*mark, *at)).filter(may_count)
             };
             let ranks: Vec<_> = machines.map(rank).collect();
-            let Some(who) = ranks.iter().any(Option::is_some).then(|| self.who(segment)).flatten() else {
+            let Some(identity) = ranks.iter().any(Option::is_some).then(|| self.identity(segment)).flatten()
+            else {
                 continue;
             };
-            for (rank, who) in ranks.into_iter().zip(who.iter()).filter_map(|(rank, who)| Some((rank?, who)))
+            for (rank, identity) in
+                ranks.into_iter().zip(identity.iter()).filter_map(|(rank, identity)| Some((rank?, identity)))
             {
-                let cells @ [id, ..] = who_cells(who);
+                let cells @ [id, ..] = identity_cells(identity);
                 let name =
                     admits(self.filter, cells).then(|| name_key(id)).filter(|name| is_on_side((rank, name)));
                 found.extend(name.map(|name| ((rank, name), id.to_owned())));

@@ -9,7 +9,7 @@
 //! | `mark` | a status, findings and reasons in one number |
 //! | `entry` | what is kept of one machine |
 //! | `turns` | the times at which that changes by itself |
-//! | `segment`, `signature` | neighbouring machines, column by column; which names they may have |
+//! | `segment`, `bloom` | neighbouring machines, column by column; which names they may have |
 //! | `totals` | the figures |
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
 //! | `changes`, `keeper` | the changes of the state, and following them |
@@ -33,7 +33,7 @@ use std::sync::Arc;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
-use self::bloom::{of_parts, of_whole};
+use self::bloom::{substring_bits, whole_name_bits};
 pub use self::changes::ChangedRows;
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
@@ -44,7 +44,7 @@ pub use self::select::Selection;
 use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
-use super::census::COURSE_WEEKS;
+use super::census::TREND_WEEKS;
 use super::latest::Bundle;
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
@@ -128,17 +128,18 @@ impl KeptCensus {
     /// Whether it has the time `past`, and the weeks before: it has the ends of days, for more than a year.
     pub fn has_past(&self, past: Timestamp) -> bool {
         let day = day_of(past);
-        past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + COURSE_WEEKS as Day * 7
+        past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + TREND_WEEKS as Day * 7
     }
 
     /// The row keys of the machines that match `needle`, in their order. The scan goes only as far as it is asked to.
     pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let text = if needle.is_whole { format!(" {} ", needle.text) } else { needle.text.clone() };
         let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
-        let whole = needle.is_whole.then(|| of_whole(kind, needle.text.as_bytes())).into_iter().flatten();
-        let wanted: Vec<_> = whole.chain(of_parts(kind, needle.text.as_bytes())).collect();
+        let whole =
+            needle.is_whole.then(|| whole_name_bits(kind, needle.text.as_bytes())).into_iter().flatten();
+        let wanted: Vec<_> = whole.chain(substring_bits(kind, needle.text.as_bytes())).collect();
         let finder = Finder::new(&text).into_owned();
-        let segments = self.segments.iter().filter(move |segment| segment.signature.has_all(&wanted));
+        let segments = self.segments.iter().filter(move |segment| segment.bloom.has_all(&wanted));
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }
 

@@ -12,7 +12,7 @@ use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
 /// The times, in any order. `policy` is that of the machine's group.
-pub(super) fn turning_points(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
+pub(super) fn recheck_times(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
     let latest::Bundle { released, agent } = bundle;
     let Bundle { machine, access, contact, inventory: _, compliance, exemption, keys, changes } = released;
     let after = |at: Timestamp, days: u32| Timestamp(at.0.saturating_add(u64::from(days) * DAY_MS));

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::KeptCensus;
-use super::entry::{RowJoiner, TextKind, who_cells};
+use super::entry::{RowJoiner, TextKind, identity_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
 use crate::access::scope::Scope;
@@ -39,7 +39,7 @@ impl KeptCensus {
             let admitted: Vec<bool> = selection.admitted(place).collect();
             admitted
                 .contains(&true)
-                .then(|| (admitted, [TextKind::Who, kind].map(|kind| segment.packed(kind).clone())))
+                .then(|| (admitted, [TextKind::Identity, kind].map(|kind| segment.packed(kind).clone())))
         };
         KeptRows {
             query: query.clone(),
@@ -60,12 +60,12 @@ impl KeptRows {
         let (joiner, finding) =
             (RowJoiner::new(columns), query.kind.column("finding").ok().filter(|_| !wanted.is_empty()));
         for (admitted, packed) in parts {
-            let [who, others] = packed.map(|packed| packed.unpack());
-            for ((who, others), _) in
-                who.iter().zip(others.iter()).zip(admitted).filter(|(_, is_admitted)| *is_admitted)
+            let [identity, others] = packed.map(|packed| packed.unpack());
+            for ((identity, others), _) in
+                identity.iter().zip(others.iter()).zip(admitted).filter(|(_, is_admitted)| *is_admitted)
             {
-                let who @ [id, name, domain, users] = who_cells(who);
-                if !admits(&query.filter, who) {
+                let identity @ [id, name, domain, users] = identity_cells(identity);
+                if !admits(&query.filter, identity) {
                     continue;
                 }
                 let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).into_text());

@@ -5,8 +5,8 @@ use lz4_flex::block;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
-use super::bloom::{Signature, of_parts, of_whole};
-use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, past_marks, who_cells};
+use super::bloom::{BloomFilter, substring_bits, whole_name_bits};
+use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, identity_cells, past_marks};
 use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
 use crate::values::ids::Timestamp;
@@ -27,7 +27,7 @@ pub struct Segment {
     pub(super) reported_at: Vec<Timestamp>,
     /// When the first of its machines must be judged again.
     pub(super) due_at: Timestamp,
-    pub(super) signature: Signature,
+    pub(super) bloom: BloomFilter,
     packed: [Packed; TEXT_KINDS],
 }
 
@@ -44,15 +44,16 @@ impl Segment {
             std::array::from_fn(|kind| Texts::of(entries.iter().map(|entry| entry.texts[kind])));
         let same_in =
             |kind: usize| old.filter(|old| old.texts[kind].0 == texts[kind].0).map(|old| old.segment);
-        let [who, names, users] = [TextKind::Who, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
-        let (name_keys, signature) = match same_in(who).and(same_in(names)).and(same_in(users)) {
-            Some(old) => (old.name_keys.clone(), old.signature.clone()),
+        let [identity, names, users] =
+            [TextKind::Identity, TextKind::Names, TextKind::Users].map(|kind| kind as usize);
+        let (name_keys, bloom) = match same_in(identity).and(same_in(names)).and(same_in(users)) {
+            Some(old) => (old.name_keys.clone(), old.bloom.clone()),
             None => {
-                let cells: Vec<_> = texts[who].iter().map(who_cells).collect();
+                let cells: Vec<_> = texts[identity].iter().map(identity_cells).collect();
                 let keys: Vec<_> = cells.iter().map(|[id, ..]| name_key(id)).collect();
                 (
                     [keys.iter().min(), keys.iter().max()].map(|key| key.cloned().unwrap_or_default()),
-                    signature_of(&cells, &texts[names], &texts[users]),
+                    bloom_of(&cells, &texts[names], &texts[users]),
                 )
             }
         };
@@ -70,7 +71,7 @@ impl Segment {
             combinations: entries.iter().map(|entry| entry.combination).collect(),
             reported_at: entries.iter().map(|entry| entry.reported_at).collect(),
             due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
-            signature,
+            bloom,
             packed: std::array::from_fn(|kind| {
                 same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
             }),
@@ -118,11 +119,12 @@ impl Segment {
     }
 
     fn ids_where(&self, texts: &Texts, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
-        let who = self.packed(TextKind::Who).unpack();
-        who.iter()
+        let identity = self.packed(TextKind::Identity).unpack();
+        identity
+            .iter()
             .zip(texts.iter())
             .filter(|(_, text)| is_wanted(text))
-            .map(|(who, _)| id_in(who).to_vec())
+            .map(|(identity, _)| id_in(identity).to_vec())
             .collect()
     }
 }
@@ -187,16 +189,18 @@ impl Packed {
 
 /// The signature of the folded names and users, for the search. For filters, it also has parts of ids and names, and whole
 /// account names, in lower case.
-fn signature_of(who: &[[&str; 4]], names: &Texts, users: &Texts) -> Signature {
+fn bloom_of(identity: &[[&str; 4]], names: &Texts, users: &Texts) -> BloomFilter {
     let searched = [(TextKind::Names, names.all()), (TextKind::Users, users.all())].into_iter().flat_map(
         |(kind, text)| {
             let names = text.split(|byte| *byte == b' ').filter(|name| !name.is_empty());
-            names.flat_map(move |name| of_parts(kind, name).chain(of_whole(kind, name)))
+            names.flat_map(move |name| substring_bits(kind, name).chain(whole_name_bits(kind, name)))
         },
     );
     let labels: String =
-        who.iter().flat_map(|[id, name, ..]| [id, name].map(|text| text.to_lowercase())).collect();
-    let accounts = who.iter().flat_map(|[.., users]| users.lines()).filter_map(|user| user.split_once('\\'));
-    let accounts = accounts.flat_map(|(_, name)| of_whole(TextKind::Who, name.to_lowercase().as_bytes()));
-    Signature::of(searched.chain(of_parts(TextKind::Who, labels.as_bytes())).chain(accounts))
+        identity.iter().flat_map(|[id, name, ..]| [id, name].map(|text| text.to_lowercase())).collect();
+    let accounts =
+        identity.iter().flat_map(|[.., users]| users.lines()).filter_map(|user| user.split_once('\\'));
+    let accounts =
+        accounts.flat_map(|(_, name)| whole_name_bits(TextKind::Identity, name.to_lowercase().as_bytes()));
+    BloomFilter::of(searched.chain(substring_bits(TextKind::Identity, labels.as_bytes())).chain(accounts))
 }

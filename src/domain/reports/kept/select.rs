@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use super::KeptCensus;
-use super::bloom::{of_parts, of_whole};
-use super::entry::{TextKind, day_of, who_cells};
+use super::bloom::{substring_bits, whole_name_bits};
+use super::entry::{TextKind, day_of, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
 use super::totals::Counts;
@@ -45,7 +45,7 @@ impl KeptCensus {
         // Other letters have several spellings.
         let user = filter.user.as_ref().map(|user| user.name().to_lowercase()).filter(|name| name.is_ascii());
         let parts = || pattern.split(['*', '?']);
-        let whole = user.iter().flat_map(|name| of_whole(TextKind::Who, name.as_bytes()));
+        let whole = user.iter().flat_map(|name| whole_name_bits(TextKind::Identity, name.as_bytes()));
         let past_marks = |at| self.segments.iter().map(|segment| segment.marks_on(day_of(at))).collect();
         Selection {
             census: self,
@@ -56,7 +56,7 @@ impl KeptCensus {
             filter,
             mark_filter: MarkFilter::of(filter, &filter.kinds()),
             wanted_bits: whole
-                .chain(parts().flat_map(|part| of_parts(TextKind::Who, part.as_bytes())))
+                .chain(parts().flat_map(|part| substring_bits(TextKind::Identity, part.as_bytes())))
                 .collect(),
             wanted_text: parts()
                 .chain(user.as_deref())
@@ -96,10 +96,11 @@ impl Selection<'_> {
             return figures;
         }
         for (place, segment) in self.segments() {
-            let (Some(who), marks) = (self.who(segment), self.marks(place)) else { continue };
-            let machines = who.iter().zip(self.admitted(place)).zip(marks.iter());
-            let passing = machines
-                .filter(|((who, is_admitted), _)| *is_admitted && admits(self.filter, who_cells(who)));
+            let (Some(identity), marks) = (self.identity(segment), self.marks(place)) else { continue };
+            let machines = identity.iter().zip(self.admitted(place)).zip(marks.iter());
+            let passing = machines.filter(|((identity, is_admitted), _)| {
+                *is_admitted && admits(self.filter, identity_cells(identity))
+            });
             passing.for_each(|(_, mark)| figures.add(*mark, 1));
         }
         figures
@@ -110,16 +111,17 @@ impl Selection<'_> {
         let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
         segments.filter(|(_, segment)| {
             (self.past.is_some() || self.mark_filter.admits(segment.any_mark))
-                && segment.signature.has_all(&self.wanted_bits)
+                && segment.bloom.has_all(&self.wanted_bits)
         })
     }
 
     /// The names of the machines of a segment, unless it is plain that none of them passes.
-    pub(super) fn who(&self, segment: &Segment) -> Option<Texts> {
-        let has_wanted =
-            |who: &Texts| String::from_utf8_lossy(who.all()).to_lowercase().contains(&self.wanted_text);
-        Some(segment.packed(TextKind::Who).unpack())
-            .filter(|who| self.wanted_text.is_empty() || has_wanted(who))
+    pub(super) fn identity(&self, segment: &Segment) -> Option<Texts> {
+        let has_wanted = |identity: &Texts| {
+            String::from_utf8_lossy(identity.all()).to_lowercase().contains(&self.wanted_text)
+        };
+        Some(segment.packed(TextKind::Identity).unpack())
+            .filter(|identity| self.wanted_text.is_empty() || has_wanted(identity))
     }
 
     /// Whether each machine of a segment is in the scope, and has a mark that passes.

@@ -14,14 +14,14 @@ use super::mark::Mark;
 use super::select::Selection;
 use crate::access::scope::Scope;
 use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::reports::census::{COURSE_WEEKS, UNPROTECTED};
+use crate::reports::census::{TREND_WEEKS, UNPROTECTED};
 use crate::reports::{MachineQuery, latest};
 use crate::values::ids::Timestamp;
 
 /// Most combinations of groups that are counted apart. The machines of further ones count only for the whole fleet.
 pub const COMBINATIONS_MAX: usize = 4_096;
 /// The number of all those further combinations.
-const FURTHER: u16 = u16::MAX;
+const OVERFLOW: u16 = u16::MAX;
 
 /// The number of machines for each combination and mark.
 pub(super) type Counts = BTreeMap<(u16, Mark), i64>;
@@ -99,7 +99,7 @@ impl Totals {
             return number as u16;
         }
         let Some(free) = (0..COMBINATIONS_MAX as u16).find(|number| !self.has_machines_in(*number)) else {
-            return FURTHER;
+            return OVERFLOW;
         };
         self.combinations.resize(self.combinations.len().max(usize::from(free) + 1), Vec::new());
         self.combinations[usize::from(free)] = groups.to_vec();
@@ -126,8 +126,8 @@ pub(super) fn add<K: Ord>(sums: &mut BTreeMap<K, i64>, key: K, amount: i64) {
 
 impl KeptCensus {
     /// Whether there are more than [`COMBINATIONS_MAX`], so that some groups lack machines.
-    pub fn is_cut(&self) -> bool {
-        self.totals.has_machines_in(FURTHER)
+    pub fn has_too_many_combinations(&self) -> bool {
+        self.totals.has_machines_in(OVERFLOW)
     }
 }
 
@@ -157,7 +157,7 @@ impl Selection<'_> {
     }
 
     /// The machines of the scope with each status, at the end of the same day of each week before. The oldest comes first.
-    pub fn course(&self) -> Vec<(Timestamp, BTreeMap<Status, u64>)> {
+    pub fn trend(&self) -> Vec<(Timestamp, BTreeMap<Status, u64>)> {
         let (query, mut sums) = (MachineQuery::of_all(None, self.at()), [0; Status::ALL.len()]);
         let mut gains = self.census.totals.gains.iter().peekable();
         let week = |weeks| {
@@ -170,7 +170,7 @@ impl Selection<'_> {
             let counts = Status::ALL.into_iter().zip(sums.map(i64::unsigned_abs));
             (at, counts.filter(|(_, machines)| *machines > 0).collect())
         };
-        (1..=COURSE_WEEKS).rev().map(week).collect()
+        (1..=TREND_WEEKS).rev().map(week).collect()
     }
 
     /// Those of the present are kept. Those of a past day are summed up when they are first needed.

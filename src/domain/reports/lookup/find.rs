@@ -175,7 +175,7 @@ fn search<'a, S: Rows>(
     };
     search.found.keys.sort_by(|one, other| {
         fn place(found: &FoundKey) -> (bool, &MachineId, bool) {
-            (found.key.state.is_aside(), &found.key.machine, found.is_on_disk != Some(true))
+            (found.key.state.is_disputed_or_withdrawn(), &found.key.machine, found.is_on_disk != Some(true))
         }
         let newest = || newest_first((&one.key, one.made_at), (&other.key, other.made_at));
         place(one).cmp(&place(other)).then_with(newest)
@@ -312,7 +312,7 @@ impl<S: Rows> KeySearch<'_, S> {
         let MachineRecord { mut users, rotation_owed_since, .. } = machine.clone();
         users.retain(|user| self.users.may_name(user, self.query.names_asked_only));
         // A report lists ids, and cannot tell which of two secrets has one.
-        let is_on_disk = if key.state.is_aside() { None } else { self.is_on_disk(&key)? };
+        let is_on_disk = if key.state.is_disputed_or_withdrawn() { None } else { self.is_on_disk(&key)? };
         self.found.keys.push(FoundKey {
             key,
             history,

@@ -119,7 +119,7 @@ fn a_pattern_matches_every_name_that_a_machine_has_or_had() {
 }
 
 #[test]
-fn a_name_from_a_device_that_is_not_believed_counts_for_approvals_only() {
+fn a_name_from_a_device_that_is_not_authoritative_counts_for_approvals_only() {
     let (mut fleet, mac) = (Fleet::new(), self_named("C02X", 1));
     fleet.set_policy(r#"{"approval": {"machines": ["CEO-*"]}}"#);
     fleet.import("C02X", &[(1, None, None)]);

@@ -307,7 +307,7 @@ fn a_failed_tpm_and_other_hardware_are_findings_while_the_last_report_has_their_
 }
 
 #[test]
-fn only_a_believed_device_changes_the_state_of_the_tpm() {
+fn only_an_authoritative_device_changes_the_state_of_the_tpm() {
     let (mut fleet, own, stranger) = (Fleet::new(), named("PC-1"), self_named("PC-1", 1));
     fleet.escrow(&own, 1, None);
     for (by, sent, stored) in [

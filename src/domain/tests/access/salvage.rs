@@ -150,7 +150,7 @@ fn a_returned_key_is_withheld_after_a_backup_of_an_older_level() {
 }
 
 #[test]
-fn restoring_does_not_release_the_key_of_a_device_that_is_not_believed() {
+fn restoring_does_not_release_the_key_of_a_device_that_is_not_authoritative() {
     let mut fleet = Fleet::new();
     fleet.import("PC-1", &[(1, Some(ADA), None)]);
     fleet.escrow(&self_named("PC-1", 1), 2, Some(BEN));

@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use strongroom_domain::apply::NODE_ADDRESS_MAX_BYTES;
-use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing, may_speak_for_kin};
+use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing, may_represent_related_cluster};
 use strongroom_domain::values::ids::{ClusterId, Invalid, NodeId};
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::peer::{DescribeResponse, Introduction};
@@ -116,7 +116,7 @@ impl Consensus {
             ("origin", "that of a related cluster".to_owned())
         } else if !self.keyring()?.verify_kinship(&proof, node, other.origin.cluster, token) {
             ("proofs", "made with the keyring and the state of this cluster".to_owned())
-        } else if !certificate.is_related() && !may_speak_for_kin(&self.view()?, node)? {
+        } else if !certificate.is_related() && !may_represent_related_cluster(&self.view()?, node)? {
             // A node with another key merely has the id of a removed one.
             ("origin", format!("from a node that was not removed; node {node} was"))
         } else {

@@ -147,7 +147,8 @@ impl OfflineDisk {
     /// Whether `key` must not go back to a cluster at `level`. Below level 12 a cluster can neither withhold a key nor
     /// set it aside, so a key that it may never have accepted would go to a later user of the machine.
     pub fn must_wait(&self, key: &KeyRecord, level: FeatureLevel) -> bool {
-        level < FeatureLevel::VERSION_0_2 && (key.state.is_aside() || self.0.loose_keys.is_only_in_log(key))
+        level < FeatureLevel::VERSION_0_2
+            && (key.state.is_disputed_or_withdrawn() || self.0.loose_keys.is_only_in_log(key))
     }
 
     /// Opens a key to be restored to its cluster.

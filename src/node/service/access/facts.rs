@@ -82,8 +82,8 @@ pub(in crate::service) fn machine<R: Rows>(
 fn other_machines<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<String>, StateError> {
     let mut machines = BTreeSet::new();
     for id in SecretRecord::read(rows, key.fingerprint)?.keys.into_iter().rev().take(SHARED_MAX) {
-        let copy =
-            lookup::key(rows, id)?.filter(|copy| copy.machine != key.machine && !copy.state.is_aside());
+        let copy = lookup::key(rows, id)?
+            .filter(|copy| copy.machine != key.machine && !copy.state.is_disputed_or_withdrawn());
         machines.extend(copy.map(|copy| copy.machine.to_string()));
     }
     Ok(machines.into_iter().collect())

@@ -83,7 +83,9 @@ impl MachineHoldings {
         let gives_way = |known: &MachineKeyState| {
             known.key.kind == SecretKind::BitlockerPassword && known.history.replaced_by.is_some()
         };
-        same.min_by_key(|known| (known.key.state.is_aside(), gives_way(known), known.key.position))
+        same.min_by_key(|known| {
+            (known.key.state.is_disputed_or_withdrawn(), gives_way(known), known.key.position)
+        })
     }
 
     /// Checks that `sender` may add a key.
@@ -156,9 +158,10 @@ impl MachineHoldings {
     pub fn is_news(&self, current: &MachineKeyState, user: Option<&UserName>, now: Timestamp) -> bool {
         let is_new = match &self.access {
             Some(access) => {
-                let is_news_of_key = current.key.state.is_aside() || access.is_only_imported(&current.key);
+                let is_news_of_key =
+                    current.key.state.is_disputed_or_withdrawn() || access.is_only_imported(&current.key);
                 access.is_new_proof(self.device, current.key.id)
-                    || (is_news_of_key && access.speaks(self.device))
+                    || (is_news_of_key && access.is_authoritative(self.device))
                     || access.life.retirement().is_some()
                     || user.is_some_and(|user| access.is_new_user(self.device, user))
             }
@@ -207,7 +210,9 @@ impl MachineHoldings {
     }
 
     fn unreplaced(&self) -> impl Iterator<Item = &MachineKeyState> {
-        self.keys.iter().filter(|known| known.history.replaced_by.is_none() && !known.key.state.is_aside())
+        self.keys.iter().filter(|known| {
+            known.history.replaced_by.is_none() && !known.key.state.is_disputed_or_withdrawn()
+        })
     }
 
     fn is_owed(&self, known: &MachineKeyState) -> bool {

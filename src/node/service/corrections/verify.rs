@@ -80,7 +80,7 @@ fn verify_one<R: Rows>(
     };
     let Some(key) = copies
         .into_iter()
-        .min_by_key(|key| (!has_package(key), key.state.is_aside(), key.machine != machine))
+        .min_by_key(|key| (!has_package(key), key.state.is_disputed_or_withdrawn(), key.machine != machine))
     else {
         return Ok(missing(why_absent(rows, deposit.key_id, &secret)?.to_owned()));
     };
@@ -91,7 +91,9 @@ fn verify_one<R: Rows>(
         missing(format!("key {id} is stored without this package"))
     } else {
         let remark = match () {
-            () if key.state.is_aside() => format!("it is {} as {id}, under {}", key.state, key.machine),
+            () if key.state.is_disputed_or_withdrawn() => {
+                format!("it is {} as {id}, under {}", key.state, key.machine)
+            }
             () if key.machine != machine && deposit.machine != MachineId::none() => {
                 format!("it is under {}", key.machine)
             }

@@ -13,7 +13,7 @@ use strongroom_domain::latest::{
     Bundle, CompliancePolicy, Figures, FindingKind, MachineLine, MachinePortrait,
 };
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::census::{COURSE_WEEKS, LineOrder};
+use strongroom_domain::reports::census::{LineOrder, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
 use strongroom_domain::reports::kept::ListPage;
 use strongroom_domain::reports::{MachineFilter, MachineQuery, lookup};
@@ -85,7 +85,7 @@ pub(crate) fn why_outdated(census: &KeptCensus) -> Option<&'static str> {
     if !census.is_current {
         return Some("newer ones are being counted: look again in a minute");
     }
-    census.is_cut().then_some("the groups overlap in too many ways to count them all")
+    census.has_too_many_combinations().then_some("the groups overlap in too many ways to count them all")
 }
 
 impl Service {
@@ -134,7 +134,7 @@ impl Service {
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
             }
             lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.released.users.clear());
-            let (at, figures, course) = (selection.at(), selection.all_figures(), selection.course());
+            let (at, figures, course) = (selection.at(), selection.all_figures(), selection.trend());
             let groups = selection.all_by_group(members.scope());
             Ok(Some(FleetPart { census: census.clone(), at, figures, course, groups, page, lines }))
         };
@@ -228,7 +228,7 @@ impl Service {
     ) -> Result<Arc<KeptCensus>, ServiceError> {
         let (slot, reports) = (self.streams.reports.take()?, &self.node.maintenance.reports);
         let query = MachineQuery::of_all(past, now());
-        let (sink, position) = reports.take_course(reports.spool(), query.weeks_before(COURSE_WEEKS)).await?;
+        let (sink, position) = reports.take_course(reports.spool(), query.weeks_before(TREND_WEEKS)).await?;
         let unwanted = self.draining.child_token();
         let _until_the_caller_leaves = unwanted.clone().drop_guard();
         let count = move || {

@@ -131,7 +131,9 @@ impl Service {
             (kind, None) => {
                 if query.is_of_now && KeptCensus::has_report(kind) {
                     let census = self.census(Effort::Report).await?;
-                    if census.is_current && !(census.is_cut() && query.members.is_limited()) {
+                    if census.is_current
+                        && !(census.has_too_many_combinations() && query.members.is_limited())
+                    {
                         let (policy, policy_version, position) =
                             (census.policy().clone(), census.policy_version(), census.position);
                         return Ok(ReportSource {

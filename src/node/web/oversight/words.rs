@@ -193,7 +193,7 @@ pub fn capitalised(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use strongroom_domain::access::assignments::EndCause;
-    use strongroom_domain::access::devices::Standing;
+    use strongroom_domain::access::devices::TrustLevel;
     use strongroom_domain::access::people::NameSource;
     use strongroom_domain::compliance::Status;
     use strongroom_domain::latest::{FindingKind, HardwareTest, MayChange, SecureBootBinding};
@@ -233,7 +233,7 @@ mod tests {
         check("tpm_state", &TpmState::ALL);
         check("key_state", &KeyState::ALL);
         check("end_cause", &EndCause::ALL);
-        check("standing", &Standing::ALL);
+        check("standing", &TrustLevel::ALL);
         check("name_source", &NameSource::ALL);
         check("line_order", &LineOrder::ALL);
     }

@@ -4,7 +4,7 @@ use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::credential::Subject;
-use strongroom_domain::access::devices::{KnownDevice, Standing};
+use strongroom_domain::access::devices::{KnownDevice, TrustLevel};
 use strongroom_domain::access::disclosure::RepeatLimit;
 use strongroom_domain::access::disks::{ClosedKey, SystemVolume};
 use strongroom_domain::access::imports::ImportStatement;
@@ -72,7 +72,7 @@ fn rows_keep_decoding() {
     };
     let (proved, first_seen) = (vec![key_id()], Timestamp(5));
     let device =
-        KnownDevice { id: DEVICE, identity: asked_by(), standing: Standing::Proved, first_seen, proved };
+        KnownDevice { id: DEVICE, identity: asked_by(), standing: TrustLevel::Proved, first_seen, proved };
     let access = MachineAccess {
         absorbing: None,
         machine: machine(),
@@ -127,7 +127,7 @@ fn rows_keep_decoding() {
         former_units: vec!["corp/Board".to_owned()],
     };
     check("row access", &access);
-    check("access standings", &Standing::ALL);
+    check("access standings", &TrustLevel::ALL);
     let subject = Subject::new("https://login.corp.example", "1").unwrap();
     let person = Person {
         id: PersonId(Uuid::from_u128(0x26)),

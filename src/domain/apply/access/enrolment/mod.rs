@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 
 use super::{computers, denials, edit};
 use crate::access::assignments::EndCause;
-use crate::access::devices::Standing;
+use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, devices_of, is_enrolled,
@@ -138,7 +138,7 @@ pub(crate) fn revoke_device<S: State>(
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
             access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
-            access.check_volume_again();
+            access.request_volume_check();
         })?;
     }
     mark_revoked(context, device);
@@ -162,7 +162,7 @@ pub(crate) fn replace_computer<S: State>(
     let (id, at) = (old.id(), context.at);
     edit(context, &machine, |access| {
         if let Some(device) =
-            access.device(id).filter(|device| access.speaks(Some(id)) && !device.proved.is_empty())
+            access.device(id).filter(|device| access.is_authoritative(Some(id)) && !device.proved.is_empty())
         {
             access.replace_computer(device.proved.clone(), at);
         }
@@ -207,7 +207,9 @@ fn enrol<S: State>(
     if is_named
         && let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
     {
-        edit(context, &known, |access| access.believe(DeviceId::of(public_key), Standing::Accepted))?;
+        edit(context, &known, |access| {
+            access.promote_device(DeviceId::of(public_key), TrustLevel::Accepted)
+        })?;
     }
     context.audit(event);
     Ok(())

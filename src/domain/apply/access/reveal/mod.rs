@@ -202,7 +202,7 @@ fn require_rotation<S: State>(
         context.state.put(&key);
     }
     let was_replaced = lookup::history(context.state, key.id)?.replaced_by.is_some();
-    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_aside() {
+    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_disputed_or_withdrawn() {
         machine.rotation_owed_since = Some(shown_at);
         context.state.put(&machine);
     }

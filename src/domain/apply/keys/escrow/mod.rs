@@ -133,8 +133,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
     }
     // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at an index.
     let is_known = machine.is_some();
-    let copies =
-        if is_known { copies::listed_on(context, &escrow.machine, escrow.fingerprint)? } else { Vec::new() };
+    let copies = if is_known {
+        copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?
+    } else {
+        Vec::new()
+    };
     if !escrow.key_id_given
         && let Some(same) = same_key(context, &copies, escrow)?
     {
@@ -151,7 +154,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, offer: &Offer<'_>) -> Resu
         }
         return conflict(context, &stored, offer);
     }
-    if is_known && !capacity::take_place(context, &escrow.machine)? {
+    if is_known && !capacity::reserve_slot(context, &escrow.machine)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
@@ -178,7 +181,7 @@ fn listed_keys<S: State>(
     context: &ApplyContext<'_, S>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
-    machine.map_or(Ok(Vec::new()), |machine| capacity::listed(context, &machine.id))
+    machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
 }
 
 /// The refusal of a key for which its machine has no free place.
@@ -192,7 +195,7 @@ pub(crate) fn add<S: State>(
     offer: &Offer<'_>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let id = &offer.escrow.machine;
-    if !capacity::take_place(context, id)? {
+    if !capacity::reserve_slot(context, id)? {
         return Ok(None);
     }
     let machine = lookup::machine(context.state, id)?;
@@ -205,7 +208,7 @@ pub(crate) fn keys_with_secret<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let same = copies::listed_on(context, &escrow.machine, escrow.fingerprint)?;
+    let same = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
     same.iter().map(|row| context.state.required(&row.key_id.row_key())).collect()
 }
 
@@ -289,7 +292,11 @@ fn retire_derived_ids<S: State>(
     for row in same {
         let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
         let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
-        if old.kind != key.kind || old.state.is_aside() || history.replaced_by.is_some() || loses_package {
+        if old.kind != key.kind
+            || old.state.is_disputed_or_withdrawn()
+            || history.replaced_by.is_some()
+            || loses_package
+        {
             continue;
         }
         if old.state == KeyState::Disclosed || history.disclosed_at.is_some() {
@@ -348,14 +355,14 @@ fn keep<S: State>(
     if let Some(edit) = &mut edit {
         // An imported key that comes again with its own id is no new secret.
         if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-            && let Some(copy) = copies::listed_on(context, &key.machine, key.fingerprint)?
+            && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
                 .iter()
                 .find(|row| row.key_id != key.id)
         {
-            edit.sent_again(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
+            edit.note_resent_key(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
         }
-        edit.access.stored_key(edit.device, &key);
-        edit.access.life.got_key(context.at);
+        edit.access.note_new_key(edit.device, &key);
+        edit.access.life.restart_purge_wait(context.at);
     }
     note_machine(context, machine, &key, (offer, true), edit)?;
     Ok(key)
@@ -404,10 +411,10 @@ fn note_machine<S: State>(
         let AccessEdit { access, device, .. } = &mut edit;
         // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
         if access.reporter.is_none() {
-            access.saw_only(*device, users);
+            access.note_omitted_users(*device, users);
         }
-        users.iter().for_each(|user| access.saw(*device, user, now, now));
-        if access.speaks(*device) {
+        users.iter().for_each(|user| access.note_user(*device, user, now, now));
+        if access.is_authoritative(*device) {
             access.reopen(key.id);
         }
     }
@@ -424,7 +431,7 @@ pub(crate) fn already_escrowed<S: State>(
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
     if let Some(edit) = &mut edit {
-        edit.sent_again(context, &machine, stored)?;
+        edit.note_resent_key(context, &machine, stored)?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
     Ok(Reply::Escrowed(escrowed(stored, true)))

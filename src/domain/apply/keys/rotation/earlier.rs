@@ -2,8 +2,8 @@
 //! noticed. `data-GUID` and `removable-GUID` are two volumes, even with the same GUID.
 
 use super::{
-    answer, bring_into_use, is_on_other_volume, replaced, replaced_keys, reported_volumes, retire,
-    retire_oldest_pending, settle_by_volumes,
+    answer, bring_into_use, is_on_other_volume, replaced_keys, reported_volumes, retire,
+    retire_oldest_pending, settle_by_volumes, was_replaced_by,
 };
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::command::{Escrow, Reply};
@@ -20,7 +20,7 @@ pub(super) fn confirm_key<S: State>(
     machine: MachineRecord,
 ) -> Result<Reply, ApplyError> {
     if let Some(newer) = confirmed.history.replaced_by {
-        return Err(replaced(confirmed.key.id, newer).into());
+        return Err(was_replaced_by(confirmed.key.id, newer).into());
     }
     let was_unconfirmed = confirmed.is_unconfirmed();
     if was_unconfirmed {

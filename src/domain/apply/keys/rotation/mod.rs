@@ -34,7 +34,7 @@ pub(crate) fn apply<S: State>(
         return Ok(reply);
     }
     if lookup::key(context.state, confirm.key_id)?
-        .is_none_or(|key| key.machine != confirm.machine || key.state.is_aside())
+        .is_none_or(|key| key.machine != confirm.machine || key.state.is_disputed_or_withdrawn())
     {
         let why = format!("no key {} of machine {} is kept", confirm.key_id, confirm.machine);
         return Err(Refusal::NotFound(why).into());
@@ -56,7 +56,7 @@ fn confirm_key<S: State>(
     let is_of_clone = is_of_clone(&mut edit, &confirmed, context.at);
     if let Some(newer) = confirmed.history.replaced_by.filter(|_| !is_of_clone) {
         edit.finish(context)?;
-        return Err(replaced(confirmed.key.id, newer).into());
+        return Err(was_replaced_by(confirmed.key.id, newer).into());
     }
     let was_replaced = confirmed.history.replaced_by.take().is_some();
     let on_clones: Vec<KeyId> = edit.access.used_again(context.at).collect();
@@ -115,18 +115,19 @@ fn is_of_clone(edit: &mut AccessEdit, known: &MachineKeyState, now: Timestamp) -
     let (access, id) = (&mut edit.access, known.key.id);
     let is_noted = access.used_again(now).any(|key| key == id);
     if !(is_noted || known.history.replaced_by.is_some())
-        || !access.speaks(edit.device)
-        || !access.holds(edit.device, id)
+        || !access.is_authoritative(edit.device)
+        || !access.may_confirm_or_retire(edit.device, id)
     {
         return false;
     }
-    access.use_again(id, now);
+    access.note_reuse(id, now);
     access.used_again(now).count() > 1
 }
 
 /// Whether the caller may confirm or retire `key`. A device that chose its own name must have sent its secret.
 fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
-    edit.is_none_or(|edit| edit.access.holds(edit.device, key.id)) || Mutation::RetireUnprovedKeys.is_active()
+    edit.is_none_or(|edit| edit.access.may_confirm_or_retire(edit.device, key.id))
+        || Mutation::RetireUnprovedKeys.is_active()
 }
 
 /// Records a confirmation, and settles the debt of the machine as far as it goes.
@@ -136,7 +137,7 @@ fn record<S: State>(
     key_id: KeyId,
     replaced: Vec<KeyId>,
 ) {
-    let rotation_owed_since = owed_for(machine, keys);
+    let rotation_owed_since = earliest_due(machine, keys);
     machine.rotation_owed_since = rotation_owed_since;
     let id = machine.id.clone();
     context.audit(AuditEvent::KeyConfirmed { key_id, machine: id, replaced, rotation_owed_since });
@@ -196,7 +197,7 @@ pub(crate) fn note_disclosure<S: State>(
     Ok(())
 }
 
-fn replaced(key_id: KeyId, newer: KeyId) -> Refusal {
+fn was_replaced_by(key_id: KeyId, newer: KeyId) -> Refusal {
     Refusal::Conflict(format!(
         "key {key_id} was replaced by key {newer}, which its device confirmed; if the volume is opened by the old one \
          again, rotate it to a new key"
@@ -306,7 +307,7 @@ fn replaced_keys(
     older().filter(|other| is_of_volume(other) && may_go(&other.key)).map(|other| other.key.id).collect()
 }
 
-/// Retires the `replaced` keys in favour of `successor`, both in the state and in `known`.
+/// Retires the `was_replaced_by` keys in favour of `successor`, both in the state and in `known`.
 fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     known: &mut [MachineKeyState],
@@ -322,13 +323,13 @@ fn retire<S: State>(
 }
 
 /// Since when the machine owes a rotation for its remaining keys.
-pub(crate) fn still_owed<S: State>(
+pub(crate) fn rotation_due_since<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Option<Timestamp>, StateError> {
-    Ok(owed_for(machine, &keys_of(context.state, machine)?))
+    Ok(earliest_due(machine, &keys_of(context.state, machine)?))
 }
 
-fn owed_for(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {
+fn earliest_due(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {
     keys.iter().filter_map(|known| known.owes_since(machine)).min()
 }

@@ -1,4 +1,4 @@
-//! A key that was set aside goes to no later owner, and still tells of a change of owner.
+//! A key that was archived goes to no later owner, and still tells of a change of owner.
 
 use super::*;
 use crate::access::disks::ClosedKey;
@@ -17,7 +17,7 @@ impl Fleet {
         key
     }
 
-    /// Fills the machine, so that its next key sets those up to `newest` aside.
+    /// Fills the machine, so that its next key archives those up to `newest`.
     fn fill(&mut self, newest: u128) {
         for number in self.replica.state.count(Table::MachineKey)..KEYS_PER_MACHINE_MAX {
             let KeyRecord { id: key_id, machine, fingerprint, .. } =
@@ -31,7 +31,7 @@ impl Fleet {
     }
 
     #[track_caller]
-    fn assert_set_aside(&self, key: u128) {
+    fn assert_archived(&self, key: u128) {
         assert!(self.replica.state.all::<OlderKey>().unwrap().iter().any(|row| row.key_id == key_id(key)));
         let decision = self.decide(&identity(Role::HelpdeskAdvanced, "lead"), None, key);
         assert!(matches!(decision, Disclosure::Granted(_)), "{decision:?}");
@@ -39,38 +39,38 @@ impl Fleet {
 }
 
 #[test]
-fn the_next_owner_in_an_import_gets_no_key_that_was_set_aside() {
+fn the_next_owner_in_an_import_gets_no_key_that_was_archived() {
     let mut fleet = Fleet::new();
     fleet.import_dated(1, Some(ADA), 100);
     fleet.fill(1);
     fleet.import_dated(2, Some(ADA), 90);
     assert_eq!(fleet.gets(ADA), [1, 2]);
     fleet.import_dated(3, Some(BEN), 10);
-    fleet.assert_set_aside(1);
+    fleet.assert_archived(1);
     assert_eq!(fleet.gets(BEN), [3]);
 }
 
 #[test]
-fn a_correction_does_not_open_a_key_that_was_set_aside() {
+fn a_correction_does_not_open_a_key_that_was_archived() {
     let mut fleet = Fleet::new();
     fleet.import_dated(1, Some(ADA), 100);
     fleet.import_dated(2, Some(BEN), 10);
     fleet.fill(2);
     let notes = RowNotes { is_invalid: true, ..RowNotes::default() };
     fleet.file(&[Line { notes, ..line("PC-1", 3, None) }]);
-    fleet.assert_set_aside(1);
+    fleet.assert_archived(1);
     assert_eq!(fleet.gets(BEN), [2]);
 }
 
 #[test]
-fn a_key_that_was_set_aside_closes_the_older_keys_of_a_later_import() {
-    // With more keys set aside after it, the key of Ben is not read at all.
+fn a_key_that_was_archived_closes_the_older_keys_of_a_later_import() {
+    // With more keys archived after it, the key of Ben is not read at all.
     for later in [0, KEYS_PER_MACHINE_MAX as u64] {
         let mut fleet = Fleet::new();
         fleet.import_dated(2, Some(BEN), 10);
         fleet.fill(2);
         fleet.import_dated(3, None, 5);
-        fleet.assert_set_aside(2);
+        fleet.assert_archived(2);
         for number in 5_000..5_000 + later {
             let KeyRecord { id: key_id, machine, .. } = fleet.filler(number.into(), 2);
             fleet.replica.state.put(&OlderKey { machine, number, key_id, at: Timestamp(0) });
@@ -81,25 +81,25 @@ fn a_key_that_was_set_aside_closes_the_older_keys_of_a_later_import() {
 }
 
 #[test]
-fn a_new_disk_is_noticed_although_the_key_of_the_old_one_was_set_aside() {
+fn a_new_disk_is_noticed_although_the_key_of_the_old_one_was_archived() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow(&laptop, 1, Some(ADA));
     fleet.report(&laptop, &[ADA], &[1]);
     fleet.fill(1);
     fleet.escrow(&laptop, 2, Some(BEN));
     fleet.report(&laptop, &[BEN], &[2]);
-    fleet.assert_set_aside(1);
+    fleet.assert_archived(1);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
 }
 
 #[test]
-fn a_first_report_notices_a_new_disk_although_every_key_of_the_old_one_was_set_aside() {
+fn a_first_report_notices_a_new_disk_although_every_key_of_the_old_one_was_archived() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow(&laptop, 1, Some(ADA));
     fleet.fill(1);
     fleet.escrow(&laptop, 2, Some(BEN));
     fleet.report(&laptop, &[BEN], &[2]);
-    fleet.assert_set_aside(1);
+    fleet.assert_archived(1);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
 }
 

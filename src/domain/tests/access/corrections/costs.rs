@@ -131,7 +131,7 @@ fn a_secret_is_found_on_its_machine_before_the_index_of_secrets_has_it() {
 }
 
 #[test]
-fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_sets_aside() {
+fn an_entry_that_fills_a_machine_loses_no_key_and_closes_those_that_it_archives() {
     let (mut fleet, full) = (Fleet::new(), KEYS_PER_MACHINE_MAX as u128);
     fleet.entry(IMPORT, history(0..1, 1));
     // Apart from key 0, the machine is filled without commands, which would take seconds.

@@ -45,7 +45,7 @@ fn a_device_that_has_proved_nothing_is_acknowledged_and_its_users_never_get_the_
 }
 
 #[test]
-fn any_other_conflict_is_refused_and_kept_aside_up_to_a_bound() {
+fn any_other_conflict_is_refused_and_stored_as_disputed_up_to_a_bound() {
     let (mut fleet, laptop) = (Fleet::new(), named("PC-1"));
     fleet.escrow(&laptop, 1, Some(ADA));
     for secret in 10..10 + DISPUTED_MAX as u128 {

@@ -128,7 +128,7 @@ impl LooseKeys {
         if kept.key.machine != other.key.machine {
             kept.key.state = disputed(kept.key.state);
         }
-        if kept.key.state.is_aside() {
+        if kept.key.state.is_disputed_or_withdrawn() {
             kept.seen.clear();
         }
     }
@@ -148,13 +148,13 @@ fn doubtful(remains: &Remains) -> Result<Vec<(FoundIn, KeyRecord)>, StateError> 
                 None => false,
             };
             let mut versions = fragments.keys.get(&key.id).into_iter().flatten();
-            let was_aside =
-                *lacks_entries && versions.any(|other| other.state.is_aside() && other.state > key.state);
+            let was_out_of_use = *lacks_entries
+                && versions.any(|other| other.state.is_disputed_or_withdrawn() && other.state > key.state);
             if *lacks_entries && Some(key.position.index) > exact {
                 keys.push((FoundIn::Log, KeyRecord { state: disputed(key.state), ..key }));
             } else if was_refiled {
                 keys.push((FoundIn::Row, KeyRecord { state: disputed(key.state), ..key }));
-            } else if was_aside {
+            } else if was_out_of_use {
                 keys.push((FoundIn::Row, key));
             }
         }
