@@ -52,7 +52,7 @@ pub const ONE_REFUSAL_OF_USERS: LegacyRule = before(FeatureLevel::NAMES);
 
 /// Up to level 6, a machine is known only by its id, and has no domain.
 pub const EXACT_MACHINE_NAMES: LegacyRule = before(FeatureLevel::MACHINES);
-/// Up to level 6, no key is set aside, so a machine can be full. An escrow says how many more keys fit.
+/// Up to level 6, no key is archived, so a machine can be full. An escrow says how many more keys fit.
 pub const FIXED_NUMBER_OF_KEYS: LegacyRule = before(FeatureLevel::MACHINES);
 /// Up to level 6, a retired key still answers an escrow that derives its id.
 pub const RETIRED_IDS_ANSWER: LegacyRule = before(FeatureLevel::MACHINES);

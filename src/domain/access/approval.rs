@@ -36,6 +36,13 @@ pub struct Approval {
     pub asked_again: u64,
 }
 
+impl Approval {
+    /// The row key of a request by `person`, who can have one at a time for each key.
+    pub fn row_key(key_id: KeyId, person: &str) -> Vec<u8> {
+        joined(key_id.row_key(), person.as_bytes())
+    }
+}
+
 /// An approval that was used. Kept even after its audit record has expired: a node that was cut off may have used the
 /// same approval and report that at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,14 +64,15 @@ pub struct DecideApproval {
 }
 
 impl Policy {
-    /// Whether `approval` was granted by somebody who may grant it. A policy that was set since then counts.
+    /// Whether `approval` was granted by somebody whom this policy allows to grant it. The policy may have changed
+    /// since.
     pub fn grants(&self, approval: &Approval) -> bool {
         let person = approval.asked_by.person();
         approval.granted_by.as_ref().is_some_and(|by| self.may_approve(by, &person).is_ok())
     }
 }
 
-/// The refusal to decide about a reveal that does not wait for a second person.
+/// The refusal of a decision about a request that is unknown or no longer open.
 pub fn gone(approval: RequestId) -> Refusal {
     Refusal::NotFound(format!(
         "no reveal {approval} waits for approval: it was decided, used, asked for anew, or has expired"
@@ -72,12 +80,4 @@ pub fn gone(approval: RequestId) -> Refusal {
 }
 
 row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()), of machine);
-
-impl Approval {
-    /// The row key of a request by `person`, who can have one at a time for each key.
-    pub fn row_key(key_id: KeyId, person: &str) -> Vec<u8> {
-        joined(key_id.row_key(), person.as_bytes())
-    }
-}
-
 row!(UsedApproval, UsedApproval, |used| used.approval.row_key());

@@ -1,7 +1,7 @@
 //! Assignments: the links between people and a machine.
 //!
-//! A source that repeats itself does not bring back what has ended. Otherwise a nightly import of a stale directory
-//! would undo every lapse, and the next report would undo an officer's removal.
+//! An assignment that has ended does not come back when its source repeats old information. Otherwise a nightly import
+//! of a stale directory would undo every lapse, and the next report would undo an officer's removal.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use crate::values::tally::DAY_MS;
 
 /// Most assignments of a machine, the ended ones included.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;
-/// Most of them from devices that chose their own names. Such a device must not push the others out.
+/// Most assignments from devices that chose their own names. Such a device must not push the other assignments out.
 const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;
 /// The users of one report are a millisecond apart, to keep their order. They count as seen together.
 const SAME_REPORT_MS: u64 = USERS_MAX as u64;
@@ -36,11 +36,11 @@ pub struct Assignment {
     pub first: Timestamp,
     /// The last such time.
     pub last: Timestamp,
-    /// When the cluster learnt of it. It gives no key that was retired by then, whatever a device's clock says.
+    /// When the cluster learnt of it. It grants no key that was already retired then, whatever a device's clock says.
     pub rights_from: Timestamp,
     /// When and why it ended.
     pub end: Option<(Timestamp, EndCause)>,
-    /// The source has not left the user out of a later statement.
+    /// The source still names the user: no later report or import has left the user out.
     pub is_still_named: bool,
 }
 
@@ -51,9 +51,9 @@ pub enum AssignedBy {
     Device(Option<DeviceId>),
     /// An import.
     Import {
-        /// The last import that spoke of the user. All rows of one file have the same.
+        /// The last import that named or dropped the user. All rows of one file have the same id.
         run: RequestId,
-        /// The last time is that of a key in the file, and not that of the import.
+        /// [`Assignment::last`] is the date of a key in the file, and not the time of the import.
         is_dated: bool,
     },
     /// An officer.
@@ -131,7 +131,7 @@ impl Assignment {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 
-    /// Since when its user has had the machine. An import says that by the dates of its keys.
+    /// Since when its user has had the machine. For an import, the dates of its keys tell that.
     pub(super) fn held_since(&self) -> Timestamp {
         if self.source.is_import() { self.first } else { self.rights_from }
     }
@@ -148,7 +148,10 @@ impl Assignment {
         self.is_still_named && self.ended_by_officer().is_some()
     }
 
-    /// Whether it keeps `source` from naming its user again. After a removal, another kind of source is news.
+    /// Whether an officer has ended it, and `source` may therefore not assign its user again.
+    ///
+    /// A device may reassign a removed user whom an import had assigned, and the reverse. Neither may if an officer had
+    /// made the assignment, or has released the name.
     pub(crate) fn blocks_reassignment(&self, source: &AssignedBy) -> bool {
         let is_against_all = matches!(self.source, AssignedBy::Officer(_))
             || matches!(self.end, Some((_, EndCause::Released)));
@@ -163,7 +166,7 @@ impl Assignment {
         matches!(self.source, AssignedBy::Import { is_dated: true, .. })
     }
 
-    /// Whether its first time is the date of an imported key. A later row without a date does not change that.
+    /// Whether [`Assignment::first`] is the date of an imported key. A later row without a date does not change that.
     pub(super) fn starts_at_key_date(&self) -> bool {
         self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
     }
@@ -174,7 +177,7 @@ impl Assignment {
 }
 
 impl MachineAccess {
-    /// Notes that `device` saw `user` at the time `seen`, and says so at the time `now`.
+    /// Notes that `device` saw `user` at the time `seen`. The cluster learns of it at the time `now`.
     pub(crate) fn note_user(
         &mut self,
         device: Option<DeviceId>,
@@ -191,13 +194,14 @@ impl MachineAccess {
                 own.extend_to(seen);
                 (own.user, own.is_still_named) = (user.clone(), true);
             }
-            // A repetition of what was known when it ended.
+            // The device only repeats what was known when the assignment ended.
             Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
             _ => self.assignments.push(Assignment::new(user.clone(), source, seen, now)),
         }
     }
 
-    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It brings back nobody.
+    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It assigns no user whose
+    /// assignment has ended..
     pub(crate) fn note_user_of_late_report(
         &mut self,
         device: Option<DeviceId>,
@@ -211,7 +215,8 @@ impl MachineAccess {
         }
     }
 
-    /// Notes that `device` names only `users` now. If it names another one again later, that is news.
+    /// Notes that `device` has left out everybody but `users`. If it names one of the others later, an earlier removal
+    /// no longer blocks that.
     pub(crate) fn note_omitted_users(&mut self, device: Option<DeviceId>, users: &[UserName]) {
         let is_authoritative = self.is_authoritative(device);
         for other in
@@ -282,7 +287,7 @@ impl MachineAccess {
             if own.ended_by_officer().is_some_and(|at| seen <= at) {
                 return;
             }
-            // An earlier row of this very file may have taken the user for one that the file leaves out.
+            // An earlier row of the same file may have ended the assignment, because that row did not name the user.
             if own.is_still_named || matches!(own.source, AssignedBy::Import { run, .. } if run == row.run) {
                 own.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
                 own.is_still_named = true;
@@ -364,7 +369,8 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// If the assignment can lapse: when its user was last seen, and since when a device has another user.
+    /// When the user of `assignment` was last seen, and when a device first saw a later user. `None` if the assignment
+    /// cannot lapse.
     fn lapse_times(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
         if assignment.end.is_some() || matches!(assignment.source, AssignedBy::Officer(_)) {
             return None;
@@ -401,8 +407,8 @@ impl MachineAccess {
         }
     }
 
-    /// The users of the current assignments, each once with their last time, the one seen last at the end. An import
-    /// without dates has seen nobody, so its users come first.
+    /// The users of the current assignments, each once, with the time at which they were last seen. The most recent
+    /// user is last. Users from an import without dates come first, because nobody has seen them.
     pub fn users(&self) -> Vec<(UserName, Timestamp)> {
         let mut newest_first: Vec<&Assignment> = self.current().collect();
         newest_first.sort_by_cached_key(|own| {

@@ -37,7 +37,7 @@ pub enum MachineChange {
     RemoveUser(UserName),
     /// Trust a device that chose its own name.
     AcceptDevice(DeviceId),
-    /// End what such a device has said, and revoke it if it is enrolled.
+    /// End the assignments of such a device, withhold its keys, and revoke it if it is enrolled.
     RejectDevice(DeviceId),
     /// Forget the devices that have enrolled under the machine's names, so that another can enrol or check in.
     Release,

@@ -1,4 +1,4 @@
-//! Accounts at an identity provider, sessions, and the source of a request as it is stored.
+//! The source of a request as it is stored, accounts at an identity provider, and sessions of the portal.
 
 use std::fmt;
 
@@ -9,6 +9,16 @@ use crate::values::ids::{Invalid, NodeId, is_plain};
 
 /// Longest subject with its issuer, in bytes. OpenID Connect allows 255 for the subject alone.
 pub const SUBJECT_MAX_BYTES: usize = 512;
+
+/// The node and the network address that a request came from.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    /// The node that received the request from the caller.
+    pub node: NodeId,
+    /// The caller's network address as that node saw it; empty if there is none. A
+    /// [credential](super::latest::Credential) may follow it as text.
+    pub address: String,
+}
 
 /// An account at an identity provider, as `ISSUER#SUBJECT`. Unlike a name, it is never given to another person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,21 +45,11 @@ impl fmt::Display for Subject {
     }
 }
 
-/// The node and the network address that a request came from.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
-    /// The node that received the request from the caller.
-    pub node: NodeId,
-    /// The caller's network address as that node saw it; empty if there is none. A
-    /// [credential](super::credential) may follow it.
-    pub address: String,
-}
-
 /// Counts the sign-outs of a person. A session of the portal carries the count at its beginning, and ends when
 /// the count rises. This needs one row for each person, and no clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionGeneration {
-    /// The [person](Identity::person).
+    /// The [person](crate::values::ids::Identity::person).
     pub person: String,
     /// Sessions of a lower generation have ended.
     pub current: u64,

@@ -1,8 +1,10 @@
 //! Devices that chose their own names: by an enrolment key without a machine, a CA for devices, or a fleet key.
 //!
-//! Such a name proves nothing. A device proves a key by sending its secret, and its users get only the keys that it
-//! has proved. `None` in the place of a device stands for a caller that has shown another credential, such as a
-//! certificate that was issued by hand. Apply refuses an agent or an importer that has shown none.
+//! Such a name proves nothing. A device *proves* a key by sending its secret, and its users get only the keys that it
+//! has proved. Its [`TrustLevel`] says what else it may do.
+//!
+//! A device of `None` is a caller with another credential, such as a certificate that was issued by hand. It is fully
+//! trusted. Apply refuses an agent or an importer without any credential.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +27,7 @@ use crate::values::named::named;
 pub const DEVICES_MAX: usize = 16;
 /// Most keys that are remembered of one device; the oldest is forgotten first.
 pub const PROVED_KEYS_MAX: usize = 256;
-/// Most keys that are withheld on one machine. The oldest is forgotten first, long after it was set aside.
+/// Most keys that are withheld on one machine. The oldest is forgotten first, long after it was archived.
 pub const WITHHELD_MAX: usize = 4 * KEYS_PER_MACHINE_MAX;
 
 /// A device that has called under the name of a machine.
@@ -35,7 +37,7 @@ pub struct KnownDevice {
     pub id: DeviceId,
     /// The identity with which it calls.
     pub identity: Identity,
-    /// How far it is believed.
+    /// How far it is trusted.
     pub standing: TrustLevel,
     /// Its first call.
     pub first_seen: Timestamp,
@@ -43,16 +45,16 @@ pub struct KnownDevice {
     pub proved: Vec<KeyId>,
 }
 
-/// How far a device is believed.
+/// How far a device is trusted. `machine show` calls this its standing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustLevel {
-    /// It has only claimed the name. It changes nothing that others have said.
+    /// It has only claimed the name. It cannot change what other sources have said.
     Unproved,
-    /// Nobody else has stored a key of the machine.
+    /// It is the sole device: nobody else has stored a current key of the machine.
     Alone,
     /// It has sent the secret of a current key that somebody else stored.
     Proved,
-    /// An officer named it, or has accepted it. It counts as one with a certificate that was issued by hand.
+    /// An officer named it, or has accepted it. It is trusted like a device with a certificate that was issued by hand.
     Accepted,
     /// An officer has rejected it. Its keys are still stored, and it names no users.
     Rejected,
@@ -77,14 +79,15 @@ impl MachineAccess {
         self.trust_level(device) == TrustLevel::Accepted
     }
 
-    /// Whether what `device` says about the machine's users, disks and names counts for everybody.
+    /// Whether the cluster accepts what `device` says about the machine's users, disks and names. The manual calls such
+    /// a device *believed*.
     pub fn is_authoritative(&self, device: Option<DeviceId>) -> bool {
         !matches!(self.trust_level(device), TrustLevel::Unproved | TrustLevel::Rejected)
             || Mutation::BelieveAnyDevice.is_active()
     }
 
-    /// Whether what `device` reports can end `assignment`. Between two devices that only claim the name, the first
-    /// caller may be the stranger.
+    /// Whether a report of `device` can end `assignment`. Only a trusted device can end those of an unproved one: of
+    /// two devices that claim the name, the first caller may be the stranger.
     pub(super) fn may_end_assignment(&self, device: Option<DeviceId>, assignment: &Assignment) -> bool {
         assignment.source == AssignedBy::Device(device)
             || self.is_trusted(device)
@@ -103,12 +106,12 @@ impl MachineAccess {
     /// Whether the users that `source` names get `key`.
     pub(super) fn source_grants_key(&self, source: &AssignedBy, key: KeyId) -> bool {
         let device = source.device();
-        // An accepted device whose keys are still withheld has yet to report which disk it has.
+        // While the keys of an accepted device are withheld, it has not reported which disk it has.
         let waits = || self.withheld.iter().any(|key| self.has_proved(device, *key));
         if (!self.is_trusted(device) || waits()) && !Mutation::GiveUnprovedKeys.is_active() {
             return self.has_proved(device, key);
         }
-        // A fleet key names no users, so an officer says whose its keys are.
+        // A fleet key names no users, so its keys go to the users whom an officer has assigned.
         let is_of_fleet = |device: &KnownDevice| device.is_fleet() && device.proved.contains(&key);
         !self.withheld.contains(&key)
             || (matches!(source, AssignedBy::Officer(_)) && self.devices.iter().any(is_of_fleet))
@@ -119,23 +122,24 @@ impl MachineAccess {
         device.and_then(|id| self.device(id)).is_some_and(|device| device.proved.contains(&key))
     }
 
-    /// Gives a device a standing in which it is believed.
+    /// Raises a device to a trust level at which it is authoritative.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
         self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = standing);
-        // If the stored report is that of a namesake, only its next one tells whether it has a new disk.
+        // If another device sent the stored report, the keys stay withheld: only this device's next report shows
+        // whether it has a new disk.
         if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
             self.release_keys_of(Some(id));
         }
     }
 
-    /// Lets the keys of a device that is believed go to all users.
+    /// Stops withholding the keys that an authoritative device has proved.
     pub(crate) fn release_keys_of(&mut self, id: Option<DeviceId>) {
         if let Some(device) = self.devices.iter().find(|device| Some(device.id) == id) {
             self.withheld.retain(|key| !device.proved.contains(key));
         }
     }
 
-    /// Stops believing a device for good. `keys` are those that it has stored.
+    /// Rejects a device, ends its assignments, and withholds the `keys` that it has stored.
     pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
         self.devices
             .iter_mut()
@@ -152,21 +156,23 @@ impl MachineAccess {
         self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
     }
 
-    /// Whether `key` is withheld although no listed device has sent it, as a salvaged key is. Other withheld keys follow
-    /// the standing of their device.
+    /// Whether `key` is withheld and no known device has sent it, as after a salvage. Other withheld keys are released
+    /// when their device becomes authoritative.
     pub(crate) fn is_withheld_without_sender(&self, key: KeyId) -> bool {
         self.withheld.contains(&key) && !self.devices.iter().any(|device| device.proved.contains(&key))
     }
 
-    /// Gives `key` to the users of the machine, if it [has come back](Self::is_withheld_without_sender). Returns whether it had.
+    /// Stops withholding `key` if it [has no sender](Self::is_withheld_without_sender), and returns whether that was
+    /// so.
     pub(crate) fn release_if_without_sender(&mut self, key: KeyId) -> bool {
         let is_withheld_without_sender = self.is_withheld_without_sender(key);
         self.withheld.retain(|withheld| !is_withheld_without_sender || *withheld != key);
         is_withheld_without_sender
     }
 
-    /// Whether only a device can release `key`: it has come back, and an import knows nothing of the users and disks that
-    /// devices have reported.
+    /// Whether `key` is withheld without a sender, and only a device can release it. An import may release only an
+    /// imported key of a machine without reports, because it does not know the users and disks that devices have
+    /// reported.
     pub(crate) fn waits_for_device(&self, key: &KeyRecord) -> bool {
         let has_reports = self.reporter.is_some() || self.system_volume.is_some();
         self.is_withheld_without_sender(key.id) && (has_reports || key.escrowed_by.role != Role::Importer)
@@ -178,13 +184,13 @@ impl MachineAccess {
         })
     }
 
-    /// Notes another call of a known device. Returns whether it is known.
+    /// Makes a known device the most recent caller. Returns whether it is known.
     pub(crate) fn note_known_caller(&mut self, id: DeviceId) -> bool {
         let place = self.devices.iter().position(|device| device.id == id);
         place.map(|place| self.devices[place..].rotate_left(1)).is_some()
     }
 
-    /// Notes the first call of a device of the machine, which has `keys`.
+    /// Adds a device at its first call. `keys` are the keys of the machine.
     pub(crate) fn add_device<R: Rows>(
         &mut self,
         rows: &R,
@@ -198,7 +204,7 @@ impl MachineAccess {
         };
         let enrolled = enrolled.filter(|enrolled| enrolled.id() == id);
         let mut proved = keys_stored_before_proofs(rows, identity, enrolled.as_ref(), keys)?;
-        // A key that has come back may be of a later owner.
+        // A salvaged key may belong to a later owner.
         proved.retain(|key| !self.is_withheld_without_sender(*key));
         let is_named = match &enrolled {
             Some(enrolled) => enrolled
@@ -206,7 +212,7 @@ impl MachineAccess {
                 .is_some_and(|key| matches!(key.scope, EnrolmentScope::Machine(_))),
             None => false,
         };
-        // Closed keys count too: between two disks, a stranger would be the only caller.
+        // Closed keys count too. Otherwise a stranger who calls between two installations would become the sole device.
         let is_alone = keys.iter().all(|known| !is_in_use(&known.key) || proved.contains(&known.key.id));
         let standing = match (is_named, is_alone) {
             (true, _) => TrustLevel::Accepted,
@@ -228,7 +234,7 @@ impl MachineAccess {
     pub(crate) fn note_new_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         let is_authoritative = self.is_authoritative(device);
         if let Some(known) = self.devices.iter_mut().find(|known| Some(known.id) == device) {
-            // A fleet key calls under a serial number. If the users have a key of it already, this is their Mac.
+            // A fleet key calls under a serial number. If one of its keys already goes to the users, this is their Mac.
             let is_known = known.is_fleet() && known.proved.iter().any(|own| !self.withheld.contains(own));
             remember_key(&mut known.proved, key.id);
             if !is_authoritative && !is_known {
@@ -241,8 +247,8 @@ impl MachineAccess {
         self.request_volume_check();
     }
 
-    /// Stops believing those devices that were only the first to call. They may have taken the name before the real
-    /// machine came, so their keys are withheld as if they had come second.
+    /// Demotes the sole devices that `is_doubted` selects. Such a device may have taken the name before the real
+    /// machine called, so its keys are withheld as if it had come second.
     pub(crate) fn demote_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
         let mut keys = Vec::new();
         for device in self
@@ -258,7 +264,7 @@ impl MachineAccess {
         self.withhold(&keys);
     }
 
-    /// Whether it is news that `device` has the secret of the stored `key`.
+    /// Whether anything changes if `device` sends the secret of the stored `key`.
     pub fn is_new_proof(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         let doubts = |other: &KnownDevice| {
             Some(other.id) != device && other.standing.can_be_promoted() && other.proved.contains(&key)
@@ -278,7 +284,8 @@ impl MachineAccess {
         let (is_trusted, copies) = (self.is_trusted(device), || {
             keys.iter().filter(|known| known.key.fingerprint == key.fingerprint)
         });
-        // A former user may know an old secret, and anybody knows one that they have made up.
+        // Only a current key that is not withheld is evidence: a former user may know an old secret, and a stranger
+        // knows a secret that they have made up.
         let mut is_evidence = self.current_keys(keys).any(|known| known.key.fingerprint == key.fingerprint)
             && (is_trusted || copies().all(|copy| !self.withheld.contains(&copy.key.id)));
         let made = made_at(rows, key)?;
@@ -287,7 +294,7 @@ impl MachineAccess {
             let is_rival = !is_trusted && !is_own && !self.withheld.contains(&other.key.id);
             is_evidence &= !is_rival || made_at(rows, &other.key)? <= made;
         }
-        // The key of a device that is not believed yet is shared with that device's other keys, once it is.
+        // If another device has proved the key, it stays withheld until all keys of that device are released.
         let is_awaited = |known: &KnownDevice| {
             Some(known.id) != device
                 && known.standing != TrustLevel::Rejected
@@ -347,8 +354,8 @@ impl TrustLevel {
     }
 }
 
-/// The keys that a device stored before the cluster recorded proofs. Those of a device with a certificate of another CA
-/// cannot be told from those of a namesake, so it must send them again.
+/// The keys that a device stored before the cluster recorded proofs. A device with a certificate of another CA gets
+/// none, and must send its keys again: they cannot be told from those of another device with its name.
 fn keys_stored_before_proofs<R: Rows>(
     rows: &R,
     identity: &Identity,
@@ -370,7 +377,7 @@ fn keys_stored_before_proofs<R: Rows>(
     Ok(proved)
 }
 
-/// Since when the cluster records which device has sent a key, if it does.
+/// Since when the cluster records which device has sent a key. Meaningless below feature level 12.
 pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
     Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))

@@ -1,7 +1,7 @@
 //! The system volume of a machine, and the keys of its earlier disks.
 //!
-//! Windows calls every system volume `C:`, so a volume is known by its keys. It is new if it has none of the keys that
-//! it had before, and no rotation explains that.
+//! Windows calls every system volume `C:`, so a volume is recognised by its keys. It is new if it has none of its
+//! former keys, and no rotation explains that. The keys of the old disk are then *closed*: later users do not get them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,7 +21,7 @@ use crate::policy::{self, Domains};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
 
-/// Most keys that were set aside, and are read for a first report, or for a change of owner in an import.
+/// Most archived keys that are read for a first report, or for a change of owner in an import.
 const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
 
 /// The system volume in a report.
@@ -33,7 +33,8 @@ pub struct SystemVolume {
     pub keys: Vec<KeyId>,
     /// No key of the machine was stored since these were compared with the stored ones.
     pub is_checked: bool,
-    /// Since when it has other keys, if that may be a rotation or a reinstallation. The next user to sign in tells.
+    /// When its keys changed, if that may have been a rotation or a reinstallation. The next report with a user
+    /// decides: a new user means a reinstallation.
     pub doubted_since: Option<Timestamp>,
 }
 
@@ -42,13 +43,14 @@ pub struct SystemVolume {
 pub struct ClosedKey {
     /// The key.
     pub key_id: KeyId,
-    /// It is closed to assignments from this time on.
+    /// Assignments that begin at this time or later do not grant the key.
     pub at: Timestamp,
-    /// Only the users and dates of imports say so. That is worked out again when an import is corrected.
+    /// The key is closed only because of the users and dates in imports. That is recomputed when an import is
+    /// corrected.
     pub by_import: bool,
 }
 
-/// When a key was made: by the source of an import if that says so, otherwise when it was stored.
+/// When a key was made, if an import gave a date. Otherwise when it was stored.
 pub(super) fn made_at<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Timestamp, StateError> {
     Ok(lookup::origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at.min(key.escrowed_at)))
 }
@@ -62,7 +64,7 @@ pub(super) fn is_in_use(key: &KeyRecord) -> bool {
     key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed)
 }
 
-/// The keys of a volume, and those of `all` that rotations have replaced by them.
+/// The keys of a volume, and the keys in `all` that they have replaced through rotations.
 fn with_predecessors<'k>(
     of_volume: &[&'k MachineKeyState],
     all: &'k [MachineKeyState],
@@ -79,8 +81,8 @@ fn with_predecessors<'k>(
     found
 }
 
-/// The [keys of](keys_of) `machine`, and those of the `reported` ones that were set aside. At the first report, any key
-/// that was set aside may be the only sign of an earlier disk.
+/// The [keys of](keys_of) `machine`, and the `reported` keys that are archived. For the first report it adds other
+/// archived keys too, because one of them may be the only sign of an earlier disk.
 fn keys_with_reported<'a, R: Rows>(
     rows: &R,
     machine: &MachineRecord,
@@ -121,13 +123,13 @@ impl<'a> ReportedUsers<'a> {
         self.domains.have(self.users, &assignment.user)
     }
 
-    /// Whether there are some, and none of them had the machine before the time `held_since`.
+    /// Whether the report names users, and none of them had the machine before the time `began`.
     fn are_new_since(&self, access: &MachineAccess, began: Timestamp) -> bool {
         !self.users.is_empty() && !access.current().any(|own| self.has(own) && own.rights_from < began)
     }
 }
 
-/// A period in which a machine went to another user. Its beginning is not part of it.
+/// A period in which a machine went to another user. It excludes its start and includes its end.
 pub(crate) type OwnerChange = (Timestamp, Timestamp);
 
 impl MachineAccess {
@@ -147,7 +149,7 @@ impl MachineAccess {
         closed.map(|closed| closed.at).filter(|_| !Mutation::GiveKeysOfOldDisks.is_active())
     }
 
-    /// Notes that a device that speaks for the machine still has `key`.
+    /// Reopens `key`, because an authoritative device still has it.
     pub(crate) fn reopen(&mut self, key: KeyId) {
         self.closed_keys.retain(|closed| closed.key_id != key);
     }
@@ -162,7 +164,8 @@ impl MachineAccess {
         }
     }
 
-    /// Ends everything of the computer that had the machine's name so far, and whose disks had `keys`.
+    /// Notes that a new computer has taken the machine's name. Closes the `keys` of the old one, and ends all
+    /// assignments.
     pub(crate) fn replace_computer(&mut self, keys: Vec<KeyId>, now: Timestamp) {
         let system = self.system_volume.take().map(|system| system.keys).unwrap_or_default();
         keys.into_iter().chain(system).for_each(|key| self.close(key, now));
@@ -170,8 +173,8 @@ impl MachineAccess {
         (self.new_volume_at, self.reporter) = (now, None);
     }
 
-    /// Compares the system volume of `report`, which counts at the time `at`, with the stored keys. Its sender,
-    /// `device`, speaks for the machine.
+    /// Compares the system volume in `report` with the stored keys. If the volume is new, this closes the old keys and
+    /// ends the old assignments. `at` is the time of the report, and its sender `device` is authoritative.
     pub(crate) fn check_volume<R: Rows>(
         &mut self,
         rows: &R,
@@ -180,7 +183,7 @@ impl MachineAccess {
         now: Timestamp,
     ) -> Result<(), StateError> {
         let is_listed = |key: KeyId| report.volumes.iter().any(|volume| volume.lists(key));
-        // Anybody may know the id of a key.
+        // Listing a key is not enough to reopen it, because anybody may know its id.
         let listed = self.closed_keys.iter().map(|closed| closed.key_id).filter(|key| is_listed(*key));
         let held: Vec<KeyId> = listed.filter(|key| self.may_confirm_or_retire(device, *key)).collect();
         held.into_iter().for_each(|key| self.reopen(key));
@@ -219,7 +222,7 @@ impl MachineAccess {
         for known in &lineage {
             began = began.min(made_at(rows, &known.key)?);
         }
-        // The report lists all keys, and none on this volume is of an unknown age.
+        // The report lists all keys, and `began` is the real age of this volume.
         let is_dated = report.volumes.iter().all(|volume| volume.recovery_keys.is_some())
             && (!on_it.is_empty() || system.recovery_keys.as_ref().is_some_and(Vec::is_empty));
         let mut left = Vec::new();
@@ -249,7 +252,7 @@ impl MachineAccess {
         if let Some(oldest) = left.iter().map(|(_, made)| *made).min() {
             let users = ReportedUsers::of(rows, device, report)?;
             let is_kept = lineage.iter().any(|own| had(own.key.id) || own.key.state == KeyState::Pending);
-            // A script may replace a key that was seen without saying so.
+            // A script may rotate a disclosed key without confirming the new one.
             let is_owed = |old: &MachineKeyState| {
                 old.owes_since(machine).is_some()
                     && (device.is_none() || self.has_proved(device, old.key.id))
@@ -266,7 +269,8 @@ impl MachineAccess {
                 if before.is_some() {
                     self.close_missing_volumes(rows, &keys, report, began)?;
                 }
-                // At a first report, only those who were named between an old key and the new one are of the old disk.
+                // At a first report, only users who were last seen between the oldest key and the new one belong to the
+                // old disk.
                 self.end_old_disk(&users, if before.is_some() { Timestamp(0) } else { oldest }..began, now);
             } else if !is_kept && report.users.is_empty() {
                 doubted_since.get_or_insert(began);
@@ -278,7 +282,8 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Closes the keys from before the time `held_since` whose volumes a `report` of a new system volume lacks.
+    /// Closes the keys that were made before `began`, and whose volumes are missing in the `report` of a new system
+    /// volume.
     fn close_missing_volumes<R: Rows>(
         &mut self,
         rows: &R,
@@ -295,8 +300,8 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Closes older keys to the user whom an import names for a newer key of the same volume, if somebody else had the
-    /// machine before that key. The name may have gone to another computer. A report that lists them opens them again.
+    /// Closes each key whose volume got a newer key during one of the `changes` of owner. The name may have gone to
+    /// another computer, so the new owner must not get the older key. A report that lists the key reopens it.
     pub(crate) fn close_keys_at<R: Rows>(
         &mut self,
         rows: &R,
@@ -306,7 +311,7 @@ impl MachineAccess {
             return Ok(());
         }
         let (keys, mut dated) = (keys_of(rows, &rows.required(&self.machine.row_key())?)?, Vec::new());
-        // These need no closing, but one of them may be the first key of an owner.
+        // Archived keys need no closing, but one of them may be the first key of an owner.
         let older = archived_keys_of(rows, &self.machine, ARCHIVED_KEYS_READ_MAX)?;
         let all = keys.iter().chain(older.iter().filter(|known| !known.key.state.is_disputed_or_withdrawn()));
         for known in all.filter(|known| known.key.kind.opens_volume()) {
@@ -347,32 +352,33 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Works out again which keys the imports close, after a correction.
+    /// Recomputes which keys the imports close, after a correction.
     pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
-        // A change that a later row has moved or hidden keeps keys closed, but closes none that a report has opened.
+        // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
+        // key that a report has reopened.
         self.replayed(|so_far| shown.extend(so_far.changes_of_owner()));
         self.close_keys_at(rows, &Vec::from_iter(shown))?;
         self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
         self.close_keys_at(rows, &self.changes_of_owner())
     }
 
-    /// The periods in which the machine went to a user whom an import has dated: from the first time of anybody else,
-    /// which is not part of the period, to the first time of that user.
+    /// The periods in which the machine went to a user whom an import has dated. Each runs from the first time at which
+    /// anybody else was seen to the first time at which that user was seen.
     pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
         let period = |new: &Assignment| {
             let others =
                 self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());
             let others = others.filter(|other| other.user != new.user).map(|other| other.first);
-            // The first time of a user who has got the machine back is that of the return.
+            // For a user who got the machine back, `first` is the time of the return. So the statements are read too.
             let earlier = dated_users(&self.imports).filter(|(_, users)| !users.contains(&new.user));
             Some((others.chain(earlier.map(|(at, _)| at).filter(|at| *at < new.first)).min()?, new.first))
         };
         self.assignments.iter().filter(|own| own.starts_at_key_date()).filter_map(period).collect()
     }
 
-    /// Ends the assignments of those who were last seen in the time of the `old` disk.
+    /// Ends the assignments of the users who were last seen while the `old` disk was in use.
     fn end_old_disk(&mut self, reported: &ReportedUsers<'_>, old: Range<Timestamp>, now: Timestamp) {
         if Mutation::MissNewVolume.is_active() {
             return;
@@ -397,8 +403,8 @@ impl MachineAccess {
         }
     }
 
-    /// Beyond [`KEYS_PER_MACHINE_MAX`] closed keys, forgets those that have left the machine or were set aside. The
-    /// latter [stay closed](Self::holders_of_any) all the same.
+    /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have left the machine or are archived.
+    /// Later owners [still do not get](Self::holders_of_any) an archived key.
     pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
             let index: Vec<MachineKey> =

@@ -45,7 +45,7 @@ pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Mach
     for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
         let reported_at =
             reported.as_ref().filter(|record| record.report.users.contains(user)).map(|record| record.at);
-        // An escrow of a single key is a contact, and an import is none.
+        // A direct escrow updates the last contact; an import does not.
         let is_imported = reported_at.is_none()
             && (seen == NEVER_SEEN || contact.as_ref().is_none_or(|contact| contact.at < seen));
         let came_with_import = reported_at.is_none()

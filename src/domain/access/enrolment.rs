@@ -4,8 +4,8 @@
 //! revocation needs no list of certificates, and a removed node, which could still sign a certificate, cannot
 //! pose as a device.
 //!
-//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). But it keeps the real
-//! device out, so only an enrolment key with a wider [`EnrolmentScope`] may take the name of a known machine.
+//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). But it blocks the real
+//! device, so only an enrolment key with a wider [`EnrolmentScope`] may take the name of a known machine.
 //!
 //! A [`ComputerCertificate`] does the work of an enrolment key for the one name in it. Its device must prove its disk too:
 //! in many companies, more people can get a certificate for a name than may see the keys of that machine.
@@ -53,7 +53,7 @@ pub enum EnrolmentAction {
 pub struct ComputerCertificate {
     /// The DNS name.
     pub machine: MachineId,
-    /// Stands for its public key.
+    /// An id that is derived from its public key.
     pub holder: DeviceId,
     /// The beginning of its validity.
     pub issued_at: Timestamp,
@@ -62,7 +62,8 @@ pub struct ComputerCertificate {
 }
 
 /// The newest computer certificates that have enrolled a name. Neither they nor older ones enrol it again, so a disk
-/// that was replaced cannot take the machine back. The row outlasts a release or a purge, and so holds no name.
+/// that was replaced cannot take the machine back. The row outlasts a release or a purge, so it holds only a digest of
+/// the name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsedCertificates {
     /// A digest of the name.
@@ -125,14 +126,14 @@ pub struct DeviceRecord {
 }
 
 impl UsedCertificates {
-    /// Those of `machine`.
+    /// The used certificates of `machine`.
     pub(crate) fn read<S: Rows>(rows: &S, machine: &MachineId) -> Result<Self, StateError> {
         let name =
             Canonical::new("strongroom computer name v1").bytes(&DeviceRecord::row_key(machine)).sha256();
         Ok(rows.row(&name)?.unwrap_or(Self { name, issued_at: Timestamp(0), holders: Vec::new() }))
     }
 
-    /// The row once `certificate` is used too; `None` if it is used already, or older.
+    /// The row with `certificate` added; `None` if that was used before, is older, or is one too many.
     pub(crate) fn with(mut self, certificate: &ComputerCertificate) -> Option<Self> {
         if certificate.issued_at > self.issued_at {
             (self.issued_at, self.holders) = (certificate.issued_at, Vec::new());
@@ -144,7 +145,7 @@ impl UsedCertificates {
 }
 
 impl EnrolmentKeyId {
-    /// Stands in the place of the key of a device that enrolled without one. No secret has this id.
+    /// The placeholder for a device that enrolled without a key. No secret has this id.
     pub const NONE: Self = Self(Uuid::nil());
 
     /// The id of the key with this secret.
@@ -171,7 +172,7 @@ impl EnrolmentKeyRecord {
 }
 
 impl DeviceRecord {
-    /// The id under which the access of its machine knows it.
+    /// Its id in [`MachineAccess::devices`](super::MachineAccess::devices).
     pub fn id(&self) -> DeviceId {
         DeviceId::of(&self.public_key)
     }
@@ -201,7 +202,8 @@ impl DeviceRecord {
     }
 }
 
-/// The devices that have enrolled under the name, a former id or the serial number of `machine`, the revoked ones too.
+/// The devices that have enrolled under the name, a former id or the serial number of `machine`, including revoked
+/// ones.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.

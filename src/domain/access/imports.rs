@@ -1,5 +1,5 @@
-//! What imports have said about the users of a machine. Undoing one takes its statements out and replays the others, so
-//! the result is that of a cluster which never saw it.
+//! What imports have said about the users of a machine. An undo removes the statements of one import and replays the
+//! others. The result is the same as if the cluster had never seen that import.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,13 +7,14 @@ use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
-/// Most statements about a machine. Those that say the least go first, and then the oldest.
+/// Most statements about a machine. Redundant ones are dropped first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;
 /// Most imports that are remembered for the same statement: the first, and the newest ones.
 const REPETITIONS_MAX: usize = 3;
-/// Stands for the imports that were not recorded. They cannot be undone.
+/// The id for imports that were not recorded. They cannot be undone.
 pub(super) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
-/// Stands for a person who was forgotten. Such a statement names nobody, and has a time at which they had the machine.
+/// The id for a statement about a forgotten person. It names nobody, and only keeps a time at which that person had the
+/// machine.
 const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
 
 /// What one row of an import said about the users of a machine.
@@ -58,7 +59,7 @@ impl ImportStatement {
         self.made_at.is_some_and(|own| dates.clone().any(|at| at < own) && dates.any(|at| at > own))
     }
 
-    /// Whether a replay needs it once newer imports are undone: it overrules, or the key before it is somebody else's.
+    /// Whether a replay needs it after newer imports are undone: it overrules, or the previous key has other users.
     fn is_needed_for_replay(&self, all: &[Self]) -> bool {
         // Overruled statements count again after an undo.
         let signs = all.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten_person());
@@ -74,7 +75,7 @@ fn in_effect(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> 
     all.iter().skip_while(move |own| overruling.is_some_and(|last| last.import != own.import))
 }
 
-/// The date of each key for which a counted statement names users, and those users; none for a forgotten person.
+/// The date and the users of each statement in effect that has both. A forgotten person gives a date without users.
 pub(super) fn dated_users(all: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
     let forgotten = all.iter().filter(|own| own.is_of_forgotten_person());
     let named = in_effect(all).filter(|own| !own.users.is_empty());
@@ -106,7 +107,7 @@ impl MachineAccess {
         self.bound_statements();
     }
 
-    /// Takes in a row of an import.
+    /// Applies a row of an import to the assignments, and stores it for later replays.
     pub(crate) fn apply_statement(&mut self, new: ImportStatement) {
         // The same file has the same id. If another import came between, the file counts as new.
         if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
@@ -141,8 +142,8 @@ impl MachineAccess {
 
     pub(super) fn bound_statements(&mut self) {
         while self.imports.len() > STATEMENTS_MAX {
-            // A long row of keys must not push out the only sign of the owner before. An undo takes a whole import, so
-            // neighbours in the same one are the safer stand-ins.
+            // Many keys of one owner must not push out the only sign of the previous owner. An undo removes a whole
+            // import, so it is safest to drop a statement whose neighbours are in the same import.
             let all = &self.imports;
             let in_its_import = |own: &ImportStatement| {
                 own.is_enclosed_by(all.iter().filter(|other| other.import == own.import))
@@ -158,7 +159,8 @@ impl MachineAccess {
         }
     }
 
-    /// Lets a user who has got the machine back begin after the owner in between, whose keys are not theirs.
+    /// If a user got the machine back, moves the start of their assignment behind the owner in between. They must not
+    /// get that owner's keys.
     fn begin_after_other_owners(&mut self) {
         let dated: Vec<_> = dated_users(&self.imports).collect();
         for own in self.assignments.iter_mut().filter(|own| own.end.is_none() && own.starts_at_key_date()) {
@@ -174,7 +176,7 @@ impl MachineAccess {
         }
     }
 
-    /// Forgets what `import` has said. The keys must then be [closed again](Self::recompute_closed_keys).
+    /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
         self.imports.retain(|old| old.import != import);
@@ -194,7 +196,7 @@ impl MachineAccess {
         replayed
     }
 
-    /// Makes the imported assignments again from the statements. What something else has ended stays ended.
+    /// Rebuilds the imported assignments from the statements. An assignment that ended for another cause stays ended.
     fn replay_imports(&mut self, now: Timestamp) {
         let mut replayed = self.replayed(|_| ());
         for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
@@ -232,12 +234,14 @@ impl MachineAccess {
         })
     }
 
-    /// Removes every trace of a person, who has `names`, but for the times at which somebody had the machine.
+    /// Removes every trace of the person with these `names`. Only the times at which they had the machine stay, without
+    /// a name.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
         let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
         let dated =
             dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
-        // Also if they only joined another user: the import that named that user may yet be undone.
+        // The times are kept even if the person shared the machine: the import that named the other user may still be
+        // undone.
         let times: Vec<_> = own.map(|own| own.first).chain(dated.map(|(at, _)| at)).collect();
         self.assignments.retain(|own| !names.contains(&own.user));
         self.forget_statements(names);
@@ -265,7 +269,7 @@ impl MachineAccess {
         }
     }
 
-    /// Whether anything here has one of `names`.
+    /// Whether an assignment or a statement has one of `names`.
     pub fn mentions(&self, names: &[UserName]) -> bool {
         let imported = self.imports.iter().flat_map(|own| &own.users);
         self.assignments.iter().map(|own| &own.user).chain(imported).any(|user| names.contains(user))

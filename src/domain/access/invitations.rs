@@ -17,7 +17,7 @@ use crate::values::tally::DAY_MS;
 
 /// Longest life of an invitation, in hours: 30 days.
 pub const INVITATION_HOURS_MAX: u32 = 30 * 24;
-/// Most stored invitations. Those that have ended make room for new ones.
+/// Most stored invitations. Ended ones are deleted to make space for new ones.
 pub const INVITATIONS_MAX: usize = 1_000;
 /// Most nodes that one invitation admits.
 pub const NODES_PER_INVITATION_MAX: u32 = 8;
@@ -25,7 +25,7 @@ pub const NODES_PER_INVITATION_MAX: u32 = 8;
 pub const PROFILES_MAX: usize = 10_000;
 /// How long a node may take to become a member, once it has used its token.
 pub const JOINING_MAX_MS: u64 = 7 * DAY_MS;
-/// The roles that an invitation can grant. A request is made in the first one of its caller that allows it.
+/// The roles that an invitation can grant. A request uses the first of its caller's roles that allows it.
 pub const PROFILE_ROLES: [Role; 7] = [
     Role::HelpdeskAdvanced,
     Role::Helpdesk,
@@ -106,13 +106,13 @@ pub struct InvitationRecord {
     pub invitee: Invitee,
     /// How often it was used.
     pub used: u32,
-    /// The history that it belongs to. A restored backup may not know that the invitation was used.
+    /// The id of the cluster that made it. A restored backup may not know that the invitation was used.
     pub cluster: ClusterId,
     /// Who made it.
     pub created_by: Identity,
     /// When that was.
     pub created_at: Timestamp,
-    /// It admits nobody from then on.
+    /// When it expires.
     pub expires_at: Timestamp,
     /// The officer who has agreed to it.
     pub approved_by: Option<Identity>,
@@ -160,7 +160,7 @@ pub struct Joining {
     pub seat: Seat,
     /// Host and port of its peer service.
     pub peer_address: String,
-    /// It may not ask from then on.
+    /// When its right to ask expires.
     pub expires_at: Timestamp,
 }
 
@@ -209,7 +209,7 @@ impl Invitee {
 }
 
 impl InvitationRecord {
-    /// Why the invitation admits nobody at `at`, now or later; `None` if it does.
+    /// Why the invitation has ended by the time `at`; `None` if it is still open.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -224,12 +224,12 @@ impl InvitationRecord {
             .map_or_else(|| self.ending_event(rows), |end| Ok(Some(end)))
     }
 
-    /// The event that has ended the invitation, and the seats that it gave, if there was one.
+    /// The restore or the removal of a node that has ended the invitation and its unused seats, if there was one.
     fn ending_event<S: Rows>(&self, rows: &S) -> Result<Option<&'static str>, StateError> {
         if rows.required::<ClusterRecord>(ONLY_ROW)?.id != self.cluster {
             return Ok(Some("ended by a restore"));
         }
-        // The token is on a host that could use it again, and that may be the one that was removed.
+        // A node knows the token and could use it again. That node may be the one that was removed.
         let is_known_to_a_node =
             (self.used > 0 && self.invitee.count() > 1) || self.created_by.role == Role::Node;
         let is_outdated =
@@ -295,7 +295,7 @@ impl ProfileRecord {
 }
 
 impl KnownAuthority {
-    /// Whether `holder` was given the CA of the data key `key_version`, or a newer one.
+    /// Whether the stored row already says that this holder was given this CA, or a newer one.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -305,8 +305,8 @@ impl KnownAuthority {
     }
 }
 
-/// Whether `name` means the holder of `own`. With a domain it means only that end user; without one, every name of that
-/// [person](Identity::person).
+/// Whether `name` refers to the holder of the name `own`. A name with a domain refers only to that end user. A name
+/// without one refers to every name of that [person](Identity::person).
 pub fn is_meant(own: &str, name: &str) -> bool {
     if name.contains('/') {
         own.to_lowercase() == name.to_lowercase()

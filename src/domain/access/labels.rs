@@ -21,7 +21,7 @@ use crate::values::typed::lower;
 /// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
 
-/// What a device or an importer says is written on a machine.
+/// The name, serial number and other details that a device or an importer gives for a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineLabel {
     /// The machine, as the caller names it.
@@ -39,7 +39,8 @@ pub struct MachineLabel {
 }
 
 impl MachineLabel {
-    /// Reads a label. No key is refused for one: a placeholder counts as no serial number, and an unusable name as none.
+    /// Reads a label. A bad label must not cause a key to be refused, so a placeholder serial number and an unusable
+    /// name are left out.
     pub fn read(machine: MachineId, domain: &str, name: &str, serial: &str) -> Self {
         let is_usable = check_text("name", name, TEXT_MAX_BYTES).and(check_is_none("name", name)).is_ok();
         let name = if is_usable { name.trim() } else { "" };
@@ -134,14 +135,15 @@ impl MachineAccess {
         self.is_new_name(name) && (self.is_authoritative(device) || !has(&self.claimed_names, name))
     }
 
-    /// Adds a name that a device gives the machine while it is not believed.
+    /// Adds a name that a device gives the machine while it is not authoritative.
     pub(crate) fn claim_name(&mut self, name: &str) {
         if self.is_new_name(name) && !has(&self.claimed_names, name) {
             self.claimed_names.push(name.to_owned());
         }
     }
 
-    /// Moves the machine to `unit`. An import must not end its need of approvals.
+    /// Moves the machine to `unit`. A former unit that needs approvals is remembered, so that an import cannot lift
+    /// that rule.
     pub(crate) fn move_to(&mut self, unit: &str, policy: &Policy) {
         let former = std::mem::replace(&mut self.unit, unit.to_owned());
         if former != unit && policy.guards_unit(&former) {
@@ -149,7 +151,7 @@ impl MachineAccess {
         }
     }
 
-    /// The first ones stay, so that no series of moves drops them.
+    /// Adds a former unit. The oldest ones stay, so that no series of moves can push them out.
     pub(super) fn remember_unit(&mut self, unit: &str) {
         if !unit.is_empty() && !has(&self.former_units, unit) && self.former_units.len() < NAMES_MAX {
             self.former_units.push(unit.to_owned());
@@ -193,7 +195,7 @@ impl MachineAccess {
     }
 }
 
-/// The path of a unit. If it is too long or cannot be stored, that of a unit above it.
+/// The path of a unit. If the path is too long or cannot be stored, this returns the nearest parent that can.
 pub fn usable_unit(path: &str) -> &str {
     let mut unit = path.trim().trim_matches('/');
     if unit.len() > patterns::UNIT_MAX_BYTES {

@@ -13,7 +13,7 @@ pub struct Source {
     pub node: NodeId,
     /// The caller's network address.
     pub address: String,
-    /// What the caller has shown.
+    /// The caller's credential.
     pub credential: Credential,
 }
 
@@ -21,7 +21,7 @@ pub struct Source {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Credential {
-    /// The node has not said. Such a caller cannot speak for a machine.
+    /// The node has not said. Such a caller cannot act for a machine.
     Unstated,
     /// A certificate that an administrator has issued for this name. Its holder is trusted as that machine or importer.
     IssuedByHand,
@@ -42,7 +42,7 @@ pub enum Credential {
 }
 
 impl Source {
-    /// A caller at `address` that has shown nothing yet.
+    /// A caller at `address` whose credential is not known yet.
     pub fn new(node: NodeId, address: impl Into<String>) -> Self {
         Self { node, address: address.into(), credential: Credential::Unstated }
     }
@@ -68,7 +68,7 @@ impl Source {
         if let Credential::Account { subject, .. } = &self.credential { Some(subject.clone()) } else { None }
     }
 
-    /// Without a profile or a scope, which mean nothing to the readers of the audit trail.
+    /// This source without its profile or scope, which mean nothing to the readers of the audit trail.
     #[must_use]
     pub fn without_rights(&self) -> Self {
         let credential = match self.credential.clone() {

@@ -1,4 +1,4 @@
-//! How a machine leaves: it is retired, lost, or both, and at last purged.
+//! The end of a machine's life: it is retired, lost, or both, and finally purged.
 
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ pub struct Loss {
 }
 
 impl MachineLife {
-    /// The retirement that lasts.
+    /// The current retirement, if the machine is retired.
     pub fn retirement(&self) -> Option<&Retirement> {
         self.retirements.last().filter(|last| last.until.is_none())
     }
@@ -94,7 +94,8 @@ impl MachineLife {
         (at.0 < asked_at.0.saturating_add(PURGE_REQUEST_DAYS * DAY_MS)).then_some(officer)
     }
 
-    /// Notes a new key. Otherwise a key could be moved to a machine that is due, and be purged without the wait.
+    /// Restarts the wait for a purge, because the machine has got a key. Otherwise a key could be moved to a machine
+    /// whose wait is over, and be purged at once.
     pub(crate) fn restart_purge_wait(&mut self, now: Timestamp) {
         if self.retirement().is_some() {
             (self.last_key_at, self.purge_request) = (now, None);

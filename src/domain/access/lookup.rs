@@ -8,7 +8,8 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 use crate::values::tally::Slots;
 
-/// The stored access of a machine. [`MachineAccess::read`] gives the one that counts.
+/// The access of a machine as it is stored. [`MachineAccess::read`] also converts older machines, and ends lapsed
+/// assignments.
 pub fn access<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
     rows.row(&id.row_key())
 }

@@ -1,4 +1,5 @@
-//! What is noted about single keys of a machine, and how that follows a key to another id or machine.
+//! The marks on single keys of a machine: proved, withheld, confirmed, shared, closed and reused. They follow a key to
+//! another id or machine.
 
 use super::MachineAccess;
 use super::devices::{TrustLevel, remember_key};
@@ -12,25 +13,29 @@ const CLONE_DAYS: u64 = 30;
 /// Most replaced keys that are remembered as in use; the oldest is forgotten first.
 const USED_AGAIN_MAX: usize = 64;
 
-/// The end of the finding about a replaced key that a device was `heard` to use.
+/// When the clone finding ends for a replaced key that a device last used at the time `heard`.
 pub(crate) fn counts_as_clone_until(heard: Timestamp) -> Timestamp {
     Timestamp(heard.0.saturating_add(CLONE_DAYS * DAY_MS))
 }
 
 impl MachineAccess {
-    /// Whether an importer stored `key`, and no device that is believed has sent its secret since.
+    /// Whether an importer stored `key`, and no authoritative device has sent its secret since.
     pub fn is_only_imported(&self, key: &KeyRecord) -> bool {
         key.escrowed_by.role == Role::Importer && !self.confirmed.contains(&key.id)
     }
 
-    /// Whether imports alone may take `key` back: no device has sent its secret, believed or not.
+    /// Whether an import may move or withdraw `key`: it was imported, and no device has sent its secret. Unproved
+    /// devices count here; rejected ones do not.
     pub fn rests_on_imports(&self, key: &KeyRecord) -> bool {
         let mut devices = self.devices.iter().filter(|device| device.standing != TrustLevel::Rejected);
         self.is_only_imported(key) && !devices.any(|device| device.proved.contains(&key.id))
     }
 
-    /// Whether the secret of `device` goes before an imported one with the same id. If the newest of the machine's `keys`
-    /// is the wrong one, no device can prove that, so any other imported key will do that nobody has seen.
+    /// Whether a secret from `device` wins against an imported secret with the same id.
+    ///
+    /// An accepted or proved device wins. But if the newest of the machine's `keys` is the wrong one, no device can
+    /// reach that level. So it is enough to have proved any imported key that is active, and therefore was never
+    /// revealed.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
         let is_proof = |key: &KeyRecord| {
             key.escrowed_by.role == Role::Importer
@@ -48,13 +53,13 @@ impl MachineAccess {
         }
     }
 
-    /// The keys that a device was lately heard to use after another key had replaced them.
+    /// The replaced keys that a device has used again recently.
     pub fn used_again(&self, at: Timestamp) -> impl Iterator<Item = KeyId> {
         let is_recent = move |heard: Timestamp| at < counts_as_clone_until(heard);
         self.used_again.iter().filter(move |(_, heard)| is_recent(*heard)).map(|(key, _)| *key)
     }
 
-    /// Notes that a device uses `key`, which is or was replaced.
+    /// Notes that a device uses `key`, although another key has replaced it at some time.
     pub(crate) fn note_reuse(&mut self, key: KeyId, now: Timestamp) {
         self.used_again.retain(|(old, _)| *old != key);
         self.used_again.push((key, now));
@@ -71,13 +76,14 @@ impl MachineAccess {
     }
 
     /// Forgets the proofs of a key that goes to another machine, since its id may come back with another secret. Its
-    /// restrictions stay, for the case that the move is taken back.
+    /// restrictions stay, in case the move is undone.
     pub(crate) fn forget_proofs_of(&mut self, key: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         proofs.chain([&mut self.confirmed, &mut self.shared]).for_each(|keys| keys.retain(|own| *own != key));
     }
 
-    /// Restricts `key` as `other` does, which is the same computer. Its users come over only after its last key.
+    /// Withholds or closes `key` here if `other` does, which is another record of the same computer. A merge moves the
+    /// keys first, and the rest of `other` only at its end.
     pub(crate) fn copy_restrictions(&mut self, other: &Self, key: KeyId) {
         if other.withheld.contains(&key) {
             self.withhold(&[key]);

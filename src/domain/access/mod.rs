@@ -1,24 +1,41 @@
-//! Who may see the keys of a machine. Self-service, the role `helpdesk` and a search by user all ask
-//! [`MachineAccess::grants`], from [`FeatureLevel::VERSION_0_2`] on.
+//! Who is who, and who gets a key.
 //!
-//! | file | contents |
+//! A caller reaches a key in three steps:
+//!
+//! 1. **It proves who it is.** Devices enrol, people and nodes are invited, and others sign in at an identity provider.
+//! 2. **Its names are resolved.** A machine and a person may each have several.
+//! 3. **A reveal is judged,** by the caller's role and scope, the user, the limits and perhaps a second person.
+//!
+//! Self-service and the role `helpdesk` get a key only for a user who is *assigned* to its machine. Devices, imports and
+//! officers make assignments. Even then, a user does not get a key that may belong to another disk or an earlier owner:
+//! such a key is *withheld* or *closed*. One row for each machine, [`MachineAccess`], has all these facts. Reveals and
+//! the search by user both ask [`MachineAccess::grants`].
+//!
+//! | callers | contents |
+//! |---|---|
+//! | [`enrolment`], [`invitations`] | the devices, people and nodes that have their certificates from the cluster |
+//! | [`credential`], `latest` | accounts and sessions, and how the caller of a request has proved its identity |
+//! | [`revocation`] | the revocation lists of other CAs |
+//! | [`names`], [`people`] | which machine a name means, and which names a person has |
+//!
+//! | reveals | contents |
+//! |---|---|
+//! | [`disclosure`], [`approval`] | the rules of a reveal, and its second person |
+//! | [`scope`] | the machines that a help desk is limited to |
+//! | `targets` | the names, units and people of a machine that the policy's patterns are compared with |
+//!
+//! | [`MachineAccess`] | contents |
 //! |---|---|
 //! | [`assignments`] | the links between people and the machine, and how they end |
-//! | [`devices`] | devices that chose their own names, and the keys that they have proved |
-//! | [`disks`] | the system volume, and the keys of earlier disks |
-//! | [`labels`] | serial numbers, and every name that the machine has had |
-//! | [`imports`] | what each import has said about its users |
-//! | [`life`] | its retirement and its loss |
-//! | `marks` | what is noted about single keys |
+//! | [`devices`] | devices that chose their own names, the keys that they have proved, and withheld keys |
+//! | [`disks`] | the system volume, and the closed keys of earlier disks |
+//! | [`imports`] | what each import has said about the users |
+//! | [`labels`] | the serial number, the unit, and every name that the machine has had |
+//! | [`life`] | retirement and loss |
+//! | `marks` | the marks on single keys, and how they follow a key that moves |
 //! | `earlier` | the users that older releases stored, as assignments |
-//! | [`changes`] | the commands of officers, importers and the sign-in |
-//! | [`names`], [`people`] | which machine a name means, and which names a person has |
-//! | [`enrolment`], [`invitations`] | the devices, people and nodes that have their certificates from the cluster |
-//! | [`credential`], [`revocation`] | accounts at the identity provider, and the revocation lists of other CAs |
-//! | [`scope`], `targets` | the machines that a desk is limited to, and what patterns see of a machine |
-//! | [`disclosure`], [`approval`] | the rules of a reveal, and its second person |
 //!
-//! [`FeatureLevel::VERSION_0_2`]: crate::state::features::FeatureLevel::VERSION_0_2
+//! [`changes`] has the commands of officers, importers and the sign-in. [`lookup`] reads the rows.
 
 pub mod approval;
 pub mod assignments;
@@ -69,13 +86,13 @@ const FORMER_IDS_MAX: usize = 8;
 pub struct MachineAccess {
     /// The machine.
     pub machine: MachineId,
-    /// Its assignments, the ended ones too, in the order in which they were made.
+    /// Its assignments, including the ended ones, in the order in which they were made.
     pub assignments: Vec<Assignment>,
-    /// The devices that have called under its name, the last caller at the end. Those with a certificate that was
-    /// issued by hand are not listed.
+    /// The devices that have called under its name, the most recent caller last. A caller whose certificate was issued
+    /// by hand is not listed.
     pub devices: Vec<KnownDevice>,
-    /// Keys that a device stored while it was not believed, and keys that were salvaged. They may be of another disk,
-    /// so they go only to the users of a device that has sent them.
+    /// Keys that were salvaged, or stored by a device that was not authoritative. They may belong to another disk, so
+    /// only the users of a device that has proved them get them.
     pub withheld: Vec<KeyId>,
     /// The sender of the stored compliance report, and when its users were last noted.
     pub reporter: Option<(Option<DeviceId>, Timestamp)>,
@@ -83,11 +100,12 @@ pub struct MachineAccess {
     pub system_volume: Option<SystemVolume>,
     /// When the machine last got a new system volume; 0 if none is known to be new.
     pub new_volume_at: Timestamp,
-    /// Keys that have left the machine without a rotation. Each is closed to assignments from its time on.
+    /// Keys that have left the machine without a rotation. An assignment that began after a key was closed does not
+    /// grant it.
     pub closed_keys: Vec<ClosedKey>,
     /// The names that devices and imports have given it, the newest last.
     pub names: Vec<String>,
-    /// The names that devices have given it while they were not believed. They count only for approvals.
+    /// The names that devices have given it while they were not authoritative. Only approval rules use them.
     pub claimed_names: Vec<String>,
     /// Its serial number.
     pub serial: Option<MachineId>,
@@ -95,11 +113,11 @@ pub struct MachineAccess {
     pub earlier_namesakes: usize,
     /// The ids that it had before a rename or a merge.
     pub former_ids: Vec<MachineId>,
-    /// The machine whose keys are on their way here. Its loss and its need of approvals count for this one too.
+    /// The machine that is being merged into this one. If that one is lost or needs approvals, so does this one.
     pub absorbing: Option<MachineId>,
     /// What imports have said about it, the oldest first.
     pub imports: Vec<ImportStatement>,
-    /// Imported keys whose secrets a device that is believed has sent.
+    /// Imported keys whose secrets an authoritative device has sent.
     pub confirmed: Vec<KeyId>,
     /// Keys whose secrets are in use on another machine too.
     pub shared: Vec<KeyId>,
@@ -111,7 +129,7 @@ pub struct MachineAccess {
     pub tpm: TpmState,
     /// Its organisational unit by the last import that gave one, such as `corp.example/Sites/Berlin`; may be empty.
     pub unit: String,
-    /// Units that it has left, and that the policy listed then. They count only for approvals.
+    /// Its former units that needed approvals when it left them. Only approval rules use them.
     pub former_units: Vec<String>,
 }
 
@@ -144,7 +162,7 @@ impl MachineAccess {
         }
     }
 
-    /// The row of `machine` at the time `at`, with the assignments ended that have lapsed by then.
+    /// The row of `machine` at the time `at`. Assignments that have lapsed by then are marked as ended.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -179,8 +197,8 @@ impl MachineAccess {
         Ok(holders)
     }
 
-    /// As [`MachineAccess::holders`], for a key that may have been set aside. No change of owner looks at such a key, so
-    /// it goes only to those who had the machine when it was made.
+    /// As [`MachineAccess::holders`], for a key that may be archived. A change of owner does not close archived keys,
+    /// so such a key goes only to users who had the machine when the key was made.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -197,7 +215,7 @@ impl MachineAccess {
         Ok(holders)
     }
 
-    /// The assignments that give `key` to their users, if it is not set aside.
+    /// The assignments that give `key` to their users. The key must not be archived.
     pub fn holders<'a>(&'a self, key: &'a MachineKeyState) -> impl Iterator<Item = &'a Assignment> {
         // A key that was retired without a successor was never confirmed, and may be in use.
         let retired_at = key.history.replaced_by.and(key.history.retired_at);
@@ -225,7 +243,7 @@ impl MachineAccess {
     /// Adds what is known of `other`, which is the same machine under another id.
     pub(super) fn absorb(&mut self, other: Self) {
         self.absorbing.take_if(|from| *from == other.machine);
-        // The first officer has asked to purge less than this.
+        // A request to purge ends, because it did not cover the keys of `other`.
         (self.life.loss, self.life.purge_request) = (self.life.loss.take().or(other.life.loss), None);
         self.note_name(other.machine.as_str());
         self.former_ids.extend(other.former_ids.into_iter().chain([other.machine]));
@@ -252,7 +270,7 @@ impl MachineAccess {
             self.tpm = other.tpm;
         }
         self.new_volume_at = self.new_volume_at.max(other.new_volume_at);
-        // Of two reports, either may be the stored one now. The device's next one says which.
+        // If both have a report, either may be the stored one now. The next report of the device settles that.
         (self.reporter, self.system_volume) = match (self.reporter, other.reporter) {
             (None, reporter) => (reporter, other.system_volume),
             (reporter, None) => (reporter, self.system_volume.take()),

@@ -3,7 +3,7 @@
 //! A name has one holder. It passes to another account only after an officer has released it. Most users need no row
 //! here: they have one name, and never sign in.
 //!
-//! A device links no names. It could make its own user another name of anybody.
+//! A device cannot link names. Otherwise it could declare that its own user is any other person.
 
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +101,8 @@ impl UserNames {
         let known = names.clone();
         for (name, until) in known.clone() {
             for guess in domains.names_of(&name).into_iter().skip(1) {
-                // The table only guesses that both accounts have one name. Known names overrule it.
+                // The policy's list of domains only suggests that the account has the same name in both. Known names
+                // overrule that guess.
                 let is_refuted = known.iter().any(|(own, _)| is_in_domain_of(own, &guess))
                     || Person::named(rows, &guess)?
                         .is_some_and(|other| other.names.iter().any(|own| is_in_domain_of(&own.name, &name)));
@@ -171,8 +172,8 @@ impl Person {
         keys.map(|key| PersonIndex { key, person: self.id }).collect()
     }
 
-    /// The people that a sign-in changes, as they are afterwards. The one who signs in comes last; none if nothing is
-    /// new. The inner error says that `name` belongs to another account.
+    /// The people that a sign-in changes, in their new state. The person who signs in comes last, and is left out if
+    /// unchanged. The inner error says that `name` belongs to another account.
     pub fn after_sign_in<R: Rows>(
         rows: &R,
         (subject, name, claimed): (&Subject, &UserName, &[UserName]),
@@ -195,7 +196,7 @@ impl Person {
                 if is_of_another(&other) {
                     continue;
                 }
-                // The provider knows better than a table.
+                // The identity provider overrules an imported table.
                 let place = changed.iter().position(|known| known.id == other.id);
                 let mut other = place.map_or(other, |place| changed.remove(place));
                 other.names.retain(|own| own.name != *stated);
@@ -225,8 +226,8 @@ impl Person {
         Ok(Ok(changed))
     }
 
-    /// The person whom a row of a table describes, as they are afterwards, and the refusal of names that belong to
-    /// another. The row replaces earlier rows about this person.
+    /// The new state of the person whom a row of a table describes, if it changes. Also returns a refusal if a name
+    /// belongs to another person. The row replaces earlier rows about this person.
     pub fn after_import<R: Rows>(
         rows: &R,
         names: &[UserName],

@@ -26,7 +26,7 @@ pub const DELTA_MARK: &str = "delta, ";
 /// How long a list may wait for its next part before an older one may take its place. Its node may be gone.
 pub const LIST_STALL_MS: u64 = 60_000;
 
-/// SHA-256 that stands for the certificates that a list covers: the name and key of its CA, its distribution point,
+/// A SHA-256 that identifies the certificates that a list covers: the name and key of its CA, its distribution point,
 /// and whether it is a delta list. Only lists of one scope replace each other.
 pub type ListScope = [u8; 32];
 
@@ -39,7 +39,7 @@ pub struct ListVersion {
     pub made_at: Timestamp,
 }
 
-/// What the proposer has read in a list.
+/// The facts that the proposer has read from a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListHeading {
     /// Its scope.
@@ -91,8 +91,8 @@ pub struct ArrivingList {
 }
 
 impl ListVersion {
-    /// The number decides, because a single list that was made with a fast clock would outlive all later ones. The time
-    /// decides if a number is missing.
+    /// Compares the numbers of two lists, and their times only if a number is missing or both are equal. By time alone,
+    /// one list that was made with a fast clock would beat all later ones.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         let by_number = self.number.zip(other.number).map(|(own, others)| own.cmp(&others));
         by_number.filter(|order| order.is_ne()).unwrap_or(self.made_at.cmp(&other.made_at)).is_gt()
@@ -153,8 +153,8 @@ impl ListRecord {
         Ok(Self::all(rows)?.into_iter().filter_map(|record| record.stored).collect())
     }
 
-    /// The place of the next part that the cluster wants of `list` at the time `at`. `None` if it has a list that is as
-    /// new, or another one is arriving that is.
+    /// The index of the next part of `list` that the cluster needs at the time `at`. `None` if a list that is at least
+    /// as new is stored or still arriving.
     pub fn next_part(&self, list: &ListHeading, at: Timestamp) -> Option<usize> {
         let is_newer =
             |other: &ListHeading| list.digest != other.digest && list.version.is_newer_than(&other.version);

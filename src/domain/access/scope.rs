@@ -24,7 +24,7 @@ use crate::values::ids::{Invalid, MachineId, Role};
 pub const SCOPE_GROUPS_MAX: usize = 16;
 /// The roles that can be limited. Each of the others changes or checks the whole cluster, and so could leave its scope.
 pub const SCOPED_ROLES: [Role; 2] = [Role::HelpdeskAdvanced, Role::Helpdesk];
-/// Most rows of other machines that one read passes over. No write reaches the database meanwhile.
+/// Most rows of other machines that one read skips. Writes to the database wait during the read.
 const HIDDEN_ROWS_MAX: usize = 100_000;
 /// Fewest rows that are read at a time once rows of other machines have turned up.
 const PAGE: usize = 256;
@@ -90,7 +90,7 @@ impl Scope {
         !self.is_limited() || self.0.contains(&group.to_ascii_lowercase())
     }
 
-    /// Its machines by `policy`. A group that the policy lacks has none.
+    /// Its machines according to `policy`. A group that the policy lacks has no machines.
     pub fn members(self, policy: &Policy) -> Members {
         let own = policy.machine_groups().filter(|(name, _)| self.is_limited() && self.covers(name));
         Members { patterns: MachinePatterns::new(own.flat_map(|(_, patterns)| patterns)), scope: self }

@@ -11,8 +11,8 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
 impl PatternTargets {
-    /// Every name that the machine has or had, and every name of those who have had it since the time `since`. Users are
-    /// read only if `policy` names people.
+    /// Every name that the machine has or had, and every name of the users who have had it since the time `since`.
+    /// Users are read only if `policy` names people.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -52,7 +52,8 @@ impl PatternTargets {
         Ok(Self { machine_names, user_names, units })
     }
 
-    /// What no report of a device changes: the id, the domain and the name in the inventory, and the unit.
+    /// The targets that no report of a device can change: the id, the domain and the name in the inventory, and the
+    /// unit.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -82,7 +83,7 @@ impl PatternTargets {
 }
 
 impl PatternSet {
-    /// Whether one of them matches what [`PatternTargets::read`] reads of a machine.
+    /// Whether a pattern matches one of the [targets](PatternTargets::read) of a machine.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.

@@ -9,8 +9,8 @@
 //! record are remembered by their request id (`requests.rs`), so that a retry gets the first answer and no
 //! second record.
 //!
-//! Replicas of two releases run side by side. A release that changes what a command does, or the text of a
-//! refusal that is stored, needs a new [feature level](crate::state::features). The old rule then goes into `legacy.rs`.
+//! Replicas of two releases run side by side. A release that changes what a command does, or the text of a refusal that
+//! is stored, needs a new [feature level](crate::state::features). `legacy.rs` says how the old rule is kept.
 
 mod access;
 mod audit;

@@ -30,21 +30,21 @@ pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHea
     Ok(rows.row::<AuditRecord>(&number_key(sequence))?.as_ref().map(AuditRecord::head))
 }
 
-/// The row that says a journal entry is on record. Another entry in its place does not count.
+/// The row that says that a journal entry was audited. Another entry in its place does not count.
 pub fn reconciled<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<Option<ReconciledEntry>, StateError> {
     rows.row(&ReconciledEntry::row_key(&entry.place, &entry.hash()))
 }
 
-/// Whether another entry is on record in the place of this one. Then the journal of one of them was restored
-/// from an older copy, or two nodes use it.
+/// Whether another entry was audited in the place of this one. Then the journal of one of them was restored from an
+/// older copy, or two nodes use it.
 pub fn is_displaced<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<bool, StateError> {
     let there: Vec<ReconciledEntry> = rows.rows(&entry.place.row_key(), None, 2)?;
     let hash = entry.hash();
     Ok(there.iter().any(|known| known.hash != hash))
 }
 
-/// Whether an entry is on record that comes after `last`, the last one that a journal has. Then the journal
-/// was restored from an older copy.
+/// Whether an entry was audited that comes after `last`, the last one that a journal has. Then the journal was restored
+/// from an older copy.
 pub fn is_put_back<S: Rows>(rows: &S, last: &JournalPlace) -> Result<bool, StateError> {
     let after = ReconciledEntry::row_key(last, &[u8::MAX; 32]);
     let later: Vec<ReconciledEntry> = rows.rows(last.journal.as_bytes(), Some(&after), 1)?;

@@ -1,12 +1,13 @@
 //! The clusters that this one was restored from, and which of two related clusters serves.
 //!
-//! A restore begins a new cluster from the state of an old one. It may be real, a drill or a mistake, and the software cannot
-//! know which. So no cluster ends another. A node only pauses, by what it and the other say of themselves ([`Standing`]):
+//! A restore begins a new cluster from the state of an old one. It may be real, a drill or a mistake, and the software
+//! cannot know which. So no cluster ends another; a node only pauses. It decides that by comparing its own [`Standing`]
+//! with that of a node of the other cluster:
 //!
 //! | a node of | pauses while |
 //! |---|---|
-//! | the old cluster | the restored one serves, unless the old one has had a quorum since that was restored or got a node |
-//! | the restored cluster | it is the only voter, and the old one has a quorum; or another restore of several voters has |
+//! | the old cluster | the restored one serves, and the old one has had no quorum since the restore, or since the restored one got a node |
+//! | the restored cluster | it is the only voter, and a quorum exists in the old cluster or in another restore with several voters |
 //!
 //! In every other case both serve, and a person must stop one of them.
 
@@ -38,7 +39,7 @@ pub struct Fork {
 /// A cluster that was replaced.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
-    /// Where its successor began.
+    /// The point at which its successor began.
     pub fork: Fork,
     /// Its members at that point, with their peer addresses.
     pub members: Vec<(NodeId, String)>,
@@ -78,8 +79,8 @@ impl Lineage {
         Ok(())
     }
 
-    /// For each predecessor and then for this cluster: what only it and its descendants know. The first has nothing of the
-    /// kind.
+    /// A secret that proves descent from each cluster: first the predecessors, then this one. The original cluster has
+    /// none.
     pub fn tokens(&self) -> Vec<Option<RequestId>> {
         [None].into_iter().chain(self.0.iter().map(|predecessor| Some(predecessor.token))).collect()
     }
@@ -90,8 +91,8 @@ impl Lineage {
     }
 }
 
-/// Whether `node` may speak for a related cluster. A removed node may not: it still has its certificate, and an old
-/// keyring. The nodes that `recover-cluster` left behind were not removed by anybody.
+/// Whether `node` may represent a related cluster. A removed node may not, although it still has its certificate and an
+/// old keyring. A node that `recover-cluster` left behind may, because nobody removed it.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -136,8 +137,9 @@ impl Origin {
         direct.map(|fork| fork.index).or_else(shared)
     }
 
-    /// Whether `other` comes first in an order of related clusters that all clients share: a descendant, then one with
-    /// several voters, then one from a newer state, then an earlier one.
+    /// Whether `other` ranks higher. All clients order related clusters alike: a descendant beats its ancestor. Between
+    /// siblings, several voters win, then the newer backup, then the earlier restore. A paused `other` never ranks
+    /// higher.
     pub fn ranks_below(&self, other: &Self) -> bool {
         let rank = |origin: &Self| {
             let newest = origin.forks.last().map(|fork| (fork.index, Reverse(fork.at)));
@@ -165,12 +167,12 @@ pub struct Standing {
     pub has_quorum: bool,
     /// The last time at which it knows of a quorum.
     pub quorum_at: Timestamp,
-    /// When the cluster was restored, or last got a node. Whoever does that means it to serve.
+    /// When the cluster was restored, or last got a node. Either shows that an operator wants it to serve.
     pub changed_at: Timestamp,
 }
 
 impl Standing {
-    /// Whether this node pauses for the cluster of `other`: see the module.
+    /// Whether this node pauses for the cluster of `other`, by the table at the top of this module.
     pub fn pauses_for(&self, other: &Self) -> bool {
         let is_old = other.origin.fork_from(self.origin.cluster).is_some();
         let is_restored = self.origin.fork_from(other.origin.cluster).is_some();
@@ -187,7 +189,8 @@ impl Standing {
         if self.origin.parted_at(&other.origin).is_none() || other.origin.has_ended {
             return false;
         }
-        // Its survivor has newer keys and revocations than a drill, even without a quorum.
+        // If the old cluster had a quorum after a single node was restored from it, the restore was a drill. The old
+        // cluster then has newer keys and revocations, even if it has no quorum now.
         let outlives = |old: &Self, new: &Self| {
             new.origin.fork_from(old.origin.cluster).is_some()
                 && !new.origin.has_several_voters

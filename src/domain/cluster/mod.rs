@@ -1,14 +1,21 @@
-//! The cluster itself: its members, its keyring and its past.
+//! The cluster itself: its identity, its members and its keyring.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`recipients`] | the offline recipients, who can open the keyring without a node |
+//! | [`backup`] | the records of backups and drills |
+//! | [`lineage`] | the clusters that this one was restored from |
+//! | [`lookup`] | reads the rows |
 
 pub mod backup;
 pub mod lineage;
 pub mod lookup;
 pub mod recipients;
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use std::fmt;
 
 use crate::state::rows::{ONLY_ROW, number_key, row};
 use crate::values::ids::{ClusterId, ClusterName, KeyId, NodeId, Timestamp};
@@ -25,8 +32,7 @@ pub struct ClusterRecord {
     pub name: ClusterName,
     /// When the cluster was initialised.
     pub created_at: Timestamp,
-    /// The offline recipient that `init` was given. [`OfflineRecipients`](crate::cluster::recipients::OfflineRecipients) has the
-    /// current ones.
+    /// The offline recipient that `init` was given. [`recipients::OfflineRecipients`] has the current ones.
     pub offline_recipient: String,
 }
 

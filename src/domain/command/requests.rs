@@ -24,20 +24,7 @@ pub struct RequestRow {
     pub reply: Reply,
 }
 
-row!(RequestRow, Request, |row| row.request.row_key());
-
-/// A slot of the ring that bounds how many requests are remembered.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RequestSlot {
-    /// The slot, below [`REQUESTS_MAX`].
-    pub slot: u64,
-    /// The request it holds.
-    pub request: RequestId,
-}
-
-row!(RequestSlot, RequestSlot, |row| number_key(row.slot));
-
-/// Added to a [`RequestRow`](super::requests::RequestRow).
+/// Added to a [`RequestRow`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RequestFields {
@@ -49,3 +36,15 @@ pub struct RequestFields {
 impl AddedRow for RequestFields {
     const TABLE: u8 = Table::Request as u8;
 }
+
+/// A slot of the ring that bounds how many requests are remembered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestSlot {
+    /// The slot, below [`REQUESTS_MAX`].
+    pub slot: u64,
+    /// The request it holds.
+    pub request: RequestId,
+}
+
+row!(RequestRow, Request, |row| row.request.row_key());
+row!(RequestSlot, RequestSlot, |row| number_key(row.slot));

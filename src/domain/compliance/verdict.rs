@@ -63,7 +63,8 @@ pub struct KeyFacts {
 }
 
 impl KeyFacts {
-    /// The facts of `key` while it is in `state`. `None` if it does not open a volume by itself, or is kept aside.
+    /// The facts of `key` while it is in `state`. `None` if it does not open a volume by itself, or is disputed or
+    /// withdrawn.
     pub fn of(key: &KeyRecord, state: KeyState) -> Option<Self> {
         let in_use = matches!(state, KeyState::Active | KeyState::Disclosed);
         let may_open = in_use || state == KeyState::Pending;

@@ -1,4 +1,12 @@
-//! Escrowed keys, and what becomes of them.
+//! Escrowed keys. A [`KeyRecord`] has the sealed secret and its [state](KeyState). [`MachineKey`] and [`OlderKey`] list
+//! the keys of each machine.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`rotation`] | how a device replaces a key, and which keys of a machine are current |
+//! | [`sources`] | the imports that named a key, and the keys that share a secret |
+//! | [`prefix`] | the first digits of a key id, as a recovery screen shows them |
+//! | [`lookup`] | reads the rows |
 
 pub mod lookup;
 pub mod prefix;
@@ -14,47 +22,10 @@ use crate::values::named::named;
 use crate::values::sealed::{Fingerprint, Sealed};
 use crate::values::secrets::SecretKind;
 
-/// Most keys of one machine that an escrow looks at. Beyond it the oldest are set aside: they are stored and
-/// found as before, like keys that were replaced.
+/// Most keys of one machine that an escrow reads. Beyond that, the oldest are [archived](OlderKey).
 pub const KEYS_PER_MACHINE_MAX: usize = 1_024;
 
-/// The stage of a key's life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum KeyState {
-    /// Protects its volume.
-    Active,
-    /// Was revealed to a person; its device must replace it.
-    Disclosed,
-    /// Escrowed before the device uses it. It may be in use already, since the device confirms it only
-    /// afterwards.
-    Pending,
-    /// Replaced by a newer key and kept for old disks and images. Or never confirmed, and displaced by later
-    /// ones.
-    Retired,
-    /// Contradicts another key of its id, or its source knows that it is wrong. It waits for an officer.
-    Disputed,
-    /// Taken out of use as wrong. Only the advanced help desk gets it.
-    Withdrawn,
-}
-
-named!(KeyState, "state":
-    Active = "active",
-    Disclosed = "disclosed",
-    Pending = "pending",
-    Retired = "retired",
-    Disputed = "disputed",
-    Withdrawn = "withdrawn",
-);
-
-impl KeyState {
-    /// Whether the key is kept aside: it counts for no volume, and no rotation concerns it.
-    pub fn is_disputed_or_withdrawn(self) -> bool {
-        matches!(self, Self::Disputed | Self::Withdrawn)
-    }
-}
-
-/// An escrowed recovery key. Its secret never changes; its state does, its place, and the data key that seals it.
+/// An escrowed recovery key. Its secret never changes; its state, its place and the data key that seals it may.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRecord {
     /// Its id.
@@ -87,6 +58,42 @@ impl KeyRecord {
         let package = self.sealed_package.as_ref();
         self.sealed.key_version == key_version
             && package.is_none_or(|package| package.key_version == key_version)
+    }
+}
+
+/// The stage of a key's life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyState {
+    /// Protects its volume.
+    Active,
+    /// Was revealed to a person; its device must replace it.
+    Disclosed,
+    /// Escrowed before the device uses it. It may be in use already, since the device confirms it only
+    /// afterwards.
+    Pending,
+    /// Replaced by a newer key and kept for old disks and images. Or never confirmed, and displaced by later
+    /// ones.
+    Retired,
+    /// Contradicts another key of its id, or its source knows that it is wrong. It waits for an officer.
+    Disputed,
+    /// Taken out of use as wrong. Only the advanced help desk gets it.
+    Withdrawn,
+}
+
+named!(KeyState, "state":
+    Active = "active",
+    Disclosed = "disclosed",
+    Pending = "pending",
+    Retired = "retired",
+    Disputed = "disputed",
+    Withdrawn = "withdrawn",
+);
+
+impl KeyState {
+    /// Whether the key is disputed or withdrawn. Such a key counts for no volume, and rotations ignore it.
+    pub fn is_disputed_or_withdrawn(self) -> bool {
+        matches!(self, Self::Disputed | Self::Withdrawn)
     }
 }
 
@@ -131,8 +138,6 @@ pub struct MachineKey {
     pub fingerprint: Fingerprint,
 }
 
-row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
-
 impl MachineKey {
     /// The row keys of all keys of `machine` begin with this.
     pub fn prefix(machine: &MachineId) -> Vec<u8> {
@@ -145,20 +150,19 @@ impl MachineKey {
     }
 }
 
-/// Index row: a key of a machine that was set aside. Escrows do not read these rows, however many there are.
+/// Index row: an archived key of a machine. The key is stored and found as before, but escrows do not read these rows,
+/// however many there are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OlderKey {
     /// The machine.
     pub machine: MachineId,
-    /// Counts the keys of this machine that were set aside, from 1.
+    /// Counts the archived keys of this machine, from 1.
     pub number: u64,
     /// The key.
     pub key_id: KeyId,
-    /// When it was set aside.
+    /// When it was archived.
     pub at: Timestamp,
 }
-
-row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
 
 impl OlderKey {
     /// The row keys of all such keys of `machine` begin with this. The last one comes first.
@@ -172,6 +176,8 @@ impl OlderKey {
     }
 }
 
+row!(MachineKey, MachineKey, |row| Self::row_key(&row.machine, row.key_id), of machine);
+row!(OlderKey, OlderKey, |row| Self::row_key(&row.machine, row.number), of machine);
 row!(KeyHistory, KeyHistory, |history| history.key_id.row_key());
 row!(KeyOrigin, KeyOrigin, |origin| origin.key_id.row_key());
 row!(KeyRecord, Key, |key| key.id.row_key(), of machine);

@@ -134,8 +134,8 @@ pub fn status_with<R: Rows>(
     Ok(RotationStatus { owed_since: machine.rotation_owed_since, keys: keys.collect() })
 }
 
-/// The keys of `machine` that may still open something, in the order of their ids. Keys that were [set
-/// aside](OlderKey), disputed or withdrawn are not among them.
+/// The keys of `machine` that may still open something, in the order of their ids. Keys that are [archived](OlderKey),
+/// disputed or withdrawn are not among them.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or a key is missing.
@@ -154,7 +154,7 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
 
-/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] of those that were set aside.
+/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] archived ones.
 ///
 /// # Errors
 /// As [`keys_of`].
@@ -165,7 +165,7 @@ pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<Mac
     Ok(keys)
 }
 
-/// The last `limit` keys of `machine` that were set aside, in any state.
+/// The last `limit` archived keys of `machine`, in any state.
 pub(crate) fn archived_keys_of<R: Rows>(
     rows: &R,
     machine: &MachineId,
@@ -175,7 +175,7 @@ pub(crate) fn archived_keys_of<R: Rows>(
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
 
-/// Whether `key` is among the [recent keys](recent_keys_of) of its machine. Otherwise it was set aside.
+/// Whether `key` is archived, and so not among the [recent keys](recent_keys_of) of its machine.
 pub(crate) fn is_archived<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_none())
 }

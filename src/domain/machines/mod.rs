@@ -1,4 +1,10 @@
-//! Machines, and what devices and imports say about them.
+//! Machines, and what devices and imports say about them. Every known machine has a [`MachineRecord`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`reported`] | the reports of its device, their history, and the last contact |
+//! | [`inventory`] | its description in imports |
+//! | [`lookup`] | reads the rows |
 
 pub mod inventory;
 pub mod lookup;
@@ -12,7 +18,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 /// Most users stored for a machine. Beyond it, the one seen longest ago is forgotten.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
 
-/// A device.
+/// A computer. Over time, several [devices](crate::access::devices) may call under its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRecord {
     /// Its stable id.
@@ -25,7 +31,7 @@ pub struct MachineRecord {
     /// When the machine was first heard of, or first imported. The last contact moves more often and has its
     /// own row, [`LastContact`](crate::machines::reported::LastContact).
     pub first_seen: Timestamp,
-    /// Since when the device owes a rotation: one of its keys was revealed, and it has not rotated since.
+    /// Since when a rotation is due: one of its keys was revealed, and its device has not replaced that key.
     pub rotation_owed_since: Option<Timestamp>,
 }
 
@@ -64,8 +70,6 @@ pub struct UserMachine {
     pub machine: MachineId,
 }
 
-row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);
-
 impl UserMachine {
     /// The row keys of all machines of `user` begin with this.
     pub fn prefix(user: &UserName) -> Vec<u8> {
@@ -78,4 +82,5 @@ impl UserMachine {
     }
 }
 
+row!(UserMachine, UserMachine, |row| Self::row_key(&row.user, &row.machine), of machine);
 row!(MachineRecord, Machine, |machine| machine.id.row_key(), of id);

@@ -16,7 +16,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
 
-/// Weeks that the course of the fleet goes back.
+/// How many weeks the trend of the fleet goes back.
 pub const TREND_WEEKS: u64 = 12;
 /// The findings, the most urgent first. Silence is the last.
 pub const BY_URGENCY: [FindingKind; FindingKind::ALL.len()] = [

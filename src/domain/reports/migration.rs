@@ -23,7 +23,7 @@ columns! {
 pub(super) struct Progress {
     word: &'static str,
     imported: u64,
-    /// Current keys whose secrets a device that is believed has sent.
+    /// Current keys whose secrets an authoritative device has sent.
     proved: u64,
 }
 

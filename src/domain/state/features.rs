@@ -84,7 +84,7 @@ pub struct ReviewRecord {
     pub done_at: Timestamp,
 }
 
-/// Added to the [`FeatureLevelRecord`](super::features::FeatureLevelRecord).
+/// Added to the [`FeatureLevelRecord`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LevelFields {

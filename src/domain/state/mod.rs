@@ -1,6 +1,14 @@
 //! The replicated state as apply and lookups see it: typed rows in tables of ordered keys.
 //!
-//! The store implements [`State`]. Tests use an ordered map in memory, [`Memory`](crate::state::memory::Memory).
+//! The store implements [`Rows`] and [`State`]. Each topic declares its own types of [`Row`]; only the numbers of the
+//! [tables](Table) are listed here.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`rows`] | the macro that declares a row, and helpers for row keys |
+//! | [`features`] | the feature level: which commands every member can apply |
+//! | `growth` | how a stored type gains fields and variants |
+//! | [`memory`] | a state in memory, for tests |
 
 pub mod features;
 #[doc(hidden)]
@@ -12,134 +20,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::values::ids::MachineId;
-
-/// A failure of the storage, never a fault of the command. The replica must stop applying.
-#[derive(Debug, thiserror::Error)]
-#[error("reading the state: {0}")]
-pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
-
-/// A table of the state. The number is its prefix on disk and never changes meaning.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-// The test of stored bytes reads the list of tables.
-#[cfg_attr(feature = "testing", derive(serde::Deserialize))]
-#[repr(u8)]
-pub enum Table {
-    /// One row: the cluster.
-    Cluster = 1,
-    /// One row: the last applied stamp, the head of the audit chain, and the position in the ring of
-    /// requests.
-    Heads = 2,
-    /// One row: the sealed keyring.
-    Keyring = 3,
-    /// Node id (8 bytes, big endian).
-    Node = 4,
-    /// Machine id.
-    Machine = 5,
-    /// Key id (16 bytes).
-    Key = 6,
-    /// Machine id, zero byte, key id: the keys of a machine.
-    MachineKey = 7,
-    /// Folded user name, zero byte, machine id: the machines of a user.
-    UserMachine = 8,
-    /// Sequence (8 bytes, big endian).
-    Audit = 9,
-    /// Request id (16 bytes): the answers to requests that must not be applied twice.
-    Request = 10,
-    /// Slot (8 bytes, big endian) of the ring that bounds [`Table::Request`].
-    RequestSlot = 11,
-    /// Node id (8 bytes, big endian): nodes that left.
-    DepartedNode = 12,
-    /// One row: the feature level.
-    FeatureLevel = 13,
-    /// One row: the policy of reveals.
-    Policy = 14,
-    /// Person, or empty for everybody: recent reveals.
-    RevealTally = 15,
-    /// Key id (16 bytes), person: requests for the approval of a second person.
-    Approval = 16,
-    /// Journal (16 bytes), sequence (8 bytes, big endian), hash (32 bytes): journal entries on record.
-    Reconciled = 17,
-    /// One row: the progress of resealing.
-    Reseal = 20,
-    /// Key id (16 bytes): the history of a key.
-    KeyHistory = 18,
-    /// Person: recent denials.
-    DenialTally = 19,
-    /// Approval (16 bytes): approvals that were used.
-    UsedApproval = 25,
-    /// Machine id: its last compliance report.
-    Compliance = 21,
-    /// Machine id, zero byte, device time and rank of the state (8 bytes each, big endian): changes of that
-    /// state.
-    ComplianceChange = 22,
-    /// Machine id: its exemption.
-    Exemption = 23,
-    /// One row: the policy of compliance.
-    CompliancePolicy = 24,
-    /// Machine id: its last contact.
-    LastContact = 26,
-    /// Machine id: the index of its stored changes.
-    HistoryIndex = 27,
-    /// Machine id: what imports say about it.
-    Inventory = 28,
-    /// Person: recent requests for exemptions.
-    ExemptionTally = 29,
-    /// Folded host name, zero byte, whether only a device or import uses it, machine id: names that are not
-    /// the machine's id.
-    MachineName = 30,
-    /// Machine id, zero byte, number counted down (8 bytes, big endian): keys of a machine that were set
-    /// aside.
-    OlderKey = 31,
-    /// Key id (16 bytes): what the source of an imported key says about it.
-    KeyOrigin = 32,
-    /// One row: says that machines of older releases were migrated. Under longer keys, the rows that releases after
-    /// 0.2.0 have added.
-    Review = 33,
-    /// Person: the generation of their sessions of the portal.
-    SessionGeneration = 34,
-    /// Id (16 bytes): enrolment keys.
-    EnrolmentKey = 35,
-    /// Folded host name, zero byte, folded domain: enrolled devices.
-    Device = 36,
-    /// One row: the clusters that this one has replaced.
-    Lineage = 50,
-    /// Node id (8 bytes, big endian): its last verified backup and its last drill.
-    Backup = 37,
-    /// Machine id: its assignments, devices and names.
-    Access = 38,
-    /// Id (16 bytes): people with an account or several names.
-    Person = 39,
-    /// A name or an account: its person.
-    PersonIndex = 40,
-    /// One row: how far the audit trail has expired.
-    AuditExpiry = 41,
-    /// Fingerprint (32 bytes): the keys that have this secret.
-    Secret = 42,
-    /// One row: how far the keys of older releases are in [`Table::Secret`].
-    IndexProgress = 43,
-    /// Key id (16 bytes): the imports that named a key, and its rivals.
-    KeySources = 44,
-    /// Id (16 bytes): imports.
-    Import = 45,
-    /// One row: the offline recipients, once they were changed.
-    OfflineRecipients = 46,
-    /// Scope (32 bytes): the newest revocation list.
-    RevocationList = 55,
-    /// Digest of a revocation list (32 bytes), place (8 bytes, big endian): its parts.
-    RevocationPart = 56,
-    /// Digest of a machine name (32 bytes): the computer certificates that have enrolled it.
-    UsedCertificates = 57,
-    /// Name: the position of a receiver of notifications.
-    Receiver = 80,
-    /// Id (16 bytes): invitations.
-    Invitation = 70,
-    /// Id (16 bytes): the profiles that the cluster has issued.
-    Profile = 71,
-    /// Node id (8 bytes, big endian): its TLS key.
-    NodeKey = 72,
-    /// Id of a device or a profile (16 bytes): the newest CA that it was given.
-    KnownAuthority = 73,
-}
 
 /// A type of row.
 pub trait Row: Serialize + DeserializeOwned {
@@ -201,6 +81,11 @@ pub trait State: Rows {
     fn delete<R: Row>(&mut self, key: &[u8]);
 }
 
+/// A failure of the storage, never a fault of the command. The replica must stop applying.
+#[derive(Debug, thiserror::Error)]
+#[error("reading the state: {0}")]
+pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
+
 /// The place of an entry in the Raft log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogPosition {
@@ -208,4 +93,126 @@ pub struct LogPosition {
     pub term: u64,
     /// Its index.
     pub index: u64,
+}
+
+/// A table of the state. The number is its prefix on disk and never changes meaning.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+// The test of stored bytes reads the list of tables.
+#[cfg_attr(feature = "testing", derive(serde::Deserialize))]
+#[repr(u8)]
+pub enum Table {
+    /// One row: the cluster.
+    Cluster = 1,
+    /// One row: the last applied stamp, the head of the audit chain, and the position in the ring of
+    /// requests.
+    Heads = 2,
+    /// One row: the sealed keyring.
+    Keyring = 3,
+    /// Node id (8 bytes, big endian).
+    Node = 4,
+    /// Machine id.
+    Machine = 5,
+    /// Key id (16 bytes).
+    Key = 6,
+    /// Machine id, zero byte, key id: the keys of a machine.
+    MachineKey = 7,
+    /// Folded user name, zero byte, machine id: the machines of a user.
+    UserMachine = 8,
+    /// Sequence (8 bytes, big endian).
+    Audit = 9,
+    /// Request id (16 bytes): the answers to requests that must not be applied twice.
+    Request = 10,
+    /// Slot (8 bytes, big endian) of the ring that bounds [`Table::Request`].
+    RequestSlot = 11,
+    /// Node id (8 bytes, big endian): nodes that left.
+    DepartedNode = 12,
+    /// One row: the feature level.
+    FeatureLevel = 13,
+    /// One row: the policy of reveals.
+    Policy = 14,
+    /// Person, or empty for everybody: recent reveals.
+    RevealTally = 15,
+    /// Key id (16 bytes), person: requests for the approval of a second person.
+    Approval = 16,
+    /// Journal (16 bytes), sequence (8 bytes, big endian), hash (32 bytes): journal entries that were audited.
+    Reconciled = 17,
+    /// One row: the progress of resealing.
+    Reseal = 20,
+    /// Key id (16 bytes): the history of a key.
+    KeyHistory = 18,
+    /// Person: recent denials.
+    DenialTally = 19,
+    /// Approval (16 bytes): approvals that were used.
+    UsedApproval = 25,
+    /// Machine id: its last compliance report.
+    Compliance = 21,
+    /// Machine id, zero byte, device time and rank of the state (8 bytes each, big endian): changes of that
+    /// state.
+    ComplianceChange = 22,
+    /// Machine id: its exemption.
+    Exemption = 23,
+    /// One row: the policy of compliance.
+    CompliancePolicy = 24,
+    /// Machine id: its last contact.
+    LastContact = 26,
+    /// Machine id: the index of its stored changes.
+    HistoryIndex = 27,
+    /// Machine id: what imports say about it.
+    Inventory = 28,
+    /// Person: recent requests for exemptions.
+    ExemptionTally = 29,
+    /// Folded host name, zero byte, whether only a device or import uses it, machine id: names that are not
+    /// the machine's id.
+    MachineName = 30,
+    /// Machine id, zero byte, number counted down (8 bytes, big endian): the archived keys of a machine.
+    OlderKey = 31,
+    /// Key id (16 bytes): what the source of an imported key says about it.
+    KeyOrigin = 32,
+    /// One row: says that machines of older releases were migrated. Under longer keys, the rows that releases after
+    /// 0.2.0 have added.
+    Review = 33,
+    /// Person: the generation of their sessions of the portal.
+    SessionGeneration = 34,
+    /// Id (16 bytes): enrolment keys.
+    EnrolmentKey = 35,
+    /// Folded host name, zero byte, folded domain: enrolled devices.
+    Device = 36,
+    /// One row: the clusters that this one has replaced.
+    Lineage = 50,
+    /// Node id (8 bytes, big endian): its last verified backup and its last drill.
+    Backup = 37,
+    /// Machine id: its assignments, devices and names.
+    Access = 38,
+    /// Id (16 bytes): people with an account or several names.
+    Person = 39,
+    /// A name or an account: its person.
+    PersonIndex = 40,
+    /// One row: how far the audit trail has expired.
+    AuditExpiry = 41,
+    /// Fingerprint (32 bytes): the keys that have this secret.
+    Secret = 42,
+    /// One row: how far the keys of older releases are in [`Table::Secret`].
+    IndexProgress = 43,
+    /// Key id (16 bytes): the imports that named a key, and its rivals.
+    KeySources = 44,
+    /// Id (16 bytes): imports.
+    Import = 45,
+    /// One row: the offline recipients, once they were changed.
+    OfflineRecipients = 46,
+    /// Scope (32 bytes): the newest revocation list.
+    RevocationList = 55,
+    /// Digest of a revocation list (32 bytes), place (8 bytes, big endian): its parts.
+    RevocationPart = 56,
+    /// Digest of a machine name (32 bytes): the computer certificates that have enrolled it.
+    UsedCertificates = 57,
+    /// Name: the position of a receiver of notifications.
+    Receiver = 80,
+    /// Id (16 bytes): invitations.
+    Invitation = 70,
+    /// Id (16 bytes): the profiles that the cluster has issued.
+    Profile = 71,
+    /// Node id (8 bytes, big endian): its TLS key.
+    NodeKey = 72,
+    /// Id of a device or a profile (16 bytes): the newest CA that it was given.
+    KnownAuthority = 73,
 }

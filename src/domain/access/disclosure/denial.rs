@@ -74,7 +74,7 @@ impl Limit {
 }
 
 impl Denial {
-    /// What callers are told of it.
+    /// The cause that callers get with the denial.
     pub fn cause(self) -> Option<DenialCause> {
         Some(match self {
             Self::Role(_) | Self::Kind(..) | Self::Lost => DenialCause::Role,
@@ -104,7 +104,7 @@ pub enum DenialCause {
     User,
     /// The machine has no registered users, so no name can help.
     NoUsers,
-    /// The role is limited to groups, and the key is not only of those.
+    /// The role is limited to groups, and the key opens no machine or not only machines in them.
     Scope,
     /// There were too many reveals or denials. The next request can succeed at this time.
     Limit(Timestamp),

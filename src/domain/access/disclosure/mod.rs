@@ -36,9 +36,8 @@ use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
-/// Most denials of one person within an hour, each with its reason and on record. Further requests are not
-/// looked at. So guessing does not find out who uses a machine, and fills neither the audit trail nor the
-/// memory of requests.
+/// Most audited denials of one person within an hour. Further requests are refused unread. So nobody can find out by
+/// guessing who uses a machine, or fill the audit trail and the memory of requests.
 pub const DENIALS_PER_HOUR_MAX: u32 = 100;
 /// Longest time in which a repeated request shows its key again without a new record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
@@ -284,7 +283,8 @@ fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<
 }
 
 impl Members {
-    /// Whether they include every machine that a key opens. Only then may an approver with this scope decide about it.
+    /// Whether the scope includes every machine that a key opens. Only then may an approver with this scope decide
+    /// about it.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -314,7 +314,7 @@ pub(crate) fn needs_second_person<R: Rows>(
     needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
 }
 
-/// The policy may list a machine under any of its names.
+/// As [`needs_second_person`], by this policy and level. The policy may list a machine under any of its names.
 fn needs_second_person_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
@@ -373,8 +373,8 @@ fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial
     Ok(())
 }
 
-/// Checks that a person was not denied too often within the last hour.
-/// Right and wrong requests get the same answer.
+/// Checks that a person was not denied too often within the last hour. If so, right and wrong requests get the same
+/// answer.
 pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial> {
     if denied.within(HOUR_MS, at) < u64::from(DENIALS_PER_HOUR_MAX) {
         return Ok(());

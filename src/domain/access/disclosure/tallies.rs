@@ -19,6 +19,11 @@ impl RevealTally {
     pub fn none(person: Option<String>) -> Self {
         Self { person, slots: Slots::default() }
     }
+
+    /// The row key for `person`, or for everybody.
+    pub fn row_key(person: Option<&str>) -> Vec<u8> {
+        person.unwrap_or_default().as_bytes().to_vec()
+    }
 }
 
 /// Recent denials of one person: see [`DENIALS_PER_HOUR_MAX`](super::DENIALS_PER_HOUR_MAX).
@@ -26,13 +31,11 @@ impl RevealTally {
 pub struct DenialTally {
     /// The person.
     pub person: String,
-    /// How many are on record, by time.
+    /// How many were audited, by time.
     pub slots: Slots,
-    /// How many came after them and have no record.
+    /// How many came after them and were not audited.
     pub unrecorded: u64,
 }
-
-row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
 
 impl DenialTally {
     /// The row key for `person`.
@@ -41,11 +44,5 @@ impl DenialTally {
     }
 }
 
+row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
 row!(RevealTally, RevealTally, |tally| Self::row_key(tally.person.as_deref()));
-
-impl RevealTally {
-    /// The row key for `person`, or for everybody.
-    pub fn row_key(person: Option<&str>) -> Vec<u8> {
-        person.unwrap_or_default().as_bytes().to_vec()
-    }
-}

@@ -41,11 +41,11 @@ use crate::values::typed::lower;
 pub const CALLED_MAX: usize = 64;
 /// Letters of a name that Windows shows where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
-/// Names what is hashed, for names that are too long for an id.
+/// The hash label for names that are too long for an id.
 const LONG_LABEL: &str = "strongroom machine in domain v1";
 /// The beginning of the ids that stand in for unknown machines.
 const STAND_IN: &str = "NO-MACHINE-";
-/// Names that stand in the place of a domain where there is none.
+/// Placeholders that computers report if they have no domain.
 const NO_DOMAINS: [&str; 4] = ["local", "localdomain", "localhost", "workgroup"];
 
 /// Index row: a machine by its host name, where that is not simply its id.
@@ -201,7 +201,7 @@ pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineI
     })
 }
 
-/// The one that is meant of the machines `known` by the host name.
+/// The machine that `name` means. `known` are the machines with its host name.
 fn choose<S: Rows>(
     rows: &S,
     name: &MachineId,
@@ -332,7 +332,7 @@ pub(crate) fn machines_of_host<S: Rows>(rows: &S, host: &str) -> Result<Vec<Mach
     Ok(known)
 }
 
-/// The id that most machines of this name have, if `host` is written like it.
+/// `host` as an id, if it has the usual form: ASCII, upper case and without a domain. Such an id needs no index row.
 fn usual_id(host: &str) -> Option<MachineId> {
     let is_usual = host.is_ascii() && !host.bytes().any(|letter| letter.is_ascii_lowercase());
     MachineId::try_from(host.to_owned()).ok().filter(|id| is_usual && id.parts().1.is_empty())

@@ -14,8 +14,8 @@ use crate::state::{State, StateError};
 use crate::values::ids::Timestamp;
 use crate::values::refusal::Refusal;
 
-/// Stores a request for approval, unless too many wait. It replaces an earlier request of the same person for
-/// the same key with another reason or user. It counts as a denial does, since nobody sees a key by it.
+/// Stores a request for approval, unless too many wait. It replaces an earlier request of the same person for the same
+/// key with another reason or user. It counts towards the limit of denials, because it reveals no key.
 pub(crate) fn ask<S: State>(
     context: &mut ApplyContext<'_, S>,
     policy: &Policy,
@@ -50,8 +50,8 @@ pub(crate) fn ask<S: State>(
     Ok(Ok(Reply::ApprovalAsked(ApprovalAsked { approval, expires_at })))
 }
 
-/// Answers a repeated request for approval. It is recorded at the first time, the tenth, the hundredth and so
-/// on, and not remembered: a caller who waits may ask as often as they like.
+/// Answers a repeated request for approval. Only the first repetition, the tenth, the hundredth and so on are audited.
+/// The answer is not remembered, so a waiting caller may ask as often as they like.
 pub(crate) fn ask_again<S: State>(context: &mut ApplyContext<'_, S>, waiting: Approval) -> Reply {
     let times = waiting.asked_again + 1;
     if denials::is_power_of_ten(times) {
@@ -68,7 +68,7 @@ pub(crate) fn ask_again<S: State>(context: &mut ApplyContext<'_, S>, waiting: Ap
     Reply::ApprovalAsked(asked)
 }
 
-/// Records that an approval is used for the reveal in the next record, and deletes it.
+/// Audits the use of an approval, and deletes it. The caller audits the reveal next.
 pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &Approval) {
     if let Some(granted_by) = &approval.granted_by {
         let audit_sequence = context.audit(AuditEvent::ApprovalUsed {
@@ -84,9 +84,8 @@ pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &App
     delete(context, approval);
 }
 
-/// Notes the approval of a reveal that was shown without a quorum and that this command recorded as
-/// `audit_sequence`. A second use is recorded too: two nodes that are cut off from each other cannot tell, so
-/// somebody should look into it.
+/// Notes the use of an approval by a node without a quorum. `audit_sequence` is the record of that reveal. A second use
+/// is audited, so that somebody looks into it: two nodes that are cut off from each other cannot prevent it.
 pub(crate) fn note_degraded_use<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &DegradedReveal,
@@ -157,7 +156,7 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::ApprovalDecided)
 }
 
-/// The request to decide about, if the caller may.
+/// The open request, if the caller may decide about it.
 fn judge<'a, S: State>(
     context: &ApplyContext<'_, S>,
     decide: &DecideApproval,

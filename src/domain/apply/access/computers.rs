@@ -75,7 +75,7 @@ pub(crate) fn enrol<S: State>(
         }
         let row = device.key();
         revoke_device(context, device)?;
-        // A revoked row that stayed would look like the work of an officer.
+        // The row is deleted, because a revoked row would look as if an officer had revoked the device.
         context.state.delete::<DeviceRecord>(&row);
     }
     context.state.put(&used);
@@ -90,8 +90,8 @@ pub(crate) fn enrol<S: State>(
     Ok(())
 }
 
-/// The devices that a certificate for `machine` replaces, and the name of one that it would share the machine with
-/// although their domains are not known to be the same.
+/// The devices that a certificate for `machine` replaces. Also returns the name of a device that may be the same
+/// machine, but is not known to be in the same domain.
 fn former_devices<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,

@@ -1,9 +1,8 @@
 //! Limits the audit records that one person's denied requests can leave.
 //!
-//! Up to a number of denials per hour, each request is judged and its denial recorded. Further requests are
-//! not looked at: all get the same answer, and none is remembered. Only their count goes on record, at the
-//! first one, the tenth, the hundredth and so on. So the trail shows how many there were, even if the person
-//! then stops.
+//! Up to a number of denials per hour, each request is judged and its denial is audited. Further requests are refused
+//! unread, all with the same answer, and none is remembered. Only their count is audited, at the first one, the tenth,
+//! the hundredth and so on. So the trail shows roughly how many there were, even if the person then stops.
 
 use crate::access::disclosure::tallies::DenialTally;
 use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
@@ -14,7 +13,7 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::tally::HOUR_MS;
 
-/// Refuses a request of a caller who was denied too often of late.
+/// Refuses the request if its caller was denied too often within the last hour.
 pub(crate) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
     let Err(denial) = limit_denials(&tally.slots, context.at) else { return Ok(()) };
@@ -22,8 +21,8 @@ pub(crate) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), A
     Err(denial.into())
 }
 
-/// Records and counts a conflict with the state, unless the caller was denied too often of late. Returns
-/// whether it was recorded.
+/// Audits `event` and counts it as a denial, unless the caller was denied too often within the last hour. Returns
+/// whether it was audited.
 pub(crate) fn record<S: State>(
     context: &mut ApplyContext<'_, S>,
     event: AuditEvent,
@@ -38,8 +37,8 @@ pub(crate) fn record<S: State>(
     Ok(true)
 }
 
-/// Counts a denial that the caller could not avoid, in a tally of its own, so that it blocks no other
-/// request. Returns whether it is to be recorded.
+/// Counts a denial that the caller could not avoid, in a tally of its own, so that it blocks no other request. Returns
+/// whether the caller should audit it.
 pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
     // The name of a person has no space.
     let person = format!("{} without fault", context.by().person());

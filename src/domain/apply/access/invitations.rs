@@ -169,7 +169,7 @@ fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result
     Ok(())
 }
 
-/// Returns whether anything has changed.
+/// Ends an invitation, and the seats that nodes have not taken yet. Returns whether anything has changed.
 pub(crate) fn withdraw<S: State>(
     context: &mut ApplyContext<'_, S>,
     invitation: InvitationRecord,
@@ -320,7 +320,8 @@ pub(crate) fn end_self_service<S: State>(
     Ok(was_known)
 }
 
-/// Ends some profiles and invitations, on record as those of `name`. Returns whether there were any, also ended ones.
+/// Ends the selected profiles and invitations, and audits that under `name`. Returns whether any was selected, even an
+/// invitation that had already ended.
 pub(crate) fn end_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &str,

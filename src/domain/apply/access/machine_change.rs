@@ -167,7 +167,7 @@ fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> 
         enrolment::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&key);
     }
-    // A search still finds the machine by them.
+    // The former ids become free for other machines, but a search still finds this one by them.
     for row in former_ids.iter().flat_map(|former| labels::serial_rows(machine, former)) {
         if row.is_told {
             context.state.put(&row);

@@ -36,8 +36,8 @@ use crate::values::sealed::Fingerprint;
 /// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
 const SHARED_MAX: usize = 16;
 
-/// The access of a machine while a command changes it. Begin it before the command writes other rows of the machine:
-/// one that an older release stored is converted from those.
+/// The access of a machine while a command changes it. Open it before the command writes other rows of the machine,
+/// because the access of a machine from an older release is derived from those rows.
 pub(crate) struct AccessEdit {
     pub access: MachineAccess,
     /// The caller, if it is a device that the cluster can tell from others.
@@ -46,7 +46,7 @@ pub(crate) struct AccessEdit {
 }
 
 impl AccessEdit {
-    /// For the machine `id`, whose record is `known` unless it is new. `None` below the feature level of assignments.
+    /// As [`AccessEdit::of`], for code that earlier feature levels share. `None` at a level without assignments.
     pub fn begin<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
@@ -58,7 +58,7 @@ impl AccessEdit {
         Self::of(context, id, known).map(Some)
     }
 
-    /// As [`AccessEdit::begin`], in a command that only exists at that level.
+    /// Opens the access of the machine `id`, whose record is `known` unless it is new. A calling device is noted there.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
@@ -79,7 +79,7 @@ impl AccessEdit {
         Ok(Self { access, device, stored })
     }
 
-    /// For a machine that the caller does not speak for: a device that calls is not noted there.
+    /// Opens the access of a machine without noting the caller as one of its devices.
     pub fn without_caller<S: State>(
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
@@ -141,7 +141,7 @@ impl AccessEdit {
         Ok(())
     }
 
-    /// Takes in the stored report again if its sender has just come to be believed: it may tell of a new disk.
+    /// Applies the stored report again if its sender has just become authoritative: the report may show a new disk.
     fn reconsider_report<S: State>(&mut self, context: &ApplyContext<'_, S>) -> Result<(), StateError> {
         let reporter = |access: &MachineAccess| {
             let device = access.device(access.reporter?.0?)?;
@@ -189,7 +189,7 @@ impl AccessEdit {
         if stored.as_ref() == Some(&access) {
             return Ok(());
         }
-        // This was written with the record of a new machine.
+        // `known_or_new` may have stored this count for a new machine since the edit was opened.
         if stored.is_none() && !id.parts().1.is_empty() {
             access.earlier_namesakes =
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
@@ -200,7 +200,7 @@ impl AccessEdit {
     }
 }
 
-/// Takes the mark off shared keys that are no longer in use here, and returns their secrets.
+/// Unmarks the shared keys that are no longer in use on this machine, and returns their fingerprints.
 fn unmark_unused_shared_keys<S: State>(
     context: &ApplyContext<'_, S>,
     access: &mut MachineAccess,

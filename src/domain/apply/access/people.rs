@@ -40,7 +40,7 @@ pub(crate) fn sign_in<S: State>(
             context.audit(event(None));
         }
         Err(refusal) => {
-            // Not as a denial of the name: that would lock its rightful holder out.
+            // This does not count against the name's limit of denials, which would lock its rightful holder out.
             if denials::count_no_fault(context)? {
                 context.audit(event(Some(refusal.to_string())));
             }
@@ -113,13 +113,13 @@ pub(crate) fn release<S: State>(
     requests::remember(context, Reply::AccessChanged)
 }
 
-/// The name that the holder of `name` goes on signing in with, if that is another one.
+/// The name with which the holder of `name` signs in, if that is a different one.
 pub(crate) fn remaining_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
     let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
     person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|remaining| remaining != name)
 }
 
-/// Takes `names` from `person`, whose account goes on under `remaining`, or is no longer bound.
+/// Removes `names` from `person`. The account stays bound under the `remaining` name, or is unbound if there is none.
 pub(crate) fn remove_names<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut person: Person,

@@ -24,7 +24,7 @@ pub(crate) fn apply<S: State>(
     context.check_role(Operation::SetPolicy, "does not set the policy")?;
     let mut wanted = Policy::from_json(&set.policy)?;
     wanted.release_changed_groups(&Policy::in_force(context.state)?);
-    // Written anew, so that every replica and every record has the same text.
+    // Serialised again, so that every replica and every record has the same text.
     let policy = wanted.to_json();
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);

@@ -18,7 +18,7 @@ pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     note: &NoteSignIn,
 ) -> Result<Reply, ApplyError> {
-    // Every role of a person may look keys up, and no role of a machine.
+    // Every role of a person may look keys up, and no role of a machine may. So this admits exactly the people.
     context.check_role(Operation::Find, "does not sign in")?;
     check_count("roles", note.roles.len(), Role::ALL.len())?;
     if let Some(reply) = requests::answered(context)? {

@@ -169,7 +169,7 @@ pub(crate) fn recover<S: State>(
 }
 
 /// Gives the keyring a new data key. Stored keys stay sealed under the older ones until they are resealed
-/// (`reseal.rs`).
+/// (`keys/reseal.rs`).
 pub(crate) fn rotate_keyring<S: State>(
     context: &mut ApplyContext<'_, S>,
     keyring: &KeyringRecord,

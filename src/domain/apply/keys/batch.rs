@@ -1,7 +1,7 @@
-//! Work on all keys of a machine is done once for a command, however many of those keys the command names.
+//! Postpones the work that reads all keys of a machine, so that a command does it once for each machine.
 //!
 //! A machine may have a thousand keys, and an import or an undo names hundreds at once. So such a command only notes
-//! which machines need that work, and settles them at its end.
+//! which machines need that work, and does it at its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use crate::values::ids::MachineId;
 /// What a command remembers from one key to the next. None of it is stored.
 #[derive(Default)]
 pub(crate) struct BatchNotes {
-    /// The free places of machines with many keys: see [`reserve_slot`](super::capacity::reserve_slot).
+    /// The free slots of machines with many keys: see [`reserve_slot`](super::capacity::reserve_slot).
     pub free_slots: BTreeMap<MachineId, usize>,
-    /// The machines that wait for the end of the command. `None` in a command that settles each change at once.
+    /// The machines that wait for the end of the command. `None` in a command that postpones nothing.
     postponed: Option<BTreeMap<MachineId, PostponedWork>>,
 }
 
@@ -27,18 +27,19 @@ pub(crate) struct BatchNotes {
 struct PostponedWork {
     /// A key has another place or state.
     has_other_keys: bool,
-    /// Each change of owner that a row has shown since. A later row may move or hide one, which must not open a key.
+    /// Each change of owner that a row of this command has shown. A later row may move or hide one, and that must not
+    /// reopen a key.
     owners: BTreeSet<OwnerChange>,
 }
 
-/// Runs `work`, and then settles each machine that it has changed. That happens after an error too: the steps before it
-/// stay.
+/// Runs `steps`, and then the postponed work of each machine. That work is also done after an error, because the steps
+/// before the error stay in effect.
 pub(crate) fn run<'a, S: State, T, E: From<StateError>>(
     context: &mut ApplyContext<'a, S>,
-    work: impl FnOnce(&mut ApplyContext<'a, S>) -> Result<T, E>,
+    steps: impl FnOnce(&mut ApplyContext<'a, S>) -> Result<T, E>,
 ) -> Result<T, E> {
     context.batch.postponed = Some(BTreeMap::new());
-    let result = work(context);
+    let result = steps(context);
     for (id, work) in context.batch.postponed.take().unwrap_or_default() {
         recompute(context, &id, work)?;
     }
@@ -60,7 +61,7 @@ pub(crate) fn owners_changed<S: State>(
     }
 }
 
-/// Works out again what depends on all keys of a machine, now or at the end of the command.
+/// Recomputes what depends on all keys of a machine, now or at the end of the command.
 pub(crate) fn keys_changed<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -72,7 +73,7 @@ pub(crate) fn keys_changed<S: State>(
     Ok(())
 }
 
-/// Does the postponed work of a machine now. Call it before keys are set aside or the machine is merged: the work needs
+/// Does the postponed work of a machine now. Call it before keys are archived or the machine is merged: the work needs
 /// the keys and users as they are. No [`AccessEdit`] may be open.
 pub(crate) fn flush<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
     let work = context.batch.postponed.as_mut().and_then(|postponed| postponed.remove(id));

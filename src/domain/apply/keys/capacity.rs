@@ -1,13 +1,12 @@
-//! Keeps a place free for the next key of a machine.
+//! Keeps a slot free for the next key of a machine.
 //!
-//! An escrow looks at the keys of its machine that may still open something. Each rotation leaves a key
-//! behind, so from time to time the replaced keys are set aside. They are stored and found as before, but no
-//! escrow looks at them, and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
+//! An escrow reads the keys of its machine that may still open something. Each rotation leaves a key behind, so from
+//! time to time the replaced keys are *archived*. They are stored and found as before, but escrows no longer read them,
+//! and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
 //!
-//! A machine that never confirms its keys has none that is known to be replaced. Its oldest ones are set
-//! aside once it is full.
+//! If a machine never confirms its keys, none is known to be replaced. Its oldest keys are archived once it is full.
 //!
-//! A device that stores new keys without end is stopped all the same, by a limit per day.
+//! A daily limit stops a device that stores new keys without end.
 
 use super::batch;
 use crate::apply::ApplyContext;
@@ -18,13 +17,13 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::tally::DAY_MS;
 
-/// How many keys are added between two looks for replaced ones.
+/// Replaced keys are archived whenever the number of unarchived keys is a multiple of this.
 const ARCHIVE_INTERVAL_KEYS: usize = 32;
-/// Most keys of a machine that are set aside within a day. Beyond it, the machine has space for
-/// [`KEYS_PER_MACHINE_MAX`] more, and then for none until the day is over.
+/// Most keys of a machine that are archived within a day. Beyond it, the machine has space for [`KEYS_PER_MACHINE_MAX`]
+/// more, and then for none until the day is over.
 const ARCHIVED_PER_DAY_MAX: u64 = 4_096;
 
-/// The keys of a machine that are not set aside.
+/// The keys of a machine that are not archived.
 pub(crate) fn unarchived<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
@@ -32,8 +31,10 @@ pub(crate) fn unarchived<S: State>(
     context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)
 }
 
-/// Takes a place for one more key of a machine, and returns whether there was one. A command counts the keys of a large
-/// machine once, and again only when it has used up the free places. So all its keys must get their places here.
+/// Reserves a slot for one more key of a machine, and returns whether there was one.
+///
+/// A command counts the keys of a large machine once, and again only when it has used up the free slots. So it must
+/// reserve the slots of all its keys here.
 pub(crate) fn reserve_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -50,14 +51,16 @@ pub(crate) fn reserve_slot<S: State>(
             KEYS_PER_MACHINE_MAX - keys.len()
         }
     };
-    // After the last place, the next key sets old ones aside. A zero stands for a machine where that has failed.
+    // After the last slot, the count is dropped, so that the next key archives old ones. Zero means that archiving has
+    // freed no slot.
     if free != 1 {
         context.batch.free_slots.insert(id.clone(), free.saturating_sub(1));
     }
     Ok(free > 0)
 }
 
-/// Frees a place for one more key of the machine that has `keys`, and returns whether there is one.
+/// Archives old keys if that is due, and returns whether one more key fits. `keys` are the unarchived keys of one
+/// machine, and are updated.
 pub(crate) fn free_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &mut Vec<MachineKey>,
@@ -75,7 +78,7 @@ pub(crate) fn free_slot<S: State>(
     let (mut to_archive, mut others): (Vec<_>, Vec<_>) =
         known?.into_iter().partition(|known| known.history.replaced_by.is_some());
     if to_archive.is_empty() && !has_free_slot(keys) {
-        // Keys that a person saw come last, since the machine owes a rotation for them.
+        // Disclosed keys come last, because their rotation is due.
         others.sort_by_key(|known| (known.history.disclosed_at.is_some(), known.key.position));
         others.truncate(KEYS_PER_MACHINE_MAX / 4);
         to_archive = others;
@@ -94,7 +97,7 @@ pub(crate) fn free_slot<S: State>(
     Ok(has_free_slot(keys))
 }
 
-/// Moves a key of a machine to the index that no escrow looks at.
+/// Adds a key to the archive of its machine. The caller deletes its [`MachineKey`] row.
 pub(crate) fn archive<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -110,7 +113,7 @@ fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Resul
     Ok(last.first().map_or(0, |row| row.number))
 }
 
-/// Whether the limit per day is reached.
+/// Whether [`ARCHIVED_PER_DAY_MAX`] keys of the machine were archived within the last day.
 fn has_reached_daily_limit<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,

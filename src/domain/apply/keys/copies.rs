@@ -1,5 +1,5 @@
-//! One secret is one key, under however many ids and machines it is stored. Seeing one copy is seeing all of them, and
-//! copies that are in use on two machines are a finding.
+//! Tracks the *copies* of a secret: the keys that have it, under any id and on any machine. A reveal of one copy
+//! discloses all of them. Copies that are in use on two machines are a finding.
 //!
 //! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
 
@@ -32,7 +32,7 @@ pub(crate) fn newest<S: State>(
     ids.iter().map(|id| context.state.required(&id.row_key())).collect()
 }
 
-/// The keys of `machine` that have a secret and are not set aside, in the order of their ids.
+/// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
 pub(crate) fn unarchived_on<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
@@ -169,7 +169,7 @@ pub(crate) fn index<S: State>(
     Ok(())
 }
 
-/// Goes on with the index, if it is not complete.
+/// Continues the index, if it is not complete.
 pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not index secrets")?;
     let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };

@@ -1,8 +1,8 @@
 //! Storing many recovery keys in one log entry: an import needs one round of consensus for all of them.
 //!
-//! The escrows are judged one by one, in their order (`escrow.rs`). One that is refused, or is sealed under
-//! an old data key, does not hold up the others. Each has its own request id: a retry may come in another
-//! batch, and a contradiction is still recorded once.
+//! The escrows are judged one by one, in their order ([`escrow`]). One that is refused, or is sealed under an old data
+//! key, does not hold up the others. Each has its own request id: a retry may come in another batch, and a
+//! contradiction is still recorded once.
 
 use super::batch;
 use super::escrow::{self, Offer};

@@ -1,4 +1,15 @@
 //! The commands that store keys, and change their state or place.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`escrow`], [`escrow_many`] | store one key, or the keys of an import |
+//! | [`disputes`] | an escrow whose id or secret is already stored |
+//! | [`rotation`] | confirms a key, and retires the keys that it replaces |
+//! | [`refile`] | moves a key, or changes its state |
+//! | [`reseal`] | seals stored keys under a new data key |
+//! | [`capacity`] | archives old keys, so that the next one fits |
+//! | [`copies`] | keys that have the same secret |
+//! | [`batch`] | work that a command does once for each machine |
 
 pub(super) mod batch;
 pub(super) mod capacity;

@@ -1,5 +1,5 @@
-//! The two changes that every correction is made of: a key gets another place, or another state. Neither deletes a
-//! secret.
+//! Every correction consists of two kinds of change: a key gets another *place*, which is its id, machine and volume,
+//! or another state. Neither deletes a secret.
 
 use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
@@ -18,13 +18,15 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::KeyId;
 
-/// Most rivals that are linked to one id. Further ones are found by their machines.
+/// Most rivals that are linked to one id. A *rival* is a key that came with this id, and is stored under another.
+/// Further rivals are found through their machines.
 const RIVALS_MAX: usize = 32;
 
-/// The keys of `moves` as they will be in their next places. Call this before the first write that depends on them.
+/// The keys of `moves` in their new places, with the sealings that the command has brought for them. Call this before
+/// the first write that depends on them.
 ///
 /// # Errors
-/// [`ApplyError::Unsealed`] with those for which the command has no sealing.
+/// [`ApplyError::Unsealed`] with the keys for which the command has no sealing.
 pub(crate) fn sealed_for<S: State>(
     context: &ApplyContext<'_, S>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
@@ -43,7 +45,7 @@ pub(crate) fn sealed_for<S: State>(
     if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
 }
 
-/// Moves a key to the place `to`, whose id is its own or free, and returns it as it is there.
+/// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or free.
 pub(crate) fn to_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -85,7 +87,7 @@ pub(crate) fn displace<S: State>(
     Ok(moved.remove(0))
 }
 
-/// Moves a key without its machine, on record.
+/// Moves a single key with its marks, and audits that unless only its volume changes.
 fn move_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
@@ -146,8 +148,8 @@ pub(crate) fn store<S: State>(
     Ok(())
 }
 
-/// Takes a key off its machine, and ends the requests for it: they were approved for that place. Returns whether the key
-/// was among the older ones.
+/// Removes a key from the index of its machine, and deletes its requests for approval, which were made for that place.
+/// Returns whether the key was archived.
 pub(crate) fn detach_from_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -175,7 +177,7 @@ pub(crate) fn detach_from_machine<S: State>(
     }
 }
 
-/// Moves what is stored under the id of `old`. The list of rivals stays with the id that they stand for.
+/// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that they came with.
 fn change_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
@@ -228,16 +230,16 @@ pub(crate) fn link_rival<S: State>(
     Ok(())
 }
 
-/// The next standing of a key.
+/// The state that a key should get.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Verdict {
-    /// It is what its history says: active, disclosed or retired.
+    /// Active, disclosed or retired, depending on its history.
     InUse,
     Disputed,
     Withdrawn(Withdrawal),
 }
 
-/// Changes the state of a stored key, on record.
+/// Changes the state of a stored key, and audits that.
 pub(crate) fn change_state<S: State>(
     context: &mut ApplyContext<'_, S>,
     key_id: KeyId,

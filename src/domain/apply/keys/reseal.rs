@@ -1,12 +1,12 @@
 //! Sealing stored keys under the current data key, and dropping the older data keys at the end.
 //!
-//! The leader opens some keys, seals them again and proposes them. Here, each replaces exactly the stored key
-//! that it was made from, or nothing. The domain cannot see the secret, so changes that could lose one are
-//! refused: another length, a package that comes or goes.
+//! The leader opens some keys, seals them again and proposes them. Each replaces only the exact stored key that it was
+//! made from. The domain cannot see the secret, so it skips a change that could lose one: another length, or a package
+//! that appears or disappears.
 //!
-//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under
-//! older data keys. So the state, not the leader, says when a pass is complete: no new key is stored under an
-//! older data key (`escrow.rs`), and the pass has looked at all others.
+//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under older data
+//! keys. So the state, not the leader, says when a pass is complete: no new key is stored under an older data key by an
+//! [escrow](super::escrow), and the pass has looked at all others.
 
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};
@@ -26,8 +26,7 @@ use crate::values::sealed::Sealed;
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;
 
-/// Names what is hashed and the version of its layout. The digest is compared only within commands of one
-/// release.
+/// The hash label, with the version of its layout. The digest is compared only within commands of one release.
 const SEALED_LABEL: &str = "strongroom sealed key v1";
 
 /// A digest of the sealed secret and package of a key.

@@ -21,6 +21,26 @@ use crate::values::ids::Invalid;
 /// The compliance policy.
 pub type CompliancePolicy = WithSettings<compliance::CompliancePolicy, ComplianceSettings>;
 
+/// Added to the compliance policy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ComplianceSettings {
+    /// What agents may change, unless the group of their machine has its own value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub may_change: Option<MayChange>,
+    #[cfg(test)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example_days: Option<u32>,
+}
+
+impl AddedSettings for ComplianceSettings {
+    const SETTINGS: &[(&str, FeatureLevel)] = &[
+        ("may_change", FeatureLevel::VERSION_0_3),
+        #[cfg(test)]
+        ("example_days", FeatureLevel::VERSION_0_3),
+    ];
+}
+
 impl CompliancePolicy {
     /// The policy in force, with the members of its groups.
     ///
@@ -98,24 +118,4 @@ impl Document for compliance::CompliancePolicy {
     fn check(&self) -> Result<(), Invalid> {
         self.check()
     }
-}
-
-/// Added to the compliance policy.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ComplianceSettings {
-    /// What agents may change, unless the group of their machine has its own value.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub may_change: Option<MayChange>,
-    #[cfg(test)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub example_days: Option<u32>,
-}
-
-impl AddedSettings for ComplianceSettings {
-    const SETTINGS: &[(&str, FeatureLevel)] = &[
-        ("may_change", FeatureLevel::VERSION_0_3),
-        #[cfg(test)]
-        ("example_days", FeatureLevel::VERSION_0_3),
-    ];
 }

@@ -1,14 +1,15 @@
-//! A Bloom filter over the names in a segment. A search passes over the segments that cannot have what it looks for.
+//! A Bloom filter over the names in a segment. A search skips the segments that cannot have what it looks for.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry::TextKind;
 
-/// Bits of a signature. The names, serial numbers and users of a full segment set less than half of them.
+/// Bits of a filter. The names, serial numbers and users of a full segment set less than half of them.
 const BITS: usize = 8_192;
 
-/// It has a bit for each run of three bytes, and three for each whole name. Each kind of text has other bits.
+/// The filter sets one bit for each run of three bytes, and three bits for each whole name. Each kind of text uses its
+/// own hash.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct BloomFilter(Bytes);
 

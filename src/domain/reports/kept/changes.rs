@@ -19,11 +19,11 @@ const BY_MACHINE: [Table; 9] = [
     Table::MachineKey,
     Table::OlderKey,
 ];
-/// Those whose row keys are a key's id. A key that leaves its machine also changes one of the others.
+/// The tables whose row keys are a key's id. A key that leaves its machine also changes a table in [`BY_MACHINE`].
 const BY_KEY: [Table; 2] = [Table::Key, Table::KeyHistory];
 
-/// The changes since some time. Every write passes here, so it only copies bytes. The default stands for all
-/// rows, as in a state that was just opened or replaced.
+/// The rows that have changed since the last [`take`](Self::take). Every write passes here, so it only copies bytes.
+/// The default means that all rows have changed, as in a state that was just opened or replaced.
 #[derive(Debug, Default)]
 pub struct ChangedRows {
     pub(super) is_listed: bool,

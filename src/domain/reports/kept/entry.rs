@@ -22,7 +22,7 @@ use crate::values::tally::DAY_MS;
 /// A day in UTC, counted from 1970.
 pub(super) type Day = u32;
 
-/// Days for which the marks of a machine are kept: as long as its history, and the weeks before the first day of that.
+/// For how many days the marks of a machine are kept: the length of its history, plus the weeks of a trend.
 pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + TREND_WEEKS * 7) as Day;
 /// The columns that filters read, in the order that they have in reports.
 const IDENTITY: [&str; 4] = ["machine", "computer_name", "domain", "users"];
@@ -36,7 +36,7 @@ pub(super) enum TextKind {
     Identity,
     /// The other cells of its row in the details.
     Details,
-    /// Those of its rows in the report of findings.
+    /// The other cells of its rows in the report of findings.
     Findings,
     /// When it must be judged again; then each day on which its mark changed, with that mark.
     Times,
@@ -49,12 +49,12 @@ pub(super) enum TextKind {
 /// The number of [`TextKind`]s.
 pub(super) const TEXT_KINDS: usize = 6;
 
-/// All that a census depends on, beside the machines and the time.
+/// Everything that a census depends on, apart from the machines and the time.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     pub policy: CompliancePolicy,
     pub groups: Vec<(String, MachinePatterns)>,
-    /// Those of the compliance policy and of the policy of reveals.
+    /// The versions of the compliance policy and of the policy of reveals.
     pub versions: (u64, u64),
 }
 
@@ -145,7 +145,7 @@ fn mark_of(judged: Option<&JudgedMachine<'_>>) -> Mark {
     judged.map(|judged| Mark::of(&judged.verdict, judged.kinds())).unwrap_or_default()
 }
 
-/// The text [`TextKind::Times`]. The machine is judged once for each day with a turning point.
+/// The text [`TextKind::Times`]. The machine is judged once for each day that has a [recheck time](recheck_times).
 fn times(bundle: &Bundle, now: Timestamp, policy: &CompliancePolicy) -> Vec<u8> {
     let (passed, coming): (Vec<_>, _) = recheck_times(bundle, policy).into_iter().partition(|at| *at <= now);
     let mut text = coming.iter().min().map_or(u64::MAX, |at| at.0).to_be_bytes().to_vec();
@@ -162,12 +162,12 @@ fn times(bundle: &Bundle, now: Timestamp, policy: &CompliancePolicy) -> Vec<u8> 
     text
 }
 
-/// When the machine with these times must be judged again.
+/// Reads the text [`TextKind::Times`]: when the machine must be judged again.
 pub(super) fn due_at(times: &[u8]) -> Timestamp {
     Timestamp(times.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)))
 }
 
-/// Each day at whose end the machine with these times had another mark than the day before, and that mark.
+/// Reads the text [`TextKind::Times`]: each day that ended with another mark than the day before, and that mark.
 pub(super) fn past_marks(times: &[u8]) -> impl Iterator<Item = (Day, Mark)> {
     let changes = times.as_chunks().0.iter().skip(1).map(|bytes| u64::from_be_bytes(*bytes));
     changes.map(|change| ((change >> u32::BITS) as Day, Mark(change as u32)))
@@ -226,7 +226,7 @@ impl RowJoiner {
         Self(columns.iter().map(|column| IDENTITY.contains(&column.name)).collect())
     }
 
-    /// Adds the cells of all rows of a machine to `rows`. `others` is its text with those that are not in `identity`.
+    /// Adds the cells of all rows of a machine to `rows`. `others` holds the cells that are not in `identity`.
     pub fn join<'a>(&self, identity: [&'a str; IDENTITY.len()], others: &'a [u8], rows: &mut Vec<&'a str>) {
         let mut others = cells(others).peekable();
         while others.peek().is_some() {

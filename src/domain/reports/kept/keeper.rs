@@ -1,5 +1,6 @@
-//! Keeps a census up to date, in small steps. A machine is judged again when one of its rows changes, or when its time
-//! has come. All are counted again after a start, with other rules, and if too many changes have piled up.
+//! Keeps a census up to date, in small steps. A machine is judged again when one of its rows changes, or at its next
+//! recheck time. All machines are counted again after a start, after a change of the rules, and if too many changes
+//! have piled up.
 //!
 //! The steps can do that count themselves, but they look up each key by its id. For a large fleet a pass over the tables is
 //! several times as fast, so the caller may [feed](CensusKeeper::begin_pass) one in.
@@ -23,10 +24,11 @@ pub const STEP_MACHINES: usize = 128;
 const STEP_KEYS: usize = 4_096;
 /// Most machines and keys that wait. Beyond that, all machines are counted again.
 const WAITING_MAX: usize = 131_072;
-/// If the clock goes back by more than this, all machines are counted again. A smaller step is waited out.
+/// If the clock goes back by more than this, all machines are counted again. After a smaller jump, the census waits for
+/// the clock to catch up.
 const CLOCK_BACK_MAX_MS: u64 = 60_000;
 
-/// A census, and the work that it lacks.
+/// A census, and the work that is needed to make it current.
 #[derive(Debug, Default)]
 pub struct CensusKeeper {
     census: Arc<KeptCensus>,
@@ -43,10 +45,10 @@ pub struct CensusKeeper {
     changes: u64,
 }
 
-/// How far the count of all machines is.
+/// The progress of a count of all machines.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 enum Recount {
-    /// It begins with reading the rules.
+    /// The count has not begun. Its first step reads the rules.
     #[default]
     Due,
     BySteps,
@@ -79,7 +81,7 @@ impl CensusKeeper {
         self.changes
     }
 
-    /// How often a machine or a key has begun to wait so far. Changes that were too many to list count as many.
+    /// How many machines and keys have been queued so far. Changes that were too many to list count as a full queue.
     pub fn noted(&self) -> u64 {
         self.noted
     }
@@ -141,7 +143,7 @@ impl CensusKeeper {
         self.recount == Recount::ByPass
     }
 
-    /// Leaves what the pass has not counted to the steps.
+    /// Ends the pass. The steps count the machines that it has not reached.
     pub fn end_pass(&mut self) {
         if self.recount == Recount::ByPass {
             self.recount = Recount::AfterPass;
@@ -216,7 +218,8 @@ impl CensusKeeper {
         Ok(())
     }
 
-    /// Counts the next machines of the state, and removes those between them that only the census has.
+    /// Counts the next machines of the state. Machines in the same range of ids that the state no longer has are
+    /// removed.
     fn count_next(&mut self, bundles: &[Bundle], are_last: bool) {
         let last = bundles.last().filter(|_| !are_last).map(|last| last.machine.id.row_key());
         let end = last.as_deref().map_or(Bound::Unbounded, Bound::Included);
@@ -227,7 +230,7 @@ impl CensusKeeper {
         }
     }
 
-    /// Puts `bundles` in the place of the machines with the row keys `old`.
+    /// Replaces the machines with the row keys `old` by `bundles`.
     fn replace(&mut self, old: Vec<Vec<u8>>, bundles: &[Bundle]) {
         let (query, rules) = (MachineQuery::of_all(None, self.now), &self.census.rules);
         let mut entries: BTreeMap<_, _> = old.into_iter().map(|id| (id, None)).collect();

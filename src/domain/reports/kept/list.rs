@@ -1,7 +1,7 @@
 //! Pages of the list of machines, in any order.
 //!
-//! The place of a machine is a rank, which lies open in its segment, and then its name. Segments are read in the order of
-//! the nearest place that they may have, until no other can have a machine of the page.
+//! Machines are sorted by a rank, which needs no unpacking, and then by name. Each segment knows its lowest and highest
+//! rank and name. So the nearest segments are read first, until no further one can have a machine of the page.
 
 use std::cmp::Ordering;
 
@@ -20,13 +20,14 @@ pub struct ListPage {
     pub machines: Vec<MachineId>,
     /// The sort key after which the next page begins, if there is one.
     pub next: Option<Vec<u8>>,
-    /// The same for the page before; empty if that is the first.
+    /// The sort key after which the previous page begins; empty if that is the first page.
     pub previous: Option<Vec<u8>>,
     /// The number of machines that pass the filter, unless counting them would delay the answer.
     pub matches: Option<u64>,
 }
 
-/// A rank and a [`name_key`]. A sort key has the same, with the rank in eight bytes.
+/// The position of a machine in the list: a rank and a [`name_key`]. A sort key is the same as bytes, with eight for
+/// the rank.
 type Place = (u64, Vec<u8>);
 
 impl Selection<'_> {
@@ -55,7 +56,7 @@ impl Selection<'_> {
         }
     }
 
-    /// The places and ids of the `count` machines that are nearest to `from`, the nearest first. They are behind it if
+    /// The places and ids of the `count` machines that are nearest to `from`, the nearest first. They come after it if
     /// `FORWARD`, and else up to it.
     fn nearest<const FORWARD: bool>(
         &self,

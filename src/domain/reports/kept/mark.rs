@@ -62,7 +62,7 @@ impl Mark {
     }
 }
 
-/// The conditions of a filter on the status, the findings and the reasons. Of each, a mark must have one bit.
+/// The conditions of a filter on the status, the findings and the reasons. A mark must have at least one bit of each.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct MarkFilter([u32; 3]);
 

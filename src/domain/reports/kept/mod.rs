@@ -1,18 +1,19 @@
 //! The census that a node keeps up to date in memory, so that figures, lists, the search and the export need no pass over
 //! the state.
 //!
-//! It is not replicated, and follows from the rows alone. Of each machine it has a mark for the present and for each
-//! past day, the time of its last report, its groups, and some texts. A million machines take about 100 MiB.
+//! It is not replicated, and is derived from the rows alone. For each machine it stores the time of the last report,
+//! the groups, some texts, and a *mark* for the present and for each past day. A million machines take about 100 MiB.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `mark` | a status, findings and reasons in one number |
 //! | `entry` | what is kept of one machine |
-//! | `turns` | the times at which that changes by itself |
-//! | `segment`, `bloom` | neighbouring machines, column by column; which names they may have |
+//! | `recheck_times` | the times at which a verdict may change without a write |
+//! | `segment` | machines with neighbouring ids, column by column |
+//! | `bloom` | which names a segment may have |
 //! | `totals` | the figures |
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
-//! | `changes`, `keeper` | the changes of the state, and following them |
+//! | `changes`, `keeper` | the rows that have changed; the steps that update the census |
 
 mod bloom;
 mod changes;
@@ -59,14 +60,14 @@ const SEGMENT_MACHINES_MAX: usize = 128;
 /// with the rest.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct KeptCensus {
-    /// The last time at which it had every change.
+    /// The last time at which it was current.
     pub at: Timestamp,
     /// The last entry of the log then.
     pub position: LogPosition,
-    /// It still has every change, and so equals a fresh count at that time and entry.
+    /// It is current: it equals a fresh count at that time and entry.
     #[serde(skip)]
     pub is_current: bool,
-    /// It has had every change at some time. Until then it lacks machines.
+    /// It has been current at least once. Until then it lacks machines.
     pub is_whole: bool,
     #[serde(skip)]
     rules: Arc<Rules>,
@@ -125,7 +126,8 @@ impl KeptCensus {
         self.totals.machines()
     }
 
-    /// Whether it has the time `past`, and the weeks before: it has the ends of days, for more than a year.
+    /// Whether it can answer for the time `past`, including the trend before it. It stores only the end of each day,
+    /// for more than a year.
     pub fn has_past(&self, past: Timestamp) -> bool {
         let day = day_of(past);
         past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + TREND_WEEKS as Day * 7
@@ -143,7 +145,7 @@ impl KeptCensus {
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }
 
-    /// The row keys of the machines behind `after`, up to `end`.
+    /// The row keys of the machines after `after`, up to `end`.
     fn ids(&self, after: &[u8], end: Bound<&[u8]>) -> Vec<Vec<u8>> {
         let is_before = |id: &[u8], after| RangeBounds::<[u8]>::contains(&(after, end), id);
         let segments = self.segments.iter().skip(self.place_of(after));

@@ -1,7 +1,7 @@
-//! The times at which a machine may be judged otherwise than a millisecond before, although none of its rows has changed.
+//! The times at which the verdict on a machine may change, although none of its rows has changed.
 //!
-//! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs its line here, be it for
-//! the present or for the past. A time too many costs one verdict.
+//! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs a line here,
+//! whether it concerns the present or the past. An unnecessary time only costs one more verdict.
 
 use crate::access::counts_as_clone_until;
 use crate::compliance::latest::AgentRecord;

@@ -10,12 +10,12 @@ use crate::access::scope::Scope;
 use crate::reports::latest::FindingKind;
 use crate::reports::{MachineQuery, ReportKind};
 
-/// The rows of a report. They keep only what is still to be read, and not the census: a slow reader would soon be the only
-/// one who needs it.
+/// The rows of a report. They hold only the columns that are still to be read. If they held the census, a slow reader
+/// would keep an outdated copy of it in memory.
 pub struct KeptRows {
     query: MachineQuery,
     findings: Vec<FindingKind>,
-    /// Of each segment: whether each machine may pass, their names, and their other cells.
+    /// For each segment: which machines may pass the filter, their identity cells, and their other cells.
     parts: Vec<(Vec<bool>, [Packed; 2])>,
 }
 

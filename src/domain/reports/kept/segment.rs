@@ -1,4 +1,5 @@
-//! Machines that follow each other in the order of ids. What every list reads lies open; the texts are compressed.
+//! A run of machines with neighbouring ids. The columns that every list reads are uncompressed; the texts are
+//! compressed.
 
 use bytes::Bytes;
 use lz4_flex::block;
@@ -187,8 +188,8 @@ impl Packed {
     }
 }
 
-/// The signature of the folded names and users, for the search. For filters, it also has parts of ids and names, and whole
-/// account names, in lower case.
+/// The Bloom filter of a segment. For the search, it has the folded names and users. For filters, it has substrings of
+/// ids and names, and whole account names, in lower case.
 fn bloom_of(identity: &[[&str; 4]], names: &Texts, users: &Texts) -> BloomFilter {
     let searched = [(TextKind::Names, names.all()), (TextKind::Users, users.all())].into_iter().flat_map(
         |(kind, text)| {

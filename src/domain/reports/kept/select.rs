@@ -26,9 +26,9 @@ pub struct Selection<'a> {
     within: Option<Vec<bool>>,
     pub(super) filter: &'a MachineFilter,
     mark_filter: MarkFilter,
-    /// What the signature of a segment must have for one of its machines to pass.
+    /// The bits that a segment's Bloom filter must have for any of its machines to pass.
     wanted_bits: Vec<usize>,
-    /// The same for its names, in lower case.
+    /// A text that a segment's identity cells must contain for any of its machines to pass, in lower case.
     wanted_text: String,
 }
 
@@ -42,7 +42,7 @@ impl KeptCensus {
         filter: &'a MachineFilter,
     ) -> Selection<'a> {
         let pattern = filter.machine.as_ref().map(ToString::to_string).unwrap_or_default();
-        // Other letters have several spellings.
+        // Only an ASCII name narrows the search: other letters have several spellings.
         let user = filter.user.as_ref().map(|user| user.name().to_lowercase()).filter(|name| name.is_ascii());
         let parts = || pattern.split(['*', '?']);
         let whole = user.iter().flat_map(|name| whole_name_bits(TextKind::Identity, name.as_bytes()));
@@ -106,7 +106,7 @@ impl Selection<'_> {
         figures
     }
 
-    /// The segments in which a machine may pass, with their places.
+    /// The segments in which a machine may pass, with their indexes.
     pub(super) fn segments(&self) -> impl Iterator<Item = (usize, &Segment)> {
         let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
         segments.filter(|(_, segment)| {
@@ -115,7 +115,7 @@ impl Selection<'_> {
         })
     }
 
-    /// The names of the machines of a segment, unless it is plain that none of them passes.
+    /// The identity cells of a segment's machines; `None` if a quick test shows that none of them passes.
     pub(super) fn identity(&self, segment: &Segment) -> Option<Texts> {
         let has_wanted = |identity: &Texts| {
             String::from_utf8_lossy(identity.all()).to_lowercase().contains(&self.wanted_text)

@@ -20,7 +20,7 @@ use crate::values::ids::Timestamp;
 
 /// Most combinations of groups that are counted apart. The machines of further ones count only for the whole fleet.
 pub const COMBINATIONS_MAX: usize = 4_096;
-/// The number of all those further combinations.
+/// The number that all further combinations share.
 const OVERFLOW: u16 = u16::MAX;
 
 /// The number of machines for each combination and mark.
@@ -36,7 +36,7 @@ pub(super) struct Totals {
     gains: BTreeMap<(Day, u16, Status), i64>,
 }
 
-/// The numbers of some machines at one time. What no machine has is missing.
+/// The numbers of some machines at one time. Counts of zero are left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Figures {
     /// The machines with each status.
@@ -77,7 +77,7 @@ impl Totals {
         self.now.values().sum::<i64>().unsigned_abs() as usize
     }
 
-    /// Adds a machine with the `sign` 1, and takes it away with -1.
+    /// Adds a machine if `sign` is 1, and subtracts it if `sign` is -1.
     pub fn count(&mut self, entry: &Entry<'_>, sign: i64) {
         add(&mut self.now, (entry.combination, entry.mark), sign);
         let mut before = None;
@@ -92,7 +92,7 @@ impl Totals {
         }
     }
 
-    /// The number of a combination. A new one takes that of one without machines.
+    /// The number of a combination. A new combination reuses the number of one that has no machines.
     pub fn combination(&mut self, groups: &[String]) -> u16 {
         let known = self.combinations.iter().position(|known| known == groups);
         if let Some(number) = known {
@@ -125,7 +125,8 @@ pub(super) fn add<K: Ord>(sums: &mut BTreeMap<K, i64>, key: K, amount: i64) {
 }
 
 impl KeptCensus {
-    /// Whether there are more than [`COMBINATIONS_MAX`], so that some groups lack machines.
+    /// Whether there are more than [`COMBINATIONS_MAX`] combinations of groups, so that the figures of some groups lack
+    /// machines.
     pub fn has_too_many_combinations(&self) -> bool {
         self.totals.has_machines_in(OVERFLOW)
     }
@@ -156,7 +157,8 @@ impl Selection<'_> {
         figures
     }
 
-    /// The machines of the scope with each status, at the end of the same day of each week before. The oldest comes first.
+    /// For each of the previous weeks, how many machines of the scope had each status at the end of the same weekday.
+    /// The oldest week comes first.
     pub fn trend(&self) -> Vec<(Timestamp, BTreeMap<Status, u64>)> {
         let (query, mut sums) = (MachineQuery::of_all(None, self.at()), [0; Status::ALL.len()]);
         let mut gains = self.census.totals.gains.iter().peekable();
@@ -173,7 +175,8 @@ impl Selection<'_> {
         (1..=TREND_WEEKS).rev().map(week).collect()
     }
 
-    /// Those of the present are kept. Those of a past day are summed up when they are first needed.
+    /// The counts at the selected time. Those of the present are stored; those of a past day are summed up when first
+    /// needed.
     pub(super) fn counts(&self) -> &Counts {
         self.counts.get_or_init(|| {
             if self.past.is_none() {

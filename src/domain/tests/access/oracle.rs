@@ -71,7 +71,7 @@ struct Laptop {
     agent: Option<Caller>,
     is_self_named: bool,
     name: &'static str,
-    /// It has had a name of the board while its device was believed.
+    /// It has had a name of the board while its device was authoritative.
     was_of_board: bool,
     exports: Vec<(u128, Timestamp, usize)>,
 }
@@ -209,7 +209,7 @@ impl Company {
                 }
             }
             Step::Remove(person) if self.is_known(place) && self.laptops[place].owner().0 != person => {
-                // Only a device that is believed can bring a removed user back.
+                // Only an authoritative device can bring a removed user back.
                 self.take(place, Step::Settle);
                 let remove =
                     AccessAction::Change(id(machine), MachineChange::RemoveUser(user(PEOPLE[person])));

@@ -152,8 +152,8 @@ fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecor
     }
 }
 
-/// A device that an officer names in the place of the real one is a new installation. A stranger's device that it
-/// replaces had no disk of the machine.
+/// Treats the successor of the device `old` as a new installation: closes the keys of `old`, and ends all assignments.
+/// Nothing changes if `old` was not authoritative or proved no key, because it may have been a stranger's.
 pub(crate) fn replace_computer<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &DeviceRecord,
@@ -286,7 +286,7 @@ fn denial<S: State>(
     })
 }
 
-/// The devices whose certificates may speak for the same machine as one for `machine`.
+/// The *namesakes* of `machine`: the enrolled devices whose certificates may name the same machine.
 pub(crate) fn namesakes<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,

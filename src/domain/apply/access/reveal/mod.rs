@@ -1,5 +1,5 @@
-//! Revealing a recovery key: authorisation, disclosure, audit record and rotation debt in one log entry, or
-//! nothing.
+//! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
+//! these.
 //!
 //! The rules are in [`disclosure`]. Requests that are denied, need approval or name an unknown key are
 //! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
@@ -42,12 +42,13 @@ pub(crate) fn apply<S: State>(
         at: context.at,
     };
     let answered = repeatable(context, &asked)?;
-    // A node without a quorum denied the same request. It is decided anew, and leaves no second denial.
+    // A node without a quorum may have denied the same request. It is then decided again, but a second denial is not
+    // audited.
     let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
     if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
         return Ok(reply);
     }
-    // A caller who may not reveal keys is recorded, whatever the reason.
+    // The attempt of a caller who may not reveal keys is audited, whatever its reason.
     if allows(context.by().role, Operation::Recover) {
         policy.reasons.admit_at(level, reason)?;
     }
@@ -117,7 +118,7 @@ pub(crate) fn to_remember<S: State>(
     Ok(Reply::Repeatable(shown, limit))
 }
 
-/// Records that the key is shown, and what follows from it.
+/// Counts and audits a reveal, uses up its approval, and makes a rotation due.
 fn grant<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,

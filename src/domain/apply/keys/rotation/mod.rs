@@ -67,7 +67,7 @@ fn confirm_key<S: State>(
     }
     let volumes = reported_volumes(context, &machine)?;
     let volume = &confirmed.key.volume;
-    // A clone replaces a key that was seen. If another clone has it too, that one brings it back.
+    // Active keys of other clones stay. A disclosed one is retired; a clone that still has it will bring it back.
     let is_kept = |key: &KeyRecord| {
         is_on_other_volume(&volumes, volume, key)
             || (key.state == KeyState::Active && on_clones.contains(&key.id))
@@ -109,8 +109,8 @@ fn answer<S: State>(
     }))
 }
 
-/// Notes a key that is or was replaced, and is in use all the same. Returns whether that has happened to another key of
-/// late: then copies of one disk call as one machine, and would replace each other's keys for ever.
+/// Notes that a device uses a key which was replaced at some time. Returns whether that has recently happened to
+/// another key too. Then clones of one disk call as one machine, and would replace each other's keys for ever.
 fn is_of_clone(edit: &mut AccessEdit, known: &MachineKeyState, now: Timestamp) -> bool {
     let (access, id) = (&mut edit.access, known.key.id);
     let is_noted = access.used_again(now).any(|key| key == id);
@@ -130,7 +130,7 @@ fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
         || Mutation::RetireUnprovedKeys.is_active()
 }
 
-/// Records a confirmation, and settles the debt of the machine as far as it goes.
+/// Audits a confirmation, and updates since when a rotation of the machine is due.
 fn record<S: State>(
     context: &mut ApplyContext<'_, S>,
     (machine, keys): (&mut MachineRecord, &[MachineKeyState]),
@@ -144,7 +144,8 @@ fn record<S: State>(
     context.state.put(machine);
 }
 
-/// Frees a place for one more pending key of the volume and kind of `escrow`, whose machine has `keys`.
+/// Frees a slot for one more pending key of the volume and kind of `escrow`, whose machine has `keys`. Only
+/// [earlier levels](earlier) have no `edit`.
 pub(crate) fn displace<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
@@ -226,8 +227,9 @@ fn reported_volumes<S: State>(
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
 
-/// Settles a rotation debt by the keys that the device last reported on its volumes. Pending keys are left
-/// alone, since the device may be about to use them.
+/// Treats the last report as a confirmation if a rotation is due: retires the keys that it no longer lists. Pending
+/// keys stay, because the device may be about to use them. With an `edit`, this happens only if the caller sent that
+/// report.
 pub(crate) fn settle_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: MachineRecord,
@@ -322,7 +324,7 @@ fn retire<S: State>(
     }
 }
 
-/// Since when the machine owes a rotation for its remaining keys.
+/// Since when a rotation is due for the keys that the machine has now.
 pub(crate) fn rotation_due_since<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
