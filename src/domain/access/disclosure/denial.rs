@@ -104,7 +104,7 @@ pub enum DenialCause {
     User,
     /// The machine has no registered users, so no name can help.
     NoUsers,
-    /// The role is limited to groups, and the key opens no machine or not only machines in them.
+    /// The role is limited to groups, and the key is unknown or opens a machine outside them.
     Scope,
     /// There were too many reveals or denials. The next request can succeed at this time.
     Limit(Timestamp),

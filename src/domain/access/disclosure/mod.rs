@@ -373,8 +373,8 @@ fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial
     Ok(())
 }
 
-/// Checks that a person was not denied too often within the last hour. If so, right and wrong requests get the same
-/// answer.
+/// Checks that a person was not denied too often within the last hour. Beyond that limit, right and wrong requests get
+/// the same answer.
 pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial> {
     if denied.within(HOUR_MS, at) < u64::from(DENIALS_PER_HOUR_MAX) {
         return Ok(());

@@ -1,7 +1,7 @@
 //! Postpones the work that reads all keys of a machine, so that a command does it once for each machine.
 //!
 //! A machine may have a thousand keys, and an import or an undo names hundreds at once. So such a command only notes
-//! which machines need that work, and does it at its end.
+//! which machines need that work, and does the work at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 

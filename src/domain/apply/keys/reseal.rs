@@ -5,8 +5,8 @@
 //! that appears or disappears.
 //!
 //! Each step covers the next keys in the order of their ids, and checks itself which of them are still under older data
-//! keys. So the state, not the leader, says when a pass is complete: no new key is stored under an older data key by an
-//! [escrow](super::escrow), and the pass has looked at all others.
+//! keys. So the state, not the leader, says when a pass is complete: no [escrow](super::escrow) stores a key under an
+//! older data key, and the pass has looked at all others.
 
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};

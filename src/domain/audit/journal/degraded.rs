@@ -295,7 +295,7 @@ impl JournalEvent {
                     && user.as_ref() == asked.user
                     && reason == asked.reason
             }
-            Self::ApprovalAsked(ask) => ask.approval_matches(asked),
+            Self::ApprovalAsked(ask) => ask.is_for(asked),
             Self::ApprovalDecided(_) => false,
         }
     }
@@ -309,7 +309,7 @@ impl JournalEvent {
 impl DegradedAsk {
     /// Whether this is the same request. The reason and the user must be the same, since they are approved
     /// too.
-    fn approval_matches(&self, asked: &RevealRequest<'_>) -> bool {
+    fn is_for(&self, asked: &RevealRequest<'_>) -> bool {
         self.by == *asked.by
             && self.key_id == asked.key_id
             && self.user.as_ref() == asked.user

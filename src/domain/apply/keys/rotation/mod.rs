@@ -309,7 +309,7 @@ fn replaced_keys(
     older().filter(|other| is_of_volume(other) && may_go(&other.key)).map(|other| other.key.id).collect()
 }
 
-/// Retires the `was_replaced_by` keys in favour of `successor`, both in the state and in `known`.
+/// Retires the `replaced` keys in favour of `successor`, both in the state and in `known`.
 fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     known: &mut [MachineKeyState],
