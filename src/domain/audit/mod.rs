@@ -105,7 +105,7 @@ pub struct Heads {
     /// The newest audit record.
     pub audit: ChainHead,
     /// How many requests were ever remembered. The next one takes the slot of this number modulo
-    /// [`REQUESTS_MAX`].
+    /// `REQUESTS_MAX`.
     pub requests: u64,
 }
 
