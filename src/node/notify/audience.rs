@@ -100,7 +100,9 @@ fn user_addresses<R: Rows>(
     let mut addresses = BTreeSet::new();
     for assignment in &machine.assignments {
         // A stranger's device can claim any machine and name any user.
-        if assignment.end.is_some_and(|(end, _)| end < at) || !machine.speaks(assignment.source.device()) {
+        if assignment.end.is_some_and(|(end, _)| end < at)
+            || !machine.is_authoritative(assignment.source.device())
+        {
             continue;
         }
         let names = UserNames::of(rows, &policy.domains, &assignment.user)?;

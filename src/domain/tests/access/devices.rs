@@ -1,7 +1,7 @@
 //! Devices that chose their own names.
 
 use super::*;
-use crate::access::devices::{DEVICES_MAX, Standing};
+use crate::access::devices::{DEVICES_MAX, TrustLevel};
 use crate::state::State as _;
 use crate::state::features::FeatureLevelRecord;
 
@@ -67,7 +67,7 @@ fn an_old_secret_or_one_of_another_stranger_is_no_proof_of_the_disk() {
     fleet.escrow(&self_named("PC-1", 1), 2, Some(THIEF));
     fleet.escrow(&self_named("PC-1", 1), 3, None);
     fleet.escrow(&self_named("PC-1", 2), 3, None);
-    assert!(fleet.access("PC-1").devices.iter().all(|device| device.standing == Standing::Unproved));
+    assert!(fleet.access("PC-1").devices.iter().all(|device| device.standing == TrustLevel::Unproved));
     assert_eq!(fleet.gets(THIEF), [2, 3]);
 }
 
@@ -93,7 +93,7 @@ fn an_import_of_the_key_that_a_device_has_sent_vouches_for_it() {
     fleet.import("PC-1", &[(1, None, Some(fleet.days_ago(900))), (2, Some(ADA), None)]);
     assert_eq!(
         (fleet.access("PC-1").devices[0].standing, fleet.unproved("PC-1")),
-        (Standing::Proved, vec![])
+        (TrustLevel::Proved, vec![])
     );
 }
 

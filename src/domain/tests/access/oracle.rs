@@ -149,8 +149,8 @@ impl Company {
         let (agent, (key, _)) = (laptop.agent.clone().unwrap(), laptop.key());
         self.fleet.escrow(&agent, key, None);
         self.fleet.rename(&agent, laptop.name, &[PEOPLE[laptop.owner().0]], &[key]);
-        laptop.was_of_board |=
-            laptop.name.starts_with("CEO") && self.fleet.access(MACHINES[place]).speaks(agent.1.device());
+        laptop.was_of_board |= laptop.name.starts_with("CEO")
+            && self.fleet.access(MACHINES[place]).is_authoritative(agent.1.device());
     }
 
     fn rotate(&mut self, place: usize) {

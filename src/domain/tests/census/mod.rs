@@ -73,7 +73,7 @@ impl Follower {
             let course: Vec<_> = course.into_iter().map(|(week, counts)| (week.at, counts)).collect();
             let any = MachineFilter::default();
             let kept = census.select(past, &Scope::ALL, &any);
-            assert_eq!((kept.all_figures(), kept.course()), (figures, course), "{past:?} at {now}");
+            assert_eq!((kept.all_figures(), kept.trend()), (figures, course), "{past:?} at {now}");
         }
     }
 }

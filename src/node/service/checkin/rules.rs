@@ -133,7 +133,7 @@ impl MachineHoldings {
         let is_due = |known: &MachineKeyState| sender.proof != CheckinProof::FleetKey || self.is_owed(known);
         if let Some(access) = self.access.as_ref().filter(|_| self.device.is_some()) {
             // Apply retires only the keys that this device has proved.
-            let holds = |known: &MachineKeyState| access.holds(self.device, known.key.id);
+            let holds = |known: &MachineKeyState| access.may_confirm_or_retire(self.device, known.key.id);
             let is_replaced = |known: &&MachineKeyState| {
                 (is_of_volume(known) && is_due(known))
                     || (known.key.volume.is_of_directory() && self.is_owed(known))
