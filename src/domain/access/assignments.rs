@@ -1,7 +1,7 @@
 //! Assignments: the links between people and a machine.
 //!
-//! A source that repeats itself does not bring back what has ended. Otherwise a nightly import of a stale directory
-//! would undo every lapse, and the next report would undo an officer's removal.
+//! An assignment that has ended does not come back when its source repeats old information. Otherwise a nightly import
+//! of a stale directory would undo every lapse, and the next report would undo an officer's removal.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ use crate::values::tally::DAY_MS;
 
 /// Most assignments of a machine, the ended ones included.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;
-/// Most of them from devices that chose their own names. Such a device must not push the others out.
+/// Most assignments from devices that chose their own names. Such a device must not push the other assignments out.
 const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;
 /// The users of one report are a millisecond apart, to keep their order. They count as seen together.
 const SAME_REPORT_MS: u64 = USERS_MAX as u64;
@@ -36,11 +36,11 @@ pub struct Assignment {
     pub first: Timestamp,
     /// The last such time.
     pub last: Timestamp,
-    /// When the cluster learnt of it. It gives no key that was retired by then, whatever a device's clock says.
+    /// When the cluster learnt of it. It grants no key that was already retired then, whatever a device's clock says.
     pub rights_from: Timestamp,
     /// When and why it ended.
     pub end: Option<(Timestamp, EndCause)>,
-    /// The source has not left the user out of a later statement.
+    /// The source still names the user: no later report or import has left the user out.
     pub is_still_named: bool,
 }
 
@@ -51,9 +51,9 @@ pub enum AssignedBy {
     Device(Option<DeviceId>),
     /// An import.
     Import {
-        /// The last import that spoke of the user. All rows of one file have the same.
+        /// The last import that named or dropped the user. All rows of one file have the same id.
         run: RequestId,
-        /// The last time is that of a key in the file, and not that of the import.
+        /// [`Assignment::last`] is the date of a key in the file, and not the time of the import.
         is_dated: bool,
     },
     /// An officer.
@@ -131,8 +131,8 @@ impl Assignment {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 
-    /// Since when its user has had the machine. An import says that by the dates of its keys.
-    pub(super) fn began(&self) -> Timestamp {
+    /// Since when its user has had the machine. For an import, the dates of its keys tell that.
+    pub(super) fn held_since(&self) -> Timestamp {
         if self.source.is_import() { self.first } else { self.rights_from }
     }
 
@@ -144,15 +144,18 @@ impl Assignment {
     }
 
     /// Whether an officer ended it, and its source still names the user.
-    fn is_held_off(&self) -> bool {
+    fn is_blocked_by_officer(&self) -> bool {
         self.is_still_named && self.ended_by_officer().is_some()
     }
 
-    /// Whether it keeps `source` from naming its user again. After a removal, another kind of source is news.
-    pub(crate) fn holds_off(&self, source: &AssignedBy) -> bool {
+    /// Whether an officer has ended it, and `source` may therefore not assign its user again.
+    ///
+    /// A device may reassign a removed user whom an import had assigned, and the reverse. Neither may if an officer had
+    /// made the assignment, or has released the name.
+    pub(crate) fn blocks_reassignment(&self, source: &AssignedBy) -> bool {
         let is_against_all = matches!(self.source, AssignedBy::Officer(_))
             || matches!(self.end, Some((_, EndCause::Released)));
-        self.is_held_off() && (is_against_all || self.source.is_import() == source.is_import())
+        self.is_blocked_by_officer() && (is_against_all || self.source.is_import() == source.is_import())
     }
 
     pub(super) fn is_undone(&self) -> bool {
@@ -163,8 +166,8 @@ impl Assignment {
         matches!(self.source, AssignedBy::Import { is_dated: true, .. })
     }
 
-    /// Whether its first time is the date of an imported key. A later row without a date does not change that.
-    pub(super) fn began_by_date(&self) -> bool {
+    /// Whether [`Assignment::first`] is the date of an imported key. A later row without a date does not change that.
+    pub(super) fn starts_at_key_date(&self) -> bool {
         self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
     }
 
@@ -174,9 +177,15 @@ impl Assignment {
 }
 
 impl MachineAccess {
-    /// Notes that `device` saw `user` at the time `seen`, and says so at the time `now`.
-    pub(crate) fn saw(&mut self, device: Option<DeviceId>, user: &UserName, seen: Timestamp, now: Timestamp) {
-        if !self.may_name(device, user) {
+    /// Notes that `device` saw `user` at the time `seen`. The cluster learns of it at the time `now`.
+    pub(crate) fn note_user(
+        &mut self,
+        device: Option<DeviceId>,
+        user: &UserName,
+        seen: Timestamp,
+        now: Timestamp,
+    ) {
+        if !self.may_assign(device, user) {
             return;
         }
         let source = AssignedBy::Device(device);
@@ -185,14 +194,15 @@ impl MachineAccess {
                 own.extend_to(seen);
                 (own.user, own.is_still_named) = (user.clone(), true);
             }
-            // A repetition of what was known when it ended.
+            // The device only repeats what was known when the assignment ended.
             Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
             _ => self.assignments.push(Assignment::new(user.clone(), source, seen, now)),
         }
     }
 
-    /// As [`MachineAccess::saw`], for a report that arrives after a newer one. It brings back nobody.
-    pub(crate) fn saw_earlier(
+    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It assigns no user whose
+    /// assignment has ended..
+    pub(crate) fn note_user_of_late_report(
         &mut self,
         device: Option<DeviceId>,
         user: &UserName,
@@ -201,17 +211,18 @@ impl MachineAccess {
     ) {
         let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
         if seen >= self.new_volume_at && latest.is_none_or(|own| own.end.is_none()) {
-            self.saw(device, user, seen, now);
+            self.note_user(device, user, seen, now);
         }
     }
 
-    /// Notes that `device` names only `users` now. If it names another one again later, that is news.
-    pub(crate) fn saw_only(&mut self, device: Option<DeviceId>, users: &[UserName]) {
-        let speaks = self.speaks(device);
+    /// Notes that `device` has left out everybody but `users`. If it names one of the others later, an earlier removal
+    /// no longer blocks that.
+    pub(crate) fn note_omitted_users(&mut self, device: Option<DeviceId>, users: &[UserName]) {
+        let is_authoritative = self.is_authoritative(device);
         for other in
             self.assignments.iter_mut().filter(|other| !users.is_empty() && !users.contains(&other.user))
         {
-            if other.source == AssignedBy::Device(device) || (speaks && !other.source.is_import()) {
+            if other.source == AssignedBy::Device(device) || (is_authoritative && !other.source.is_import()) {
                 other.is_still_named = false;
             }
         }
@@ -220,17 +231,18 @@ impl MachineAccess {
     /// Whether a call of `device` that names `user` would make an assignment.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
         let is_known = |own: &Assignment| own.user == *user && own.source == AssignedBy::Device(device);
-        self.may_name(device, user) && !self.current().any(is_known)
+        self.may_assign(device, user) && !self.current().any(is_known)
     }
 
-    fn may_name(&self, device: Option<DeviceId>, user: &UserName) -> bool {
-        let holds_off = |old: &Assignment| old.user == *user && old.holds_off(&AssignedBy::Device(device));
-        !self.is_rejected(device) && !self.assignments.iter().any(holds_off)
+    fn may_assign(&self, device: Option<DeviceId>, user: &UserName) -> bool {
+        let blocks_reassignment =
+            |old: &Assignment| old.user == *user && old.blocks_reassignment(&AssignedBy::Device(device));
+        !self.is_rejected(device) && !self.assignments.iter().any(blocks_reassignment)
     }
 
     /// Notes the users of an imported row, and ends those of older imports. Of two rows with dates, the one with the
     /// newer key counts, in whatever order they are imported.
-    pub(super) fn imported(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
+    pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
         let named = || self.assignments.iter().filter(|old| old.is_still_named && old.is_dated());
         let is_outdated = made_at.is_some_and(|made_at| named().any(|old| old.last > made_at));
@@ -246,15 +258,16 @@ impl MachineAccess {
             }
         }
         for user in users {
-            self.imported_one(user, row, is_outdated, now);
+            self.import_user(user, row, is_outdated, now);
         }
     }
 
-    fn imported_one(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
+    fn import_user(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
         let (seen, is_dated) = (row.made_at.unwrap_or(now), row.made_at.is_some());
         let source = AssignedBy::Import { run: row.run, is_dated };
-        let is_overruled =
-            |old: &Assignment| old.holds_off(&source) || old.ended_by_officer().is_some_and(|at| seen <= at);
+        let is_overruled = |old: &Assignment| {
+            old.blocks_reassignment(&source) || old.ended_by_officer().is_some_and(|at| seen <= at)
+        };
         if self
             .assignments
             .iter()
@@ -274,12 +287,12 @@ impl MachineAccess {
             if own.ended_by_officer().is_some_and(|at| seen <= at) {
                 return;
             }
-            // An earlier row of this very file may have taken the user for one that the file leaves out.
+            // An earlier row of the same file may have ended the assignment, because that row did not name the user.
             if own.is_still_named || matches!(own.source, AssignedBy::Import { run, .. } if run == row.run) {
                 own.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
                 own.is_still_named = true;
                 let is_news = seen > own.last && (is_dated || row.has_new_key || own.is_dated());
-                if !is_news || own.is_held_off() {
+                if !is_news || own.is_blocked_by_officer() {
                     own.source = AssignedBy::Import { run: row.run, is_dated: own.is_dated() };
                     return;
                 }
@@ -340,27 +353,29 @@ impl MachineAccess {
 
     /// Ends the assignments that have lapsed by the time `at`. The policy is read only if one could have.
     pub(crate) fn end_lapsed<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
-        let followed: Vec<_> = self.assignments.iter().map(|assignment| self.followed(assignment)).collect();
-        if followed.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
+        let lapse_times: Vec<_> =
+            self.assignments.iter().map(|assignment| self.lapse_times(assignment)).collect();
+        if lapse_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
             return Ok(());
         }
         let rules =
             lookup::policy_record(rows)?.map(|record| UserRules::stored(&record.policy)).transpose()?;
         let period = u64::from(rules.unwrap_or_default().lapse_days()) * DAY_MS;
-        for (assignment, followed) in self.assignments.iter_mut().zip(followed) {
-            if let Some((last, next)) = followed.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
+        for (assignment, lapse_times) in self.assignments.iter_mut().zip(lapse_times) {
+            if let Some((last, next)) = lapse_times.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
                 assignment.end = Some((Timestamp(last.0 + period).max(next).min(at), EndCause::Lapsed));
             }
         }
         Ok(())
     }
 
-    /// If the assignment can lapse: when its user was last seen, and since when a device has another user.
-    fn followed(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
+    /// When the user of `assignment` was last seen, and when a device first saw a later user. `None` if the assignment
+    /// cannot lapse.
+    fn lapse_times(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
         if assignment.end.is_some() || matches!(assignment.source, AssignedBy::Officer(_)) {
             return None;
         }
-        let counts = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.overrules(device, assignment));
+        let counts = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.may_end_assignment(device, assignment));
         let reported = || self.assignments.iter().filter(counts);
         let own = reported().filter(|other| other.user == assignment.user);
         let last = own.map(|other| other.last).fold(assignment.last, Timestamp::max);
@@ -379,7 +394,7 @@ impl MachineAccess {
             }
             let weight = |own: &Assignment| match &own.source {
                 AssignedBy::Officer(_) if own.end.is_none() => 3,
-                _ if own.is_held_off() => 2,
+                _ if own.is_blocked_by_officer() => 2,
                 _ if own.end.is_some() || is_self_named(self, own) => 0,
                 _ => 1,
             };
@@ -392,8 +407,8 @@ impl MachineAccess {
         }
     }
 
-    /// The users of the current assignments, each once with their last time, the one seen last at the end. An import
-    /// without dates has seen nobody, so its users come first.
+    /// The users of the current assignments, each once, with the time at which they were last seen. The most recent
+    /// user is last. Users from an import without dates come first, because nobody has seen them.
     pub fn users(&self) -> Vec<(UserName, Timestamp)> {
         let mut newest_first: Vec<&Assignment> = self.current().collect();
         newest_first.sort_by_cached_key(|own| {

@@ -9,8 +9,8 @@
 //! record are remembered by their request id (`requests.rs`), so that a retry gets the first answer and no
 //! second record.
 //!
-//! Replicas of two releases run side by side. A release that changes what a command does, or the text of a
-//! refusal that is stored, needs a new [feature level](crate::state::features). The old rule then goes into `legacy.rs`.
+//! Replicas of two releases run side by side. A release that changes what a command does, or the text of a refusal that
+//! is stored, needs a new [feature level](crate::state::features). `legacy.rs` says how the old rule is kept.
 
 mod access;
 mod audit;
@@ -25,7 +25,7 @@ pub mod unapplied;
 pub use self::access::computers::CERTIFICATE_NAME_MAX_BYTES;
 pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
 pub use self::access::reveal::{REASON_MAX_BYTES, check_reason};
-pub use self::access::revocation::check_room as check_list_fits;
+pub use self::access::revocation::check_list_fits;
 pub use self::access::sign_in::SIGN_INS_PER_HOUR_MAX;
 pub use self::audit::reconcile::check as check_entry;
 pub use self::cluster::feature_level::too_new;

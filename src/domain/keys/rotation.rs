@@ -83,7 +83,7 @@ impl MachineKeyState {
     /// `machine` has the time for keys that were revealed before the cluster recorded it with the key.
     pub fn owes_since(&self, machine: &MachineRecord) -> Option<Timestamp> {
         let Self { key, history } = self;
-        if history.replaced_by.is_some() || key.state.is_aside() {
+        if history.replaced_by.is_some() || key.state.is_disputed_or_withdrawn() {
             return None;
         }
         let of_old = || machine.rotation_owed_since.filter(|_| key.state == KeyState::Disclosed);
@@ -96,7 +96,7 @@ impl MachineKeyState {
         new.kind == old.kind
             && old.position < new.position
             && other.history.replaced_by.is_none()
-            && !(old.state.is_aside() || new.state.is_aside())
+            && !(old.state.is_disputed_or_withdrawn() || new.state.is_disputed_or_withdrawn())
     }
 }
 
@@ -134,14 +134,14 @@ pub fn status_with<R: Rows>(
     Ok(RotationStatus { owed_since: machine.rotation_owed_since, keys: keys.collect() })
 }
 
-/// The keys of `machine` that may still open something, in the order of their ids. Keys that were [set
-/// aside](OlderKey), disputed or withdrawn are not among them.
+/// The keys of `machine` that may still open something, in the order of their ids. Keys that are [archived](OlderKey),
+/// disputed or withdrawn are not among them.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails or a key is missing.
 pub fn keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
-    keys.retain(|known| !known.key.state.is_aside());
+    keys.retain(|known| !known.key.state.is_disputed_or_withdrawn());
     Ok(keys)
 }
 
@@ -154,19 +154,19 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
 
-/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] of those that were set aside.
+/// All keys of `machine`, including the last [`FIND_ROWS_MAX`] archived ones.
 ///
 /// # Errors
 /// As [`keys_of`].
 pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
-    keys.extend(older_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
+    keys.extend(archived_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
     keys.sort_by_key(|known| known.key.id);
     Ok(keys)
 }
 
-/// The last `limit` keys of `machine` that were set aside, in any state.
-pub(crate) fn older_keys_of<R: Rows>(
+/// The last `limit` archived keys of `machine`, in any state.
+pub(crate) fn archived_keys_of<R: Rows>(
     rows: &R,
     machine: &MachineId,
     limit: usize,
@@ -175,9 +175,9 @@ pub(crate) fn older_keys_of<R: Rows>(
     index.iter().map(|row| key_of(rows, row.key_id)).collect()
 }
 
-/// Whether `key` is among the [recent keys](recent_keys_of) of its machine. Otherwise it was set aside.
-pub(crate) fn is_listed<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
-    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_some())
+/// Whether `key` is archived, and so not among the [recent keys](recent_keys_of) of its machine.
+pub(crate) fn is_archived<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(rows.row::<MachineKey>(&MachineKey::row_key(&key.machine, key.id))?.is_none())
 }
 
 /// Up to `limit` keys of `machine`, in any state. Once these are gone, the next call gives others.

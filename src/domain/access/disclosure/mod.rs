@@ -36,9 +36,8 @@ use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
-/// Most denials of one person within an hour, each with its reason and on record. Further requests are not
-/// looked at. So guessing does not find out who uses a machine, and fills neither the audit trail nor the
-/// memory of requests.
+/// Most audited denials of one person within an hour. Further requests are refused unread. So nobody can find out by
+/// guessing who uses a machine, or fill the audit trail and the memory of requests.
 pub const DENIALS_PER_HOUR_MAX: u32 = 100;
 /// Longest time in which a repeated request shows its key again without a new record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
@@ -177,7 +176,7 @@ pub fn assigned_since<R: Rows>(
 ) -> Result<Option<Timestamp>, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
-        return Ok(policy.domains.have(&machine.users, user).then_some(Timestamp(0)));
+        return Ok(earlier::assigned_since(policy, &machine, user));
     }
     let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
@@ -238,11 +237,13 @@ pub fn judge<R: Rows>(
     if let Some(denial) = denial {
         return denied(denial, Some(key.machine));
     }
-    if !grounds.always_approve && !is_guarded_under(rows, (grounds.policy, grounds.level), &key, asked.at)? {
+    if !grounds.always_approve
+        && !needs_second_person_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
+    {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
     let approval: Option<Approval> = rows.row(&Approval::row_key(key.id, &asked.by.person()))?;
-    let decision = match approval.filter(|approval| is_for(approval, asked)) {
+    let decision = match approval.filter(|approval| approval_matches(approval, asked)) {
         Some(approval) if grounds.policy.grants(&approval) => {
             Disclosure::Granted(Box::new(Granted { key, machine, approval: Some(approval) }))
         }
@@ -257,7 +258,9 @@ fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, S
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
     for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
         ids.extend(
-            keys::lookup::key(rows, copy)?.filter(|copy| !copy.state.is_aside()).map(|copy| copy.machine),
+            keys::lookup::key(rows, copy)?
+                .filter(|copy| !copy.state.is_disputed_or_withdrawn())
+                .map(|copy| copy.machine),
         );
     }
     ids.iter().filter_map(|id| machines::lookup::machine(rows, id).transpose()).collect()
@@ -280,7 +283,8 @@ fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<
 }
 
 impl Members {
-    /// Whether they include every machine that a key opens. Only then may an approver with this scope decide about it.
+    /// Whether the scope includes every machine that a key opens. Only then may an approver with this scope decide
+    /// about it.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -302,26 +306,28 @@ fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
 }
 
 /// Whether a reveal of `key` needs a second person.
-pub(crate) fn is_guarded<R: Rows>(rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
-    is_guarded_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
+pub(crate) fn needs_second_person<R: Rows>(
+    rows: &R,
+    key: &KeyRecord,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
 }
 
-/// The policy may list a machine under any of its names.
-fn is_guarded_under<R: Rows>(
+/// As [`needs_second_person`], by this policy and level. The policy may list a machine under any of its names.
+fn needs_second_person_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
+    if legacy::APPROVAL_BY_ID.holds_at(level) {
+        return earlier::needs_second_person(rows, (policy, level), key);
+    }
     let patterns = PatternSet::new(policy.approval_patterns());
     let machines = if patterns.is_empty() { Vec::new() } else { opened_by(rows, key)? };
     for machine in machines {
-        let is_listed = if legacy::APPROVAL_BY_ID.holds_at(level) {
-            super::disclosure::earlier::needs_approval(rows, (policy, level), &machine.id)?
-        } else {
-            patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)?
-        };
-        if is_listed {
+        if patterns.lists(rows, policy, &MachineAccess::read(rows, &machine, at)?, key.escrowed_at)? {
             return Ok(true);
         }
     }
@@ -330,7 +336,7 @@ fn is_guarded_under<R: Rows>(
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
 /// too.
-pub(crate) fn is_for(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
+pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -> bool {
     approval.expires_at > asked.at
         && approval.asked_by == *asked.by
         && approval.user.as_ref() == asked.user
@@ -367,8 +373,8 @@ fn check_limits(grounds: &RevealGrounds<'_>, at: Timestamp) -> Result<(), Denial
     Ok(())
 }
 
-/// Checks that a person was not denied too often within the last hour.
-/// Right and wrong requests get the same answer.
+/// Checks that a person was not denied too often within the last hour. Beyond that limit, right and wrong requests get
+/// the same answer.
 pub(crate) fn limit_denials(denied: &Slots, at: Timestamp) -> Result<(), Denial> {
     if denied.within(HOUR_MS, at) < u64::from(DENIALS_PER_HOUR_MAX) {
         return Ok(());

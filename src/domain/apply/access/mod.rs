@@ -36,8 +36,8 @@ use crate::values::sealed::Fingerprint;
 /// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
 const SHARED_MAX: usize = 16;
 
-/// The access of a machine while a command changes it. Begin it before the command writes other rows of the machine:
-/// one that an older release stored is converted from those.
+/// The access of a machine while a command changes it. Open it before the command writes other rows of the machine,
+/// because the access of a machine from an older release is derived from those rows.
 pub(crate) struct AccessEdit {
     pub access: MachineAccess,
     /// The caller, if it is a device that the cluster can tell from others.
@@ -46,7 +46,7 @@ pub(crate) struct AccessEdit {
 }
 
 impl AccessEdit {
-    /// For the machine `id`, whose record is `known` unless it is new. `None` below the feature level of assignments.
+    /// As [`AccessEdit::of`], for code that earlier feature levels share. `None` at a level without assignments.
     pub fn begin<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
@@ -58,7 +58,7 @@ impl AccessEdit {
         Self::of(context, id, known).map(Some)
     }
 
-    /// As [`AccessEdit::begin`], in a command that only exists at that level.
+    /// Opens the access of the machine `id`, whose record is `known` unless it is new. A calling device is noted there.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
@@ -72,14 +72,14 @@ impl AccessEdit {
             None => (None, MachineAccess::none(id.clone())),
         };
         let device = context.command.source.device();
-        if let Some(device) = device.filter(|device| !access.hear_again(*device)) {
+        if let Some(device) = device.filter(|device| !access.note_known_caller(*device)) {
             let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
-            access.meet(context.state, (device, context.by()), &keys, context.at)?;
+            access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
         Ok(Self { access, device, stored })
     }
 
-    /// For a machine that the caller does not speak for: a device that calls is not noted there.
+    /// Opens the access of a machine without noting the caller as one of its devices.
     pub fn without_caller<S: State>(
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
@@ -90,7 +90,7 @@ impl AccessEdit {
     }
 
     /// Notes that the caller has sent the secret of `key`, which was stored before.
-    pub fn sent_again<S: State>(
+    pub fn note_resent_key<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
@@ -99,7 +99,12 @@ impl AccessEdit {
         let is_import = self.device.is_none() && context.by().role == Role::Importer;
         if !(is_import && self.access.waits_for_device(key)) && self.access.is_new_proof(self.device, key.id)
         {
-            self.access.sent_again(context.state, self.device, key, &keys_of(context.state, machine)?)?;
+            self.access.note_resent_key(
+                context.state,
+                self.device,
+                key,
+                &keys_of(context.state, machine)?,
+            )?;
         }
         Ok(())
     }
@@ -118,11 +123,12 @@ impl AccessEdit {
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         let Self { access, device, .. } = self;
-        access.saw_only(*device, &report.users);
-        in_order(&report.users, at).for_each(|(user, seen)| access.saw(*device, user, seen, context.at));
+        access.note_omitted_users(*device, &report.users);
+        in_order(&report.users, at)
+            .for_each(|(user, seen)| access.note_user(*device, user, seen, context.at));
         access.reporter = Some((*device, context.at));
-        if access.speaks(*device) {
-            access.share_keys(*device);
+        if access.is_authoritative(*device) {
+            access.release_keys_of(*device);
             access.note_name(&report.name);
             let new = MachineRecord::first_heard_of(access.machine.clone(), context.at);
             access.check_volume(
@@ -135,7 +141,7 @@ impl AccessEdit {
         Ok(())
     }
 
-    /// Takes in the stored report again if its sender has just come to be believed: it may tell of a new disk.
+    /// Applies the stored report again if its sender has just become authoritative: the report may show a new disk.
     fn reconsider_report<S: State>(&mut self, context: &ApplyContext<'_, S>) -> Result<(), StateError> {
         let reporter = |access: &MachineAccess| {
             let device = access.device(access.reporter?.0?)?;
@@ -147,7 +153,7 @@ impl AccessEdit {
         };
         if now.0 == id
             && now.1 != was
-            && self.access.speaks(Some(id))
+            && self.access.is_authoritative(Some(id))
             && let Some(stored) = lookup::compliance(context.state, &self.access.machine)?
         {
             let machine = lookup::machine(context.state, &self.access.machine)?;
@@ -169,7 +175,7 @@ impl AccessEdit {
         if access.life.retirement().is_some() || id.is_stand_in() {
             access.end(context.at, EndCause::Retired, |_| true);
         }
-        let unshared = unshare(context, &mut access)?;
+        let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.bound_assignments();
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
@@ -183,19 +189,19 @@ impl AccessEdit {
         if stored.as_ref() == Some(&access) {
             return Ok(());
         }
-        // This was written with the record of a new machine.
+        // `known_or_new` may have stored this count for a new machine since the edit was opened.
         if stored.is_none() && !id.parts().1.is_empty() {
             access.earlier_namesakes =
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
         context.state.put(&access);
         copy_users(context, &access)?;
-        unshared.into_iter().try_for_each(|fingerprint| copies::review(context, fingerprint))
+        unshared.into_iter().try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))
     }
 }
 
-/// Takes the mark off shared keys that are no longer in use here, and returns their secrets.
-fn unshare<S: State>(
+/// Unmarks the shared keys that are no longer in use on this machine, and returns their fingerprints.
+fn unmark_unused_shared_keys<S: State>(
     context: &ApplyContext<'_, S>,
     access: &mut MachineAccess,
 ) -> Result<Vec<Fingerprint>, StateError> {

@@ -1,5 +1,5 @@
-//! One secret is one key, under however many ids and machines it is stored. Seeing one copy is seeing all of them, and
-//! copies that are in use on two machines are a finding.
+//! Tracks the *copies* of a secret: the keys that have it, under any id and on any machine. A reveal of one copy
+//! discloses all of them. Copies that are in use on two machines are a finding.
 //!
 //! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
 
@@ -32,8 +32,8 @@ pub(crate) fn newest<S: State>(
     ids.iter().map(|id| context.state.required(&id.row_key())).collect()
 }
 
-/// The keys of `machine` that have a secret and are not set aside, in the order of their ids.
-pub(crate) fn listed_on<S: State>(
+/// The unarchived keys of `machine` that have this fingerprint, in the order of their ids.
+pub(crate) fn unarchived_on<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
     fingerprint: Fingerprint,
@@ -43,7 +43,7 @@ pub(crate) fn listed_on<S: State>(
     let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
         || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
     {
-        capacity::listed(context, machine)?
+        capacity::unarchived(context, machine)?
     } else {
         keys.sort_unstable();
         let rows = keys.iter().map(|id| context.state.row(&MachineKey::row_key(machine, *id)));
@@ -68,7 +68,7 @@ pub(crate) fn note<S: State>(
     if let Some(seen_at) = secret.seen_at {
         reveal::mark_seen(context, id, seen_at)?;
     }
-    if is_new && secret.keys.len() > 1 { review(context, fingerprint) } else { Ok(()) }
+    if is_new && secret.keys.len() > 1 { update_shared_marks(context, fingerprint) } else { Ok(()) }
 }
 
 fn add(secret: &mut SecretRecord, id: KeyId) {
@@ -120,7 +120,7 @@ pub(crate) fn is_live(key: &KeyRecord) -> bool {
 }
 
 /// Marks the copies of a secret that are in use on two machines, and unmarks the others.
-pub(crate) fn review<S: State>(
+pub(crate) fn update_shared_marks<S: State>(
     context: &mut ApplyContext<'_, S>,
     fingerprint: Fingerprint,
 ) -> Result<(), StateError> {
@@ -169,7 +169,7 @@ pub(crate) fn index<S: State>(
     Ok(())
 }
 
-/// Goes on with the index, if it is not complete.
+/// Continues the index, if it is not complete.
 pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not index secrets")?;
     let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };

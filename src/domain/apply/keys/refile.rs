@@ -1,5 +1,5 @@
-//! The two changes that every correction is made of: a key gets another place, or another state. Neither deletes a
-//! secret.
+//! Every correction consists of two kinds of change: a key gets another *place*, which is its id, machine and volume,
+//! or another state. Neither deletes a secret.
 
 use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
@@ -18,13 +18,15 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::KeyId;
 
-/// Most rivals that are linked to one id. Further ones are found by their machines.
+/// Most rivals that are linked to one id. A *rival* is a key that came with this id, and is stored under another.
+/// Further rivals are found through their machines.
 const RIVALS_MAX: usize = 32;
 
-/// The keys of `moves` as they will be in their next places. Call this before the first write that depends on them.
+/// The keys of `moves` in their new places, with the sealings that the command has brought for them. Call this before
+/// the first write that depends on them.
 ///
 /// # Errors
-/// [`ApplyError::Unsealed`] with those for which the command has no sealing.
+/// [`ApplyError::Unsealed`] with the keys for which the command has no sealing.
 pub(crate) fn sealed_for<S: State>(
     context: &ApplyContext<'_, S>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
@@ -33,7 +35,7 @@ pub(crate) fn sealed_for<S: State>(
     let (mut moved, mut missing) = (Vec::new(), Vec::new());
     for (key, to) in moves {
         let mut copies = context.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
-        match copies.find_map(|copy| reseal::replaced(key.clone(), &copy.key, current)) {
+        match copies.find_map(|copy| reseal::with_new_sealing(key.clone(), &copy.key, current)) {
             Some(sealed) => {
                 moved.push(KeyRecord { id: to.key_id, machine: to.machine, volume: to.volume, ..sealed });
             }
@@ -43,7 +45,7 @@ pub(crate) fn sealed_for<S: State>(
     if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
 }
 
-/// Moves a key to the place `to`, whose id is its own or free, and returns it as it is there.
+/// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or free.
 pub(crate) fn to_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -53,12 +55,12 @@ pub(crate) fn to_place<S: State>(
         return Ok(key.clone());
     }
     let new = sealed_for(context, vec![(key, to)])?.remove(0);
-    move_alone(context, key, &new)?;
+    move_key(context, key, &new)?;
     Ok(new)
 }
 
 /// The place of `key` under an id that is free. Salvage looks for the secret there too.
-pub(crate) fn place_aside<S: State>(
+pub(crate) fn place_under_free_id<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<KeyPlace, StateError> {
@@ -76,24 +78,24 @@ pub(crate) fn displace<S: State>(
     holder: &KeyRecord,
     rival: Option<&KeyRecord>,
 ) -> Result<KeyRecord, ApplyError> {
-    let mut moves = vec![(holder, place_aside(context, holder)?)];
+    let mut moves = vec![(holder, place_under_free_id(context, holder)?)];
     moves.extend(rival.map(|rival| (rival, KeyPlace { key_id: holder.id, ..rival.place() })));
     let mut moved = sealed_for(context, moves)?;
     for (old, new) in [holder].into_iter().chain(rival).zip(&moved) {
-        move_alone(context, old, new)?;
+        move_key(context, old, new)?;
     }
     Ok(moved.remove(0))
 }
 
-/// Moves a key without its machine, on record.
-fn move_alone<S: State>(
+/// Moves a single key with its marks, and audits that unless only its volume changes.
+fn move_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
     let stays = old.machine == new.machine;
     edit_id(context, &old.machine, |access| {
-        if stays { access.rename_key(old.id, new.id) } else { access.lose_key(old.id) }
+        if stays { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
     })?;
     store(context, old, new)?;
     if stays && old.id == new.id {
@@ -109,7 +111,7 @@ fn move_alone<S: State>(
     });
     keys_changed(context, &old.machine)?;
     keys_changed(context, &new.machine)?;
-    copies::review(context, new.fingerprint)
+    copies::update_shared_marks(context, new.fingerprint)
 }
 
 /// Replaces the rows of `old` by those of `new`, which is the same key in another place.
@@ -125,11 +127,11 @@ pub(crate) fn store<S: State>(
     if old.machine != new.machine {
         let (known, now) = (lookup::machine(context.state, &new.machine)?, context.at);
         machine::note_machine(context, known, &new.machine, Vec::new())?;
-        edit_id(context, &new.machine, |access| access.life.got_key(now))?;
+        edit_id(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
     }
-    let was_set_aside = unlist(context, old)?;
-    if was_set_aside || !capacity::take_place(context, &new.machine)? {
-        capacity::set_aside(context, &new.machine, new.id)?;
+    let was_archived = detach_from_machine(context, old)?;
+    if was_archived || !capacity::reserve_slot(context, &new.machine)? {
+        capacity::archive(context, &new.machine, new.id)?;
     } else {
         context.state.put(&MachineKey {
             machine: new.machine.clone(),
@@ -146,9 +148,9 @@ pub(crate) fn store<S: State>(
     Ok(())
 }
 
-/// Takes a key off its machine, and ends the requests for it: they were approved for that place. Returns whether the key
-/// was among the older ones.
-pub(crate) fn unlist<S: State>(
+/// Removes a key from the index of its machine, and deletes its requests for approval, which were made for that place.
+/// Returns whether the key was archived.
+pub(crate) fn detach_from_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
@@ -158,7 +160,7 @@ pub(crate) fn unlist<S: State>(
     let listed = MachineKey::row_key(&key.machine, key.id);
     if context.state.row::<MachineKey>(&listed)?.is_some() {
         context.state.delete::<MachineKey>(&listed);
-        context.batch.free_places.remove(&key.machine);
+        context.batch.free_slots.remove(&key.machine);
         return Ok(false);
     }
     // A merge and a purge take the keys in the order of these rows, so the first page is short.
@@ -175,7 +177,7 @@ pub(crate) fn unlist<S: State>(
     }
 }
 
-/// Moves what is stored under the id of `old`. The list of rivals stays with the id that they stand for.
+/// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that they came with.
 fn change_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
@@ -199,7 +201,7 @@ fn change_id<S: State>(
             refiled_at: context.position.index,
             ..KeySources::none(old.id)
         });
-        link(context, old.id, key_id)?;
+        link_rival(context, old.id, key_id)?;
     }
     copies::replace(context, old, Some(key_id))
 }
@@ -214,7 +216,7 @@ pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId
 }
 
 /// Notes that the key `rival` came with the id `id`.
-pub(crate) fn link<S: State>(
+pub(crate) fn link_rival<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     rival: KeyId,
@@ -228,17 +230,17 @@ pub(crate) fn link<S: State>(
     Ok(())
 }
 
-/// The next standing of a key.
+/// The state that a key should get.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Verdict {
-    /// It is what its history says: active, disclosed or retired.
+    /// Active, disclosed or retired, depending on its history.
     InUse,
     Disputed,
     Withdrawn(Withdrawal),
 }
 
-/// Changes the state of a stored key, on record.
-pub(crate) fn judge<S: State>(
+/// Changes the state of a stored key, and audits that.
+pub(crate) fn change_state<S: State>(
     context: &mut ApplyContext<'_, S>,
     key_id: KeyId,
     verdict: Verdict,
@@ -268,5 +270,5 @@ pub(crate) fn judge<S: State>(
     let (machine, reason, import) = (key.machine.clone(), reason.to_owned(), context.import);
     context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import });
     keys_changed(context, &key.machine)?;
-    copies::review(context, key.fingerprint)
+    copies::update_shared_marks(context, key.fingerprint)
 }

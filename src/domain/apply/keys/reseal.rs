@@ -1,12 +1,12 @@
 //! Sealing stored keys under the current data key, and dropping the older data keys at the end.
 //!
-//! The leader opens some keys, seals them again and proposes them. Here, each replaces exactly the stored key
-//! that it was made from, or nothing. The domain cannot see the secret, so changes that could lose one are
-//! refused: another length, a package that comes or goes.
+//! The leader opens some keys, seals them again and proposes them. Each replaces only the exact stored key that it was
+//! made from. The domain cannot see the secret, so it skips a change that could lose one: another length, or a package
+//! that appears or disappears.
 //!
-//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under
-//! older data keys. So the state, not the leader, says when a pass is complete: no new key is stored under an
-//! older data key (`escrow.rs`), and the pass has looked at all others.
+//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under older data
+//! keys. So the state, not the leader, says when a pass is complete: no [escrow](super::escrow) stores a key under an
+//! older data key, and the pass has looked at all others.
 
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};
@@ -26,8 +26,7 @@ use crate::values::sealed::Sealed;
 /// Most keys that a step covers.
 pub const RESEAL_ROWS_MAX: u32 = 256;
 
-/// Names what is hashed and the version of its layout. The digest is compared only within commands of one
-/// release.
+/// The hash label, with the version of its layout. The digest is compared only within commands of one release.
 const SEALED_LABEL: &str = "strongroom sealed key v1";
 
 /// A digest of the sealed secret and package of a key.
@@ -56,8 +55,8 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) 
     pass.done = keys.len() < step.rows as usize;
     pass.after = keys.last().map(|key| key.id).or(pass.after);
     for key in keys.into_iter().filter(|key| !key.is_sealed_under(current)) {
-        let anew = step.keys.iter().find(|anew| anew.key_id == key.id);
-        match anew.and_then(|anew| replaced(key, anew, current)) {
+        let resealed = step.keys.iter().find(|resealed| resealed.key_id == key.id);
+        match resealed.and_then(|resealed| with_new_sealing(key, resealed, current)) {
             None => pass.left += 1,
             Some(key) => {
                 context.state.put(&key);
@@ -90,22 +89,26 @@ fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<Reseal
 }
 
 /// The key with the new sealing, if it can be the same secret.
-pub(crate) fn replaced(key: KeyRecord, anew: &ResealedKey, current: u32) -> Option<KeyRecord> {
-    if anew.was != sealed_digest(&key) {
+pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) -> Option<KeyRecord> {
+    if resealed.was != sealed_digest(&key) {
         return None;
     }
     let fits = |old: &Sealed, new: &Sealed| {
         new.key_version == current && new.ciphertext.len() == old.ciphertext.len()
     };
-    let package_fits = match (&key.sealed_package, &anew.sealed_package) {
+    let package_fits = match (&key.sealed_package, &resealed.sealed_package) {
         (None, None) => true,
         (Some(old), Some(new)) => fits(old, new),
         _ => false,
     };
-    if !fits(&key.sealed, &anew.sealed) || !package_fits {
+    if !fits(&key.sealed, &resealed.sealed) || !package_fits {
         return None;
     }
-    Some(KeyRecord { sealed: anew.sealed.clone(), sealed_package: anew.sealed_package.clone(), ..key })
+    Some(KeyRecord {
+        sealed: resealed.sealed.clone(),
+        sealed_package: resealed.sealed_package.clone(),
+        ..key
+    })
 }
 
 /// Drops older data keys, once a pass for the current one has looked at every key and left none.

@@ -9,7 +9,7 @@ use crate::access::approval::{Approval, DecideApproval, gone};
 use crate::access::disclosure::denial::Denial;
 use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{
-    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, is_for, limit_denials,
+    self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches, limit_denials,
 };
 use crate::access::latest::Source;
 use crate::access::{self};
@@ -160,7 +160,8 @@ pub fn judge_reveal<R: Rows>(
         Disclosure::Denied { refusal, machine, .. } => return reveal(machine, Some(refusal), None),
     };
     let open = open_approvals(rows, pending.own, grounds.at)?;
-    let waiting = open.iter().find(|approval| approval.key_id == asked.key_id && is_for(approval, &asked));
+    let waiting =
+        open.iter().find(|approval| approval.key_id == asked.key_id && approval_matches(approval, &asked));
     if let Some(approval) = waiting.filter(|approval| grounds.policy.grants(approval)) {
         return reveal(Some(machine), None, Some(approval.id));
     }

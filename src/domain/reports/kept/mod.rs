@@ -1,30 +1,31 @@
 //! The census that a node keeps up to date in memory, so that figures, lists, the search and the export need no pass over
 //! the state.
 //!
-//! It is not replicated, and follows from the rows alone. Of each machine it has a mark for the present and for each
-//! past day, the time of its last report, its groups, and some texts. A million machines take about 100 MiB.
+//! It is not replicated, and is derived from the rows alone. For each machine it stores the time of the last report,
+//! the groups, some texts, and a *mark* for the present and for each past day. A million machines take about 100 MiB.
 //!
 //! | file | what it holds |
 //! |---|---|
 //! | `mark` | a status, findings and reasons in one number |
 //! | `entry` | what is kept of one machine |
-//! | `turns` | the times at which that changes by itself |
-//! | `segment`, `signature` | neighbouring machines, column by column; which names they may have |
+//! | `recheck_times` | the times at which a verdict may change without a write |
+//! | `segment` | machines with neighbouring ids, column by column |
+//! | `bloom` | which names a segment may have |
 //! | `totals` | the figures |
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
-//! | `changes`, `keeper` | the changes of the state, and following them |
+//! | `changes`, `keeper` | the rows that have changed; the steps that update the census |
 
+mod bloom;
 mod changes;
 mod entry;
 mod keeper;
 mod list;
 pub(super) mod mark;
+mod recheck_times;
 mod rows;
 mod segment;
 mod select;
-mod signature;
 mod totals;
-mod turns;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
@@ -33,6 +34,7 @@ use std::sync::Arc;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
+use self::bloom::{substring_bits, whole_name_bits};
 pub use self::changes::ChangedRows;
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
@@ -40,11 +42,10 @@ pub use self::list::ListPage;
 pub use self::rows::KeptRows;
 pub use self::segment::Segment;
 pub use self::select::Selection;
-use self::signature::{of_parts, of_whole};
 use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
-use super::census::COURSE_WEEKS;
+use super::census::TREND_WEEKS;
 use super::latest::Bundle;
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
@@ -59,14 +60,14 @@ const SEGMENT_MACHINES_MAX: usize = 128;
 /// with the rest.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct KeptCensus {
-    /// The last time at which it had every change.
+    /// The last time at which it was current.
     pub at: Timestamp,
     /// The last entry of the log then.
     pub position: LogPosition,
-    /// It still has every change, and so equals a fresh count at that time and entry.
+    /// It is current: it equals a fresh count at that time and entry.
     #[serde(skip)]
     pub is_current: bool,
-    /// It has had every change at some time. Until then it lacks machines.
+    /// It has been current at least once. Until then it lacks machines.
     pub is_whole: bool,
     #[serde(skip)]
     rules: Arc<Rules>,
@@ -125,24 +126,26 @@ impl KeptCensus {
         self.totals.machines()
     }
 
-    /// Whether it has the time `past`, and the weeks before: it has the ends of days, for more than a year.
+    /// Whether it can answer for the time `past`, including the trend before it. It stores only the end of each day,
+    /// for more than a year.
     pub fn has_past(&self, past: Timestamp) -> bool {
         let day = day_of(past);
-        past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + COURSE_WEEKS as Day * 7
+        past == end_of(day) && past <= self.at && day + KEPT_DAYS >= day_of(self.at) + TREND_WEEKS as Day * 7
     }
 
     /// The row keys of the machines that match `needle`, in their order. The scan goes only as far as it is asked to.
     pub(crate) fn candidates(&self, needle: &Needle) -> impl Iterator<Item = Vec<u8>> + use<'_> {
         let text = if needle.is_whole { format!(" {} ", needle.text) } else { needle.text.clone() };
         let kind = if needle.field == Field::Names { TextKind::Names } else { TextKind::Users };
-        let whole = needle.is_whole.then(|| of_whole(kind, needle.text.as_bytes())).into_iter().flatten();
-        let wanted: Vec<_> = whole.chain(of_parts(kind, needle.text.as_bytes())).collect();
+        let whole =
+            needle.is_whole.then(|| whole_name_bits(kind, needle.text.as_bytes())).into_iter().flatten();
+        let wanted: Vec<_> = whole.chain(substring_bits(kind, needle.text.as_bytes())).collect();
         let finder = Finder::new(&text).into_owned();
-        let segments = self.segments.iter().filter(move |segment| segment.signature.has_all(&wanted));
+        let segments = self.segments.iter().filter(move |segment| segment.bloom.has_all(&wanted));
         segments.flat_map(move |segment| segment.matching(kind, &finder))
     }
 
-    /// The row keys of the machines behind `after`, up to `end`.
+    /// The row keys of the machines after `after`, up to `end`.
     fn ids(&self, after: &[u8], end: Bound<&[u8]>) -> Vec<Vec<u8>> {
         let is_before = |id: &[u8], after| RangeBounds::<[u8]>::contains(&(after, end), id);
         let segments = self.segments.iter().skip(self.place_of(after));

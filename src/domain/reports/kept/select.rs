@@ -4,10 +4,10 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 
 use super::KeptCensus;
-use super::entry::{TextKind, day_of, who_cells};
+use super::bloom::{substring_bits, whole_name_bits};
+use super::entry::{TextKind, day_of, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
-use super::signature::{of_parts, of_whole};
 use super::totals::Counts;
 use crate::access::scope::Scope;
 use crate::reports::enterprise::Overview;
@@ -26,9 +26,9 @@ pub struct Selection<'a> {
     within: Option<Vec<bool>>,
     pub(super) filter: &'a MachineFilter,
     mark_filter: MarkFilter,
-    /// What the signature of a segment must have for one of its machines to pass.
+    /// The bits that a segment's Bloom filter must have for any of its machines to pass.
     wanted_bits: Vec<usize>,
-    /// The same for its names, in lower case.
+    /// A text that a segment's identity cells must contain for any of its machines to pass, in lower case.
     wanted_text: String,
 }
 
@@ -42,10 +42,10 @@ impl KeptCensus {
         filter: &'a MachineFilter,
     ) -> Selection<'a> {
         let pattern = filter.machine.as_ref().map(ToString::to_string).unwrap_or_default();
-        // Other letters have several spellings.
+        // Only an ASCII name narrows the search: other letters have several spellings.
         let user = filter.user.as_ref().map(|user| user.name().to_lowercase()).filter(|name| name.is_ascii());
         let parts = || pattern.split(['*', '?']);
-        let whole = user.iter().flat_map(|name| of_whole(TextKind::Who, name.as_bytes()));
+        let whole = user.iter().flat_map(|name| whole_name_bits(TextKind::Identity, name.as_bytes()));
         let past_marks = |at| self.segments.iter().map(|segment| segment.marks_on(day_of(at))).collect();
         Selection {
             census: self,
@@ -56,7 +56,7 @@ impl KeptCensus {
             filter,
             mark_filter: MarkFilter::of(filter, &filter.kinds()),
             wanted_bits: whole
-                .chain(parts().flat_map(|part| of_parts(TextKind::Who, part.as_bytes())))
+                .chain(parts().flat_map(|part| substring_bits(TextKind::Identity, part.as_bytes())))
                 .collect(),
             wanted_text: parts()
                 .chain(user.as_deref())
@@ -96,30 +96,32 @@ impl Selection<'_> {
             return figures;
         }
         for (place, segment) in self.segments() {
-            let (Some(who), marks) = (self.who(segment), self.marks(place)) else { continue };
-            let machines = who.iter().zip(self.admitted(place)).zip(marks.iter());
-            let passing = machines
-                .filter(|((who, is_admitted), _)| *is_admitted && admits(self.filter, who_cells(who)));
+            let (Some(identity), marks) = (self.identity(segment), self.marks(place)) else { continue };
+            let machines = identity.iter().zip(self.admitted(place)).zip(marks.iter());
+            let passing = machines.filter(|((identity, is_admitted), _)| {
+                *is_admitted && admits(self.filter, identity_cells(identity))
+            });
             passing.for_each(|(_, mark)| figures.add(*mark, 1));
         }
         figures
     }
 
-    /// The segments in which a machine may pass, with their places.
+    /// The segments in which a machine may pass, with their indexes.
     pub(super) fn segments(&self) -> impl Iterator<Item = (usize, &Segment)> {
         let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
         segments.filter(|(_, segment)| {
             (self.past.is_some() || self.mark_filter.admits(segment.any_mark))
-                && segment.signature.has_all(&self.wanted_bits)
+                && segment.bloom.has_all(&self.wanted_bits)
         })
     }
 
-    /// The names of the machines of a segment, unless it is plain that none of them passes.
-    pub(super) fn who(&self, segment: &Segment) -> Option<Texts> {
-        let has_wanted =
-            |who: &Texts| String::from_utf8_lossy(who.all()).to_lowercase().contains(&self.wanted_text);
-        Some(segment.packed(TextKind::Who).unpack())
-            .filter(|who| self.wanted_text.is_empty() || has_wanted(who))
+    /// The identity cells of a segment's machines; `None` if a quick test shows that none of them passes.
+    pub(super) fn identity(&self, segment: &Segment) -> Option<Texts> {
+        let has_wanted = |identity: &Texts| {
+            String::from_utf8_lossy(identity.all()).to_lowercase().contains(&self.wanted_text)
+        };
+        Some(segment.packed(TextKind::Identity).unpack())
+            .filter(|identity| self.wanted_text.is_empty() || has_wanted(identity))
     }
 
     /// Whether each machine of a segment is in the scope, and has a mark that passes.

@@ -56,7 +56,7 @@ pub(super) fn classify<S: State>(
         Some(key) => {
             is_same(key, escrow)
                 && key.volume == escrow.volume
-                && !key.state.is_aside()
+                && !key.state.is_disputed_or_withdrawn()
                 && !offer.notes.overrules
         }
     };
@@ -94,7 +94,7 @@ pub(super) fn on_machine<S: State>(
 ) -> Result<Case, StateError> {
     // An unknown machine has no keys. That is the common case in a roll-out, and needs no look at an index.
     let copies = match machine {
-        Some(_) => copies::listed_on(context, &escrow.machine, escrow.fingerprint)?,
+        Some(_) => copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?,
         None => Vec::new(),
     };
     if !escrow.key_id_given

@@ -94,8 +94,9 @@ pub(super) fn copies_elsewhere<S: State>(
     let mut copies = copies::newest(context, secret)?;
     copies
         .extend(holder.filter(|key| key.fingerprint == escrow.fingerprint && !secret.keys.contains(&key.id)));
-    copies
-        .retain(|copy| copy.kind == escrow.kind && copy.machine != escrow.machine && !copy.state.is_aside());
+    copies.retain(|copy| {
+        copy.kind == escrow.kind && copy.machine != escrow.machine && !copy.state.is_disputed_or_withdrawn()
+    });
     Ok(copies)
 }
 
@@ -125,7 +126,7 @@ pub(super) fn classify_copy<S: State>(
     }
     if copy.machine.is_stand_in() && is_same_id {
         let moves = offer.import.is_some()
-            || access_of(context, &escrow.machine)?.speaks(context.command.source.device());
+            || access_of(context, &escrow.machine)?.is_authoritative(context.command.source.device());
         return Ok(if moves { CopyCase::Moves } else { CopyCase::Stays });
     }
     let Some(import) = offer.import else {
@@ -164,7 +165,7 @@ fn is_other_record<S: State>(
     let own = access_of(context, machine)?;
     let device = context.command.source.device();
     // A stranger must not give the keys of the other record to the users of a machine that is in use.
-    let is_believed = own.speaks(device) || lookup::last_contact(context.state, machine)?.is_none();
+    let is_believed = own.is_authoritative(device) || lookup::last_contact(context.state, machine)?.is_none();
     let has_name =
         other.names.iter().any(|name| MachineId::called(name).is_ok_and(|name| name.has_host_of(machine)));
     let serials_differ = own.serial.is_some() && other.serial.is_some() && own.serial != other.serial;
@@ -200,11 +201,13 @@ pub(super) fn own_copies<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let listed = copies::listed_on(context, &escrow.machine, escrow.fingerprint)?;
+    let listed = copies::unarchived_on(context, &escrow.machine, escrow.fingerprint)?;
     let keys = listed.iter().map(|row| context.state.required(&row.key_id.row_key()));
     let mut copies: Vec<KeyRecord> = keys.collect::<Result<_, _>>()?;
     copies.retain(|key| key.kind == escrow.kind);
-    copies.sort_by_key(|key| (key.state.is_aside(), key.state == KeyState::Retired, key.position));
+    copies.sort_by_key(|key| {
+        (key.state.is_disputed_or_withdrawn(), key.state == KeyState::Retired, key.position)
+    });
     Ok(copies)
 }
 
@@ -217,7 +220,7 @@ fn under_other_id<S: State>(
 ) -> Result<Option<KeyRecord>, StateError> {
     let (escrow, access) = (offer.escrow, access_of(context, &offer.escrow.machine)?);
     // A key with an id of its own is another key, and one that is out of use stays so.
-    own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_aside()));
+    own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_disputed_or_withdrawn()));
     let is_of_other_sort = |key: &KeyRecord| match access.is_only_imported(key) {
         true => offer.is_of_device(context),
         false => offer.import.is_some(),
@@ -247,7 +250,7 @@ pub(super) fn plan_take_over<S: State>(
         && key.sealed_package.is_none();
     let revival = match offer.is_of_device(context) {
         _ if sources.stands_for.is_some() => Revival::No,
-        true if access.speaks(context.command.source.device()) => Revival::Yes,
+        true if access.is_authoritative(context.command.source.device()) => Revival::Yes,
         // It is acknowledged, so the key must not stay withdrawn. But it may be on another computer of this name.
         true if matches!(sources.withdrawal, Some(Withdrawal::Undone(_))) => Revival::IfAlone,
         false if is_wanted(offer, &sources) => Revival::Yes,

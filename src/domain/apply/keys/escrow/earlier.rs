@@ -5,7 +5,7 @@ use super::classify::{
     by_id, differences, has_package, is_moved, is_replaced, same_key, sealed_with_old_key,
 };
 use super::execute::{
-    execute, in_words, listed_keys, machine_is_full, record_conflict, sealed_for_another_name,
+    execute, in_words, machine_is_full, record_conflict, sealed_for_another_name, unarchived_keys,
 };
 use super::store::{already_escrowed, escrowed, keep, retire_derived_ids};
 use super::{Offer, check};
@@ -42,7 +42,7 @@ pub(super) fn apply<S: State>(
     if let Some(reply) = sealed_for_another_name(context, offer, machine.is_some())? {
         return Ok(reply);
     }
-    let mut keys = listed_keys(context, machine.as_ref())?;
+    let mut keys = unarchived_keys(context, machine.as_ref())?;
     if !escrow.key_id_given
         && let Some(same) = find_by_secret(context, &keys, escrow, level)?
     {
@@ -60,7 +60,7 @@ pub(super) fn apply<S: State>(
         }
         return conflict(context, &stored, escrow, level);
     }
-    if !capacity::make_place(context, &mut keys)? {
+    if !capacity::free_slot(context, &mut keys)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if !legacy::ANY_DATA_KEY.holds_at(level)

@@ -61,7 +61,7 @@ fn add_new<S: State>(
     copies: &[MachineKey],
 ) -> Result<Reply, ApplyError> {
     let Offer { escrow, state, .. } = *offer;
-    if machine.is_some() && !capacity::take_place(context, &escrow.machine)? {
+    if machine.is_some() && !capacity::reserve_slot(context, &escrow.machine)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
@@ -69,7 +69,7 @@ fn add_new<S: State>(
     }
     let edit = AccessEdit::begin(context, &escrow.machine, machine.as_ref())?;
     if state == KeyState::Pending {
-        rotation::displace(context, &listed_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
+        rotation::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
     }
     let key = store::keep(context, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
@@ -79,11 +79,11 @@ fn add_new<S: State>(
 }
 
 /// The keys of a machine that an escrow looks at.
-pub(super) fn listed_keys<S: State>(
+pub(super) fn unarchived_keys<S: State>(
     context: &ApplyContext<'_, S>,
     machine: Option<&MachineRecord>,
 ) -> Result<Vec<MachineKey>, StateError> {
-    machine.map_or(Ok(Vec::new()), |machine| capacity::listed(context, &machine.id))
+    machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
 }
 
 /// The refusal of a key for which its machine has no free place.
@@ -187,7 +187,7 @@ fn resolve_own<S: State>(
         }
         OwnCase::Waits { holder, rival } => {
             let is_new = rival.is_none();
-            let Some(kept) = keep_disputed(context, offer, rival)? else { return Ok(None) };
+            let Some(kept) = store_as_disputed(context, offer, rival)? else { return Ok(None) };
             if is_new {
                 let (key_id, machine, state) = (kept.key_id, kept.machine.clone(), KeyState::Disputed);
                 let reason = format!("a device that has proved no key sent it for the imported key {holder}");
@@ -200,7 +200,12 @@ fn resolve_own<S: State>(
             match offer.import {
                 _ if holder.state == KeyState::Withdrawn => {}
                 Some(import) if overrules => overrule(context, &loser, import)?,
-                _ => refile::judge(context, loser.id, Verdict::Disputed, "another secret came for its id")?,
+                _ => refile::change_state(
+                    context,
+                    loser.id,
+                    Verdict::Disputed,
+                    "another secret came for its id",
+                )?,
             }
             if rival.is_some() {
                 imports::revive(context, offer, escrow.key_id, Verdict::InUse)?;
@@ -237,7 +242,7 @@ fn take_over<S: State>(
             refile::to_place(context, &key, KeyPlace { volume: offer.escrow.volume.clone(), ..key.place() })?;
     }
     let verdict = match revival {
-        _ if !key.state.is_aside() => None,
+        _ if !key.state.is_disputed_or_withdrawn() => None,
         Revival::No => None,
         Revival::Yes => Some(Verdict::InUse),
         Revival::IfAlone => {
@@ -256,7 +261,7 @@ fn overrule<S: State>(
     import: RequestId,
 ) -> Result<(), StateError> {
     imports::keep_first_place(context, key)?;
-    refile::judge(
+    refile::change_state(
         context,
         key.id,
         Verdict::Withdrawn(Withdrawal::Overruled(import)),
@@ -309,7 +314,7 @@ fn refuse<S: State>(
     let is_visiting = disputes::is_visiting(context, offer, holder);
     // A row that is refused assigns nobody.
     let nameless = Offer { escrow: &without_user(escrow), ..*offer };
-    let kept = if is_visiting { None } else { keep_disputed(context, &nameless, rival)? };
+    let kept = if is_visiting { None } else { store_as_disputed(context, &nameless, rival)? };
     // A device must not learn the names of other machines.
     let is_named =
         holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
@@ -337,7 +342,7 @@ fn refuse<S: State>(
 }
 
 /// Stores the offer as a disputed key, unless it is stored as `rival`. `None` if its machine has too many of those.
-fn keep_disputed<S: State>(
+fn store_as_disputed<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
     rival: Option<KeyRecord>,
@@ -357,9 +362,11 @@ fn keep_disputed<S: State>(
                 return Ok(None);
             }
             let offered = store::record_of(context, offer);
-            let placed =
-                refile::sealed_for(context, vec![(&offered, refile::place_aside(context, &offered)?)])?
-                    .remove(0);
+            let placed = refile::sealed_for(
+                context,
+                vec![(&offered, refile::place_under_free_id(context, &offered)?)],
+            )?
+            .remove(0);
             let KeyRecord { id: key_id, sealed, sealed_package, .. } = placed;
             let placed = Escrow { key_id, sealed, sealed_package, ..escrow.clone() };
             let Some(key) =
@@ -367,7 +374,7 @@ fn keep_disputed<S: State>(
             else {
                 return Ok(None);
             };
-            refile::link(context, escrow.key_id, key_id)?;
+            refile::link_rival(context, escrow.key_id, key_id)?;
             (key, true)
         }
     };
@@ -391,7 +398,7 @@ pub(super) fn note_sources<S: State>(
     let Some(import) = offer.import else { return Ok(()) };
     imports::claim(context, offer, &key, !kept.already_escrowed)?;
     // A correction also settles what earlier imports have disputed.
-    let settles = offer.notes.overrules && !key.state.is_aside();
+    let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
     for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
         let Some(rival) =
             lookup::key(context.state, rival)?.filter(|rival| rival.state == KeyState::Disputed)

@@ -35,14 +35,14 @@ pub(super) fn keep<S: State>(
     if let Some(edit) = &mut edit {
         // An imported key that comes again with its own id is no new secret.
         if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
-            && let Some(copy) = copies::listed_on(context, &key.machine, key.fingerprint)?
+            && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
                 .iter()
                 .find(|row| row.key_id != key.id)
         {
-            edit.sent_again(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
+            edit.note_resent_key(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
         }
-        edit.access.stored_key(edit.device, &key);
-        edit.access.life.got_key(context.at);
+        edit.access.note_new_key(edit.device, &key);
+        edit.access.life.restart_purge_wait(context.at);
     }
     note_machine(context, machine, &key, (offer, true), edit)?;
     Ok(key)
@@ -54,7 +54,7 @@ pub(super) fn add<S: State>(
     offer: &Offer<'_>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let id = &offer.escrow.machine;
-    if !capacity::take_place(context, id)? {
+    if !capacity::reserve_slot(context, id)? {
         return Ok(None);
     }
     let machine = lookup::machine(context.state, id)?;
@@ -77,7 +77,7 @@ pub(super) fn already_escrowed<S: State>(
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
     if let Some(edit) = &mut edit {
-        edit.sent_again(context, &machine, stored)?;
+        edit.note_resent_key(context, &machine, stored)?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
     Ok(Reply::Escrowed(escrowed(stored, true)))
@@ -111,7 +111,11 @@ pub(super) fn retire_derived_ids<S: State>(
     for row in same {
         let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
         let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
-        if old.kind != key.kind || old.state.is_aside() || history.replaced_by.is_some() || loses_package {
+        if old.kind != key.kind
+            || old.state.is_disputed_or_withdrawn()
+            || history.replaced_by.is_some()
+            || loses_package
+        {
             continue;
         }
         if old.state == KeyState::Disclosed || history.disclosed_at.is_some() {
@@ -167,10 +171,10 @@ fn note_machine<S: State>(
         let AccessEdit { access, device, .. } = &mut edit;
         // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
         if access.reporter.is_none() {
-            access.saw_only(*device, users);
+            access.note_omitted_users(*device, users);
         }
-        users.iter().for_each(|user| access.saw(*device, user, now, now));
-        if access.speaks(*device) {
+        users.iter().for_each(|user| access.note_user(*device, user, now, now));
+        if access.is_authoritative(*device) {
             access.reopen(key.id);
         }
     }

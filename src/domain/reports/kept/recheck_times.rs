@@ -1,7 +1,7 @@
-//! The times at which a machine may be judged otherwise than a millisecond before, although none of its rows has changed.
+//! The times at which the verdict on a machine may change, although none of its rows has changed.
 //!
-//! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs its line here, be it for
-//! the present or for the past. A time too many costs one verdict.
+//! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs a line here,
+//! whether it concerns the present or the past. An unnecessary time only costs one more verdict.
 
 use crate::access::counts_as_clone_until;
 use crate::compliance::latest::AgentRecord;
@@ -12,7 +12,7 @@ use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
 /// The times, in any order. `policy` is that of the machine's group.
-pub(super) fn turning_points(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
+pub(super) fn recheck_times(bundle: &latest::Bundle, policy: &CompliancePolicy) -> Vec<Timestamp> {
     let latest::Bundle { released, agent } = bundle;
     let Bundle { machine, access, contact, inventory: _, compliance, exemption, keys, changes } = released;
     let after = |at: Timestamp, days: u32| Timestamp(at.0.saturating_add(u64::from(days) * DAY_MS));

@@ -1,9 +1,11 @@
-//! Revealing a recovery key: authorisation, disclosure, audit record and rotation debt in one log entry, or
-//! nothing.
+//! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
+//! these.
 //!
 //! The rules are in [`disclosure`]. Requests that are denied, need approval or name an unknown key are
 //! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
 //! not accept, leaves no record.
+
+mod earlier;
 
 use super::{approval, denials};
 use crate::access::disclosure::{self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest};
@@ -40,12 +42,13 @@ pub(crate) fn apply<S: State>(
         at: context.at,
     };
     let answered = repeatable(context, &asked)?;
-    // A node without a quorum denied the same request. It is decided anew, and leaves no second denial.
+    // A node without a quorum may have denied the same request. It is then decided again, but a second denial is not
+    // audited.
     let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
     if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
         return Ok(reply);
     }
-    // A caller who may not reveal keys is recorded, whatever the reason.
+    // The attempt of a caller who may not reveal keys is audited, whatever its reason.
     if allows(context.by().role, Operation::Recover) {
         policy.reasons.admit_at(level, reason)?;
     }
@@ -60,10 +63,7 @@ pub(crate) fn apply<S: State>(
     };
     let (decision, denial) = disclosure::judge(context.state, &grounds, &asked)?;
     let (refusal, machine, is_no_fault) = match decision {
-        Disclosure::Granted(granted) => {
-            count(context, context.by(), context.at)?;
-            return grant(context, reveal, reason, *granted);
-        }
+        Disclosure::Granted(granted) => return grant(context, reveal, reason, *granted),
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
             return Ok(approval::ask_again(context, *waiting));
         }
@@ -100,12 +100,7 @@ fn repeatable<S: State>(
 ) -> Result<Option<Reply>, ApplyError> {
     let (shown, limit) = match requests::answered(context)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
-        // From before the upgrade.
-        Some(Reply::Revealed(shown)) if !legacy::UNLIMITED_REPEATS.holds(context.state)? => {
-            let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
-            let policy_version = policy.map_or(0, |policy| policy.version);
-            (shown.clone(), RepeatLimit { shown_at: shown.at, approved_until: None, policy_version })
-        }
+        Some(Reply::Revealed(shown)) => return Ok(earlier::repeat(context, asked, shown)?),
         other => return Ok(other),
     };
     Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
@@ -123,7 +118,7 @@ pub(crate) fn to_remember<S: State>(
     Ok(Reply::Repeatable(shown, limit))
 }
 
-/// Records that the key is shown, and what follows from it.
+/// Counts and audits a reveal, uses up its approval, and makes a rotation due.
 fn grant<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
@@ -131,6 +126,10 @@ fn grant<S: State>(
     granted: Granted,
 ) -> Result<Reply, ApplyError> {
     let Granted { key, approval, .. } = granted;
+    if legacy::NO_TALLIES.holds(context.state)? {
+        return earlier::grant(context, reveal, reason, key);
+    }
+    count(context, context.by(), context.at)?;
     let limit = RepeatLimit {
         shown_at: context.at,
         approved_until: approval.as_ref().map(|approval| approval.expires_at),
@@ -155,9 +154,6 @@ pub(crate) fn count<S: State>(
     by: &Identity,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    if legacy::NO_TALLIES.holds(context.state)? {
-        return Ok(());
-    }
     for person in [Some(by.person()), None] {
         let mut tally = lookup::reveals(context.state, person)?;
         tally.slots.count_late(shown_at, context.at);
@@ -183,22 +179,31 @@ fn record<S: State>(
     })
 }
 
-/// Notes that a person saw the key at `shown_at`, and that its device must replace it. Not if it was replaced or put
-/// aside before: such a key opens nothing in use, and its debt could never be settled.
+/// Notes that a person saw the key at `shown_at`, and that its device must replace it.
 pub(crate) fn mark_seen<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     shown_at: Timestamp,
 ) -> Result<(), StateError> {
-    let mut key: KeyRecord = context.state.required(&id.row_key())?;
-    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
+    let key: KeyRecord = context.state.required(&id.row_key())?;
     rotation::note_disclosure(context, &key, shown_at)?;
+    require_rotation(context, key, shown_at)
+}
+
+/// Marks `key` as disclosed, and its machine as due for a rotation. No rotation is due for a key that is replaced,
+/// disputed or withdrawn: it opens nothing in use, so no rotation could ever retire it.
+fn require_rotation<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    mut key: KeyRecord,
+    shown_at: Timestamp,
+) -> Result<(), StateError> {
+    let mut machine: MachineRecord = context.state.required(&key.machine.row_key())?;
     if key.state == KeyState::Active {
         key.state = KeyState::Disclosed;
         context.state.put(&key);
     }
     let was_replaced = lookup::history(context.state, key.id)?.replaced_by.is_some();
-    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_aside() {
+    if machine.rotation_owed_since.is_none() && !was_replaced && !key.state.is_disputed_or_withdrawn() {
         machine.rotation_owed_since = Some(shown_at);
         context.state.put(&machine);
     }

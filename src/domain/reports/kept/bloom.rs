@@ -1,18 +1,19 @@
-//! A Bloom filter over the names in a segment. A search passes over the segments that cannot have what it looks for.
+//! A Bloom filter over the names in a segment. A search skips the segments that cannot have what it looks for.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::entry::TextKind;
 
-/// Bits of a signature. The names, serial numbers and users of a full segment set less than half of them.
+/// Bits of a filter. The names, serial numbers and users of a full segment set less than half of them.
 const BITS: usize = 8_192;
 
-/// It has a bit for each run of three bytes, and three for each whole name. Each kind of text has other bits.
+/// The filter sets one bit for each run of three bytes, and three bits for each whole name. Each kind of text uses its
+/// own hash.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Signature(Bytes);
+pub(super) struct BloomFilter(Bytes);
 
-impl Signature {
+impl BloomFilter {
     pub fn of(places: impl Iterator<Item = usize>) -> Self {
         let mut bits = vec![0; BITS / 8];
         places.for_each(|place| bits[place / 8] |= 1 << (place % 8));
@@ -25,12 +26,12 @@ impl Signature {
 }
 
 /// The bits for finding `text`, or any part of it.
-pub(super) fn of_parts(kind: TextKind, text: &[u8]) -> impl Iterator<Item = usize> {
+pub(super) fn substring_bits(kind: TextKind, text: &[u8]) -> impl Iterator<Item = usize> {
     text.windows(3).map(move |run| (hash(kind, run) >> (u64::BITS - BITS.ilog2())) as usize)
 }
 
 /// The bits for finding `name` as a whole.
-pub(super) fn of_whole(kind: TextKind, name: &[u8]) -> [usize; 3] {
+pub(super) fn whole_name_bits(kind: TextKind, name: &[u8]) -> [usize; 3] {
     let hash = hash(kind, name);
     [2, 3, 4].map(|nth| (hash >> (u64::BITS - nth * BITS.ilog2())) as usize % BITS)
 }
