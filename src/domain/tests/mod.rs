@@ -2,6 +2,7 @@
 
 mod access;
 mod census;
+mod company;
 mod golden;
 mod invitations;
 mod levels;

@@ -1,0 +1,129 @@
+//! A seeded company that knows who really has which drive, and which secret opens it. It shares no rule with the code: it
+//! sends the commands that nodes would propose, and asks only for the decision of self-service.
+//!
+//! Each seed is a hundred days in the life of one computer, and of those that take its old names.
+//!
+//! | module | what it is for |
+//! |---|---|
+//! | `world`, `life`, `dice` | the truth, and how it is drawn |
+//! | `agent`, `importer`, `officer` | the callers |
+//! | `node`, `rows` | what a node makes of their requests, and its state |
+//! | `play` | one seed at one feature level |
+//! | `causes`, `tally` | the wrong answers and the officer's work, by their causes |
+//!
+//! ```sh
+//! STRONGROOM_SEEDS=200 cargo test -p strongroom-domain --lib company::the_table -- --ignored --nocapture
+//! STRONGROOM_SEED=17 STRONGROOM_LEVEL=12 cargo test -p strongroom-domain --lib company::the_story -- --ignored --nocapture
+//! ```
+
+mod agent;
+mod causes;
+mod dice;
+mod importer;
+mod life;
+mod node;
+mod officer;
+mod play;
+mod rows;
+mod tally;
+mod world;
+
+use self::causes::{Cause, Kind};
+use self::life::{DAYS, Life};
+use self::play::play;
+use self::tally::{Measure, Tally, table};
+use self::world::Event;
+use crate::state::features::FeatureLevel;
+
+const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
+const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
+
+#[allow(clippy::disallowed_methods, reason = "it only chooses what a test runs")]
+fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
+}
+
+fn run(seeds: impl IntoIterator<Item = u64>, level: FeatureLevel) -> Tally {
+    seeds.into_iter().map(|seed| play(seed, level, false)).fold(Tally::default(), Tally::join)
+}
+
+/// The first `seeds` seeds at the old level and at the new one, side by side.
+fn run_both(seeds: u64) -> (Tally, Tally) {
+    std::thread::scope(|scope| {
+        let old = scope.spawn(|| run(0..seeds, OLD));
+        let new = run(0..seeds, NEW);
+        (old.join().unwrap(), new)
+    })
+}
+
+#[test]
+fn each_kind_of_event_is_drawn() {
+    let mut missing = Event::ALL.to_vec();
+    for seed in 0..200 {
+        let mut life = Life::new(seed);
+        (0..DAYS).for_each(|day| drop(life.live(day)));
+        missing.retain(|event| life.world.computers[0].last_of(&[*event]).is_none());
+    }
+    assert_eq!(missing, []);
+}
+
+#[test]
+fn a_quiet_life_has_no_wrong_answer_and_needs_no_officer() {
+    let is_quiet = |seed: &u64| {
+        let mut life = Life::new(*seed);
+        (0..DAYS).for_each(|day| drop(life.live(day)));
+        let computer = &life.world.computers[0];
+        computer.events.is_empty() && computer.rollout == 0 && computer.people().len() == 1
+    };
+    for level in [OLD, NEW] {
+        let tally = run((0..).filter(is_quiet).take(3), level);
+        // Until the first sign-in, nobody has told the cluster of the user.
+        let is_counted = |cause: &Cause| cause.text != "has not signed in, and no source names them";
+        let sums = Measure::ALL.map(|measure| tally.sum(measure, is_counted));
+        assert!(tally.rightful_days >= 3 * DAYS && sums == [0; 3], "{}", table(&[(level.0, &tally)]));
+    }
+}
+
+/// Level 12 is released, so its faults stay. The seeds change with the draws; the table names one for each cause.
+#[test]
+fn the_faults_of_level_12_are_found() {
+    use Measure::{Action, LockOut, WrongPerson};
+    let known = [
+        (0, LockOut, "the key is not stored"),
+        (0, Action, "a refused device needs a key"),
+        (2, Action, "a key from before the migration is overdue"),
+        (3, Action, "a renamed computer is listed twice"),
+        (5, LockOut, "removed, and has really got it again"),
+        (6, LockOut, "the main user is away, and a visitor has signed in"),
+        (6, WrongPerson, "a technician after 30 days"),
+        (17, LockOut, "the device is refused, so no sign-in is told"),
+        (23, WrongPerson, "imported, and never seen by the device"),
+        (64, WrongPerson, "a stale import gives a later installation"),
+        (64, Action, "the real device waits for acceptance"),
+        (74, WrongPerson, "a later user gets the locked data drive"),
+        (84, WrongPerson, "the namesake of a leaver with another SID"),
+        (91, LockOut, "has signed in within 30 days"),
+        (176, WrongPerson, "signed in only while the data drive was locked"),
+    ];
+    for (seed, measure, text) in known {
+        let tally = play(seed, OLD, false);
+        let count = tally.sum(measure, |cause| cause.kind == Kind::Fault && cause.text == text);
+        assert!(count > 0, "seed {seed} lacks {text:?}\n{}", table(&[(OLD.0, &tally)]));
+    }
+}
+
+#[test]
+#[ignore = "prints the figures; 2,000 seeds take minutes"]
+fn the_table_of_both_levels() {
+    let (old, new) = run_both(setting("STRONGROOM_SEEDS").unwrap_or(2_000));
+    println!("{}\n{:?}", table(&[(OLD.0, &old), (NEW.0, &new)]), old.events);
+    assert_eq!(old.events, new.events);
+}
+
+#[test]
+#[ignore = "prints one seed, for debugging"]
+fn the_story_of_one_seed() {
+    let level = setting("STRONGROOM_LEVEL").map_or(NEW, FeatureLevel);
+    let seed = setting("STRONGROOM_SEED").unwrap_or(0);
+    assert_eq!(play(seed, level, true), play(seed, level, false));
+}
